@@ -1,4 +1,11 @@
-//! The length of the buckets in the result of a query that a user wrote.
+//! Infers the length of the time buckets in the result of a query that a user wrote.
+//!
+//! Empty buckets have no rows, so the distance between two rows is not enough. For rows at 01:26 and 01:34:
+//!
+//! | the SQL has | length |
+//! |---|---|
+//! | `date_trunc('minute', timestamp)` | 1 minute |
+//! | no recognised function | 2 minutes, the longest length that divides both times |
 use regex::Regex;
 use std::sync::LazyLock;
 
@@ -7,7 +14,7 @@ const DAY: i64 = 86_400;
 /// From this length on, in µs, buckets follow the calendar and differ in length.
 pub const MONTH: i64 = 28 * DAY * SECOND;
 
-/// In seconds. Units of the calendar have their shortest length.
+/// The length of each unit in seconds. Calendar units are given their shortest length.
 const UNITS: [(&str, i64); 8] = [
     ("second", 1),
     ("minute", 60),
@@ -19,7 +26,7 @@ const UNITS: [(&str, i64); 8] = [
     ("year", 365 * DAY),
 ];
 
-/// A call that makes buckets, up to the end of its length, or of the two that `greatest` chooses from.
+/// Matches a bucketing function, and captures its length, or the two lengths that `greatest` chooses from.
 static CALL: LazyLock<Regex> = LazyLock::new(|| {
     let length = r"(?:interval\s*)?'\s*([0-9]*)\s*([a-z]+)\s*'";
     Regex::new(&format!(
@@ -28,11 +35,11 @@ static CALL: LazyLock<Regex> = LazyLock::new(|| {
     .expect("a constant pattern is valid")
 });
 
-/// The length in µs: the longest that the SQL names and the times agree with, or else the longest that has all times at
-/// its multiples. Rows exist only for some buckets, so the distance between two says little. `times` are in order.
+/// Returns the bucket length in µs. That is the longest length that the SQL names and that fits `times`, or else the
+/// longest length that divides all times. `times` must be sorted.
 pub fn length(sql: &str, times: &[i64]) -> i64 {
     let common = || {
-        // Weeks do not begin when 1970 did, so only the time of day tells something.
+        // Weeks are not aligned with the start of 1970, so only the time of day and the gaps are used.
         let of_day = times.iter().map(|at| at.rem_euclid(DAY * SECOND));
         let found = gaps(times).chain(of_day).fold(0, divisor);
         if found == 0 { DAY * SECOND } else { found }
@@ -46,7 +53,7 @@ pub fn declared(sql: &str, times: &[i64]) -> Option<i64> {
     named(&sql.to_lowercase()).filter(fits).max()
 }
 
-/// True if the starts of two buckets of this length can be so far apart.
+/// Returns true if `gap` is a possible distance between the starts of two buckets of this length.
 fn is_multiple(gap: i64, length: i64) -> bool {
     // A bucket of several hours is up to an hour longer or shorter when the clocks change.
     let slack = if length > 2 * 3_600 * SECOND { 3_600 * SECOND } else { 0 };
@@ -59,13 +66,13 @@ pub fn gaps(times: &[i64]) -> impl Iterator<Item = i64> {
     times.windows(2).map(|pair| pair[1].saturating_sub(pair[0]))
 }
 
-/// The start of the bucket that a time is in, as SQL's `time_bucket` counts them: from a Monday.
+/// Returns the start of the bucket that contains `at`. Like SQL's `time_bucket`, this counts buckets from a Monday.
 pub(crate) fn start(at: i64, length: i64) -> i64 {
     const FIRST_MONDAY: i64 = 4 * DAY * SECOND;
     at - (at - FIRST_MONDAY).rem_euclid(length)
 }
 
-/// The lengths that SQL in lower case names.
+/// Returns the bucket lengths that `sql` names. The SQL must be in lower case.
 pub(crate) fn named(sql: &str) -> impl Iterator<Item = i64> {
     CALL.captures_iter(sql).filter_map(|call| {
         let length = |group: usize| interval(call.get(group)?.as_str(), call.get(group + 1)?.as_str());
@@ -73,7 +80,7 @@ pub(crate) fn named(sql: &str) -> impl Iterator<Item = i64> {
     })
 }
 
-/// The length of an interval of SQL, such as `5` `minutes`, in µs.
+/// Converts the count and unit of an SQL interval, such as `5` and `minutes`, to µs.
 pub(crate) fn interval(count: &str, unit: &str) -> Option<i64> {
     let singular = unit.strip_suffix('s').filter(|rest| rest.len() > 1).unwrap_or(unit);
     let (_, seconds) = UNITS.iter().find(|(name, _)| name.starts_with(singular))?;

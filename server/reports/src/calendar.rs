@@ -1,5 +1,7 @@
-//! The hours, days, weeks and months of a time zone, which the buckets of charts follow.
-//! Times are µs since 1970 UTC, and a bucket's length is in seconds.
+//! Computes the hours, days, weeks and months of a time zone, so that chart buckets follow the reader's calendar.
+//!
+//! Times are µs since 1970 UTC, and a bucket's nominal length is in seconds. The real length can differ: in
+//! `Europe/Berlin`, the bucket of 86,400 seconds for 30 March 2025 lasts 23 hours, because the clocks change.
 use arrow::array::timezone::Tz;
 use chrono::{DateTime, Datelike, Months, NaiveDateTime, NaiveTime, TimeDelta, TimeZone};
 use metlog_engine::calendar_bucket;
@@ -13,7 +15,8 @@ pub use crate::number::MONTH_SECONDS;
 pub const DAY_SECONDS: i64 = 86_400;
 /// The usual length of a week, which begins on Monday.
 pub const WEEK_SECONDS: i64 = 7 * DAY_SECONDS;
-/// Every zone in use differs from UTC by a multiple of this.
+/// Every time zone in use differs from UTC by a multiple of this length. Buckets that divide it are the same in all
+/// zones.
 const QUARTER_HOUR_SECONDS: i64 = 900;
 
 /// True for buckets that begin at midnight.
@@ -21,7 +24,7 @@ pub fn is_whole_days(seconds: i64) -> bool {
     seconds % DAY_SECONDS == 0 || seconds == MONTH_SECONDS
 }
 
-/// What a bucket of this length is called, if it is a unit of the calendar.
+/// Returns the name of the calendar unit with this length, such as `day`, if there is one.
 pub fn unit_name(seconds: i64) -> Option<&'static str> {
     match seconds {
         3_600 => Some("hour"),
@@ -32,32 +35,33 @@ pub fn unit_name(seconds: i64) -> Option<&'static str> {
     }
 }
 
-/// The length of a bucket in SQL.
+/// Returns a bucket's length as an SQL interval.
 pub(crate) fn interval(seconds: i64) -> String {
     if seconds == MONTH_SECONDS { "interval '1 month'".to_owned() } else { format!("interval '{seconds} seconds'") }
 }
 
-/// The seconds from a bucket's start into the next one, unless a change of clocks has made the bucket longer.
+/// Returns a number of seconds that leads from a bucket's start into the next bucket, unless a change of clocks has
+/// made the bucket longer.
 pub(crate) fn stride(seconds: i64) -> i64 {
     if seconds == MONTH_SECONDS { 31 * DAY_SECONDS } else { seconds }
 }
 
-/// Where days begin. The default is UTC.
+/// The time zone in which days, weeks and months begin. The default is UTC.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Calendar(Option<Tz>);
 
 impl Calendar {
-    /// The calendar of a zone such as `Asia/Tokyo`, if that is known.
+    /// Returns the calendar of a zone such as `Asia/Tokyo`, or `None` if the zone is unknown.
     pub fn from_name(name: &str) -> Option<Calendar> {
         name.parse().ok().map(Some).map(Calendar)
     }
 
-    /// The name of its zone.
+    /// Returns the name of the time zone, such as `UTC`.
     pub fn name(self) -> String {
         self.0.map_or_else(|| "UTC".to_owned(), |zone| zone.to_string())
     }
 
-    /// The SQL for the start of the bucket that `time` is in.
+    /// Returns the SQL for the start of the bucket that contains the SQL expression `time`.
     pub fn bucket_sql(self, seconds: i64, time: &str) -> String {
         match self.0.is_some() && QUARTER_HOUR_SECONDS % seconds != 0 {
             true => format!("calendar_bucket({}, {time}, {})", interval(seconds), string(&self.name())),
@@ -65,7 +69,7 @@ impl Calendar {
         }
     }
 
-    /// The start of the bucket that a time is in.
+    /// Returns the start of the bucket that contains `at`.
     pub fn start(self, seconds: i64, at: i64) -> i64 {
         if seconds == MONTH_SECONDS {
             let first = self.local(at).date().with_day(1);
@@ -82,7 +86,7 @@ impl Calendar {
         later.find(|next| *next > start).unwrap_or(usual)
     }
 
-    /// The start of the bucket that is `count` after the one at `start`, or before it if that is negative.
+    /// Returns the start of the bucket that lies `count` buckets after `start`. A negative `count` goes back.
     pub fn shifted(self, seconds: i64, start: i64, count: i64) -> i64 {
         // Days differ in length, so this aims at the middle of the bucket.
         self.start(seconds, start + count * seconds * SECOND + seconds * SECOND / 2)
@@ -95,12 +99,13 @@ impl Calendar {
         all.take_while(|start| *start < range.end).collect()
     }
 
-    /// The same time of day, some days earlier.
+    /// Returns the same local time of day, `days` days earlier.
     pub(crate) fn days_before(self, at: i64, days: i64) -> Option<i64> {
         self.instant(self.local(at).checked_sub_signed(TimeDelta::try_days(days)?)?)
     }
 
-    /// The same day and time, some months earlier; the end of that month if it has no such day.
+    /// Returns the same day and time, `months` months earlier. If that month has no such day, returns the end of the
+    /// month.
     pub(crate) fn months_before(self, at: i64, months: i64) -> Option<i64> {
         let local = self.local(at);
         let earlier = local.checked_sub_months(Months::new(u32::try_from(months).ok()?))?;
@@ -110,12 +115,12 @@ impl Calendar {
         self.instant(earlier.date().succ_opt()?.and_time(NaiveTime::MIN))
     }
 
-    /// The day that a time is in, as `2026-01-02`.
+    /// Formats the local date of a time, as `2026-01-02`.
     pub fn date(self, at: i64) -> String {
         self.local(at).date().to_string()
     }
 
-    /// What the zone's clocks show at a time, as `2026-01-02 03:04:05`.
+    /// Formats a time in the local zone, as `2026-01-02 03:04:05`.
     pub fn readable(self, at: i64) -> String {
         crate::number::readable(self.local(at).and_utc().timestamp_micros())
     }
@@ -125,7 +130,8 @@ impl Calendar {
         self.0.map_or(time.naive_utc(), |zone| time.with_timezone(&zone).naive_local())
     }
 
-    /// When the zone's clocks first show a time. One that they skip is taken as an hour later.
+    /// Converts a local time to an instant. An ambiguous time gives the first instant, and a time that the clocks skip
+    /// is moved an hour later.
     pub(crate) fn instant(self, local: NaiveDateTime) -> Option<i64> {
         let Some(zone) = self.0 else { return Some(local.and_utc().timestamp_micros()) };
         let first = |local: NaiveDateTime| zone.from_local_datetime(&local).earliest();

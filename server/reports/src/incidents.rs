@@ -1,5 +1,9 @@
-//! Incidents for reports and alerts: a reader's way to them, the file of their baselines, the table `:incidents`, and
-//! the rule that tells of them.
+//! Connects the incident analysis to reports and alerts.
+//!
+//! - [`Reader`] runs the analysis with one user's permissions.
+//! - [`Baselines`] keeps the baselines of open incidents in a file.
+//! - The parameter `:incidents` offers the incidents to SQL as a table.
+//! - [`RULE_SQL`] is the query of the built-in alert rule.
 use crate::exceptions;
 use crate::parameter;
 use crate::range::{Micros, Range, timestamp};
@@ -21,29 +25,30 @@ use std::sync::Arc;
 pub const PARAMETER: &str = "incidents";
 /// The name of the rule that `alert.incidents` turns on.
 pub const RULE: &str = "metlog-incidents";
-/// The query of that rule. Its texts label alerts, so it leaves out those that change during an incident.
+/// The query of the built-in rule. The text columns become the labels of alerts, so the query leaves out the columns
+/// that change during an incident.
 pub const RULE_SQL: &str = "select cause, environment, affected\nfrom :incidents\nwhere state != 'recovered'";
 
-/// True if a rule's query is [`RULE_SQL`], perhaps with further conditions. Its alerts are then for faults that wake
-/// somebody, and not for each of its rows.
+/// Returns true if a rule's query is [`RULE_SQL`], perhaps with further conditions. Such a rule alerts only on faults
+/// that justify a page, and not on every row.
 pub(crate) fn is_paging_rule(sql: &str) -> bool {
     let mut words = sql.split_whitespace();
     RULE_SQL.split_whitespace().all(|word| words.next() == Some(word))
 }
 
-/// The baselines of this server's incidents, which a file keeps through a restart.
+/// The baselines of this server's incidents, which are stored in a file to survive a restart.
 #[derive(Debug)]
 pub struct Baselines {
     latest: Mutex<Latest>,
     file: Arc<tokio::sync::Mutex<File>>,
-    /// What was read lately.
+    /// The results of recent queries, which later judgements reuse.
     cache: Cache,
 }
 
 #[derive(Debug)]
 struct Latest {
     memory: Arc<Memory>,
-    /// The time that it is about.
+    /// The time at which `memory` was judged.
     judged: Micros,
 }
 
@@ -82,14 +87,16 @@ impl Baselines {
 
     fn replace(&self, memory: Memory, judged: Micros) {
         let mut latest = self.latest.lock();
-        // A later judgement may have been quicker. One in the future comes from a clock that has since been set back.
+        // Keep the result of a later judgement that finished sooner. A time in the future does not count, since it
+        // comes from a clock that has since been set back.
         if judged < latest.judged && latest.judged <= chrono::Utc::now().timestamp_micros() {
             return;
         }
         *latest = Latest { memory: Arc::new(memory), judged };
     }
 
-    /// Judgements must not queue up behind a slow disk. So if one is still writing, the file is left to the next.
+    /// Writes the file, unless another write is still running. Judgements must not queue up behind a slow disk, and the
+    /// next judgement will write the file anyway.
     async fn save(&self) {
         let Ok(mut file) = Arc::clone(&self.file).try_lock_owned() else { return };
         let memory = Arc::clone(&self.latest.lock().memory);
@@ -110,11 +117,11 @@ pub type RunPrepared<'r> =
 pub struct Reader<'r> {
     /// Runs queries with the user's permissions.
     pub run: RunPrepared<'r>,
-    /// Those permissions.
+    /// The user's permissions, which decide the visible services and the usable caches.
     pub user: &'r Permissions,
     /// Tells whether any result so far lacked rows.
     pub is_partial: &'r (dyn Fn() -> bool + Sync),
-    /// `None` on a server that evaluates no alerts.
+    /// The server's baselines and cache, or `None` on a server that evaluates no alerts.
     pub baselines: Option<&'r Baselines>,
 }
 
@@ -173,7 +180,7 @@ impl Warehouse for Reader<'_> {
 }
 
 impl Reader<'_> {
-    /// Judges a time range, and keeps the baselines of what is wrong now.
+    /// Judges a time range, and stores the baselines of the open incidents.
     ///
     /// # Errors
     /// If the figures cannot be read.
@@ -181,7 +188,7 @@ impl Reader<'_> {
     pub async fn report(&self, range: &Range, now: Micros) -> Result<Report, metlog_incidents::Error> {
         let memory = self.baselines.map(|baselines| Arc::clone(&baselines.latest.lock().memory)).unwrap_or_default();
         let mut report = Report::read(self, range.start..range.end, now, &memory).await?;
-        // A restricted reader's judgement lacks the other services.
+        // A restricted reader's judgement lacks the other services, and must not replace the shared baselines.
         if let Some((baselines, next)) = self.baselines.zip(report.memory.take())
             && !self.user.is_restricted()
         {
@@ -191,14 +198,14 @@ impl Reader<'_> {
         Ok(report)
     }
 
-    /// The incidents that last at the end of a range, or ended in it.
+    /// Returns the incidents that are open at the end of a range, or that ended during the range.
     ///
     /// # Errors
-    /// If figures or traces cannot be read: without traces, one fault would be told as several.
+    /// If figures or traces cannot be read. Without traces, one fault would be reported as several incidents.
     #[boxed]
     pub async fn incidents(&self, range: &Range) -> Result<Vec<Incident>, Error> {
         let now = chrono::Utc::now().timestamp_micros();
-        // A range that ended a moment ago means the present, whose queries are cached.
+        // Treat a range that ended a moment ago as the present, since the queries about the present are cached.
         let now = if (now - MINUTE..now).contains(&range.end) { range.end } else { now };
         let report = self.report(range, now).await;
         let incidents = report.and_then(|report| {
@@ -212,10 +219,10 @@ impl Reader<'_> {
 }
 
 impl Prepared {
-    /// The query with its table of incidents, if it names that, and the incidents in it.
+    /// Fills in the table `:incidents` if the query uses it. Returns the query and the incidents in the table.
     ///
     /// # Errors
-    /// If they cannot be read.
+    /// If the incidents cannot be read.
     pub async fn with_incidents(&self, reader: &Reader<'_>) -> Result<(Prepared, Vec<Incident>), Error> {
         let sql = &self.filled.sql;
         if self.timing.is_some() || !parameter::names(sql).contains(&PARAMETER) {
@@ -240,7 +247,7 @@ fn table(incidents: &[Incident]) -> String {
             incident.members.len()
         )
     };
-    // A list of values cannot be empty.
+    // A `values` list cannot be empty, so a dummy row is added and filtered out again.
     let never = timestamp(0);
     format!(
         "(select * from (values ('', '', '', '', {never}, {never}, 0, ''){}) \

@@ -1,5 +1,5 @@
-//! Reports apart from their pages: what users save, the parameters and time range that they run with, and the alerts that
-//! they raise.
+//! The logic of reports, without their web pages: what users save, the parameters and time range of a report, the
+//! queries of charts, and alerts.
 //!
 //! This crate is internal: its API may change in any release, except where `metlog_web` re-exports it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]

@@ -1,9 +1,15 @@
-//! Makes a query take several values for a parameter that it only compares for equality.
+//! Rewrites a query so that a parameter can take several values, if the query only compares the parameter for equality.
+//!
+//! | language | before | after |
+//! |---|---|---|
+//! | SQL | `job = :job` | `job in (:job)` |
+//! | SQL | `job <> :job` | `job not in (:job)` |
+//! | PromQL | `up{job="$job"}` | `up{job=~"$job"}` |
 use crate::parameter::{self, Place, Value};
 use crate::statement::{Language, Statement};
 
-/// The query with `in (:name)` for `= :name`, or `=~"$name"` for `="$name"`. `None` if it uses the parameter in any
-/// other way than those, such as `:name = ''`.
+/// Rewrites the query to accept a list for the parameter `name`. Returns `None` if the query uses the parameter in a
+/// way that cannot take a list, such as `:name = ''`.
 pub fn accepting(query: &Statement, name: &str) -> Option<Statement> {
     let text = &query.text;
     let (places, rewrite): (_, fn(&str, Place) -> Option<Edit>) = match query.language {
@@ -22,7 +28,7 @@ pub fn accepting(query: &Statement, name: &str) -> Option<Statement> {
     Some(Statement { language: query.language, text: rewritten })
 }
 
-/// The query with these lists filled in.
+/// Rewrites the query to accept `lists`, and fills in their values.
 pub fn fill(query: &Statement, lists: &[(String, Vec<Value>)]) -> Statement {
     let accepting = lists.iter().fold(query.clone(), |query, (name, _)| accepting(&query, name).unwrap_or(query));
     accepting.with_lists(lists)
@@ -43,7 +49,7 @@ fn in_sql(text: &str, (begin, end, _): Place) -> Option<Edit> {
         let is_list = word.eq_ignore_ascii_case("in") && after.starts_with([')', ',']);
         return is_list.then(|| Edit { start: end, end, with: String::new() });
     }
-    // An operator after it would bind more tightly than the comparison.
+    // An operator after the parameter would bind more tightly than the comparison, as in `a = :j || 'x'`.
     let is_whole = after.chars().next().is_none_or(|c| c.is_alphabetic() || matches!(c, ')' | ',' | ';'));
     let mut operators = [("!=", " not in"), ("<>", " not in"), ("=", " in")].into_iter();
     let (left, operator) = operators.find_map(|(sign, operator)| Some((before.strip_suffix(sign)?, operator)))?;
@@ -57,7 +63,7 @@ fn in_promql(text: &str, (begin, end, is_in_string): Place) -> Option<Edit> {
     if before.ends_with("=~") || before.ends_with("!~") {
         return Some(Edit { start: end, end, with: String::new() });
     }
-    // Other text in the string would become a regular expression too.
+    // The parameter must be the whole string, since any other text there would become a regular expression too.
     let is_whole = !is_in_string || (start + 1 == begin && text[end..].starts_with(['"', '\'']));
     let is_in_matcher = before.rfind('{') > before.rfind('}') || is_in_string;
     let mut operators = [("!=", "!~"), ("=", "=~")].into_iter();

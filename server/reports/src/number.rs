@@ -24,7 +24,7 @@ pub fn grouped(number: u64) -> String {
     out
 }
 
-/// Abbreviates a number, for where there is no room: `1.2k`, `34M`, `0.05`.
+/// Abbreviates a number for a tight space: `1.2k`, `34M`, `0.05`.
 pub fn short(value: f64) -> String {
     let size = value.abs();
     for (unit, suffix) in [(1e12, "T"), (1e9, "G"), (1e6, "M"), (1e3, "k")] {
@@ -53,17 +53,18 @@ pub fn with_unit(value: f64, unit: &str) -> String {
     format!("{}{}{unit}", with_commas(&digits), if unit.is_empty() { "" } else { " " })
 }
 
-/// A number of events per second, without its unit.
+/// Formats a number of events per second, without the unit.
 pub fn rate(per_second: f64) -> String {
     with_commas(&rounded(per_second))
 }
 
-/// With every digit down to the hundredths, and with at least three: `10240.25`, `12.35`, `0.0333`.
+/// Formats a number down to the hundredths, and with at least three significant digits: `10240.25`, `12.35`, `0.0333`.
 pub fn decimal(value: f64) -> String {
     if value.abs() >= 1.0 && value.is_finite() { with_places(value, 2) } else { rounded(value) }
 }
 
-/// With up to three digits and two places, but never rounded to 0 or 100, which would say none or all.
+/// Formats a percentage with up to three digits and two decimal places. More places are added near 0 and 100, since
+/// rounding to these would wrongly say "none" or "all".
 fn percentage(value: f64) -> String {
     let margin = value.abs().min((100.0 - value).abs());
     match margin {
@@ -80,12 +81,12 @@ fn with_commas(number: &str) -> String {
     whole.parse().map_or_else(|_| number.to_owned(), |whole| format!("{sign}{}{fraction}", grouped(whole)))
 }
 
-/// With three significant digits, but every digit before the point: `0.0333`, `12.3`, `12346`.
+/// Formats a number with three significant digits, but keeps every digit before the point: `0.0333`, `12.3`, `12346`.
 pub fn rounded(value: f64) -> String {
     plain(value, 3)
 }
 
-/// With `digits` significant digits and no trailing zeros.
+/// Formats a number with `digits` significant digits and no trailing zeros.
 fn plain(value: f64, digits: usize) -> String {
     if value == 0.0 || !value.is_finite() {
         return if value == 0.0 { "0".to_owned() } else { value.to_string() };
@@ -98,13 +99,13 @@ fn plain(value: f64, digits: usize) -> String {
     with_places(value, places)
 }
 
-/// Without trailing zeros.
+/// Formats a number with up to `places` decimal places and no trailing zeros.
 fn with_places(value: f64, places: usize) -> String {
     let text = format!("{value:.places$}");
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
 }
 
-/// `1536` as `1.5 KiB`.
+/// Formats a size in binary units: `1536` becomes `1.5 KiB`.
 pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let mut size = count as f64;
@@ -128,7 +129,7 @@ pub fn span(seconds: f64) -> String {
     }
 }
 
-/// Seconds as they would be typed, without rounding: `90s`, `5m`, `36h`, `7d`, `1mo`.
+/// Formats seconds as a user would type them, without rounding: `90s`, `5m`, `36h`, `7d`, `1mo`.
 pub fn length(seconds: i64) -> String {
     if seconds == MONTH_SECONDS {
         return MONTH.to_owned();

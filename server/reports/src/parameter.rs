@@ -1,4 +1,12 @@
-//! Parameters: `:name` in SQL, or `$name` in PromQL, becomes a literal. User input is always a single value, never query syntax.
+//! Fills in the parameters of a query: `:name` in SQL, or `$name` in PromQL.
+//!
+//! A parameter becomes a literal, so user input is always a single value and never query syntax:
+//!
+//! | query | value | result |
+//! |---|---|---|
+//! | `user = :name` | the text `o'x` | `user = 'o''x'` |
+//! | `10-:n` | the number -3 | `10-(-3)` |
+//! | `up{job=$job}` | the text `node` | `up{job="node"}` |
 use crate::calendar::Calendar;
 use crate::range::{Range, timestamp};
 
@@ -8,22 +16,23 @@ const BUCKETS: i64 = 100;
 /// The parameter for the name of the reader's time zone.
 pub const TIME_ZONE: &str = "time_zone";
 
-/// What PromQL from Grafana calls the window for a rate, the step, and the length of the time range.
+/// Grafana's PromQL variables for the window of a rate, the step, and the length of the time range.
 pub const OF_GRAFANA: [&str; 3] = [RATE_INTERVAL, INTERVAL, RANGE];
 pub(crate) const RATE_INTERVAL: &str = "__rate_interval";
 pub(crate) const INTERVAL: &str = "__interval";
 const RANGE: &str = "__range";
-/// The longest time between samples that a rate allows for, in seconds: OpenTelemetry's and Prometheus's default.
+/// The longest time between samples that a rate allows for, in seconds. This is the default interval of both
+/// OpenTelemetry and Prometheus.
 const SAMPLE_SECONDS: i64 = 60;
 
-/// A value in SQL.
+/// The value of a parameter.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
-    /// A string.
+    /// A string, which is quoted and escaped in the query.
     Text(String),
-    /// A number.
+    /// A number. A whole number is written without a decimal point.
     Number(f64),
-    /// A boolean.
+    /// A boolean. PromQL has no booleans, and gets 1 or 0.
     Boolean(bool),
     /// A time, µs since 1970 UTC.
     Time(i64),
@@ -32,7 +41,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// As a literal.
+    /// Returns the value as an SQL literal.
     fn literal(&self) -> String {
         match self {
             Value::Text(text) => metlog_model::sql::string(text),
@@ -44,19 +53,20 @@ impl Value {
         }
     }
 
-    /// As a literal that means the same next to any operator: `10-:n` must not begin a comment.
+    /// Returns an SQL literal that is safe next to any operator. A negative number gets parentheses, or `10-:n` would
+    /// begin a comment.
     fn operand(&self) -> String {
         let literal = self.literal();
         if literal.starts_with('-') { format!("({literal})") } else { literal }
     }
 
-    /// As a literal in PromQL, or as part of a string there.
+    /// Returns the value as a PromQL literal, or as part of a PromQL string if `is_in_string`.
     pub(crate) fn promql(&self, is_in_string: bool) -> String {
         match self {
             Value::Text(text) if is_in_string => {
                 let escape = |(at, c): (usize, char)| match c {
                     '\\' => "\\\\".to_owned(),
-                    // The other parameters are filled in later.
+                    // A `$` that could begin a parameter is escaped, since a later pass fills in other parameters.
                     '$' if reference_length(&text.as_bytes()[at + 1..]) == 0 => c.to_string(),
                     '$' | '"' | '\'' | '\n' => format!("\\x{:02x}", u32::from(c)),
                     _ => c.to_string(),
@@ -82,7 +92,7 @@ pub fn of_range(range: &Range) -> Vec<(String, Value)> {
     ]
 }
 
-/// The parameter [`TIME_ZONE`].
+/// Returns the name and value of the parameter [`TIME_ZONE`].
 pub fn time_zone(calendar: Calendar) -> (String, Value) {
     (TIME_ZONE.to_owned(), Value::Text(calendar.name()))
 }
@@ -97,7 +107,8 @@ pub fn bucket_seconds(range: &Range) -> i64 {
 pub struct Filled {
     /// The SQL to run.
     pub sql: String,
-    /// The start and end byte offsets of each literal in `sql`, and of its parameter in the original.
+    /// For each literal, the start and end byte offsets in `sql`, followed by the offsets of the parameter in the
+    /// original.
     places: Vec<[usize; 4]>,
     pub(crate) written: String,
 }
@@ -126,7 +137,7 @@ fn offset(text: &str, line: u64, column: u64) -> usize {
     line_start + rest.char_indices().nth(column.saturating_sub(1) as usize).map_or(rest.len(), |(at, _)| at)
 }
 
-/// The names of the parameters in a query, each once, in order.
+/// Returns the names of the parameters in SQL, in order and without duplicates.
 pub fn names(sql: &str) -> Vec<&str> {
     distinct(sql, found(sql))
 }
@@ -135,7 +146,7 @@ pub(crate) fn promql_names(text: &str) -> Vec<&str> {
     distinct(text, found_in_promql(text))
 }
 
-/// Where a parameter is: its start (the colon or dollar sign), its end, and whether it is inside a string.
+/// A parameter's position: the offset of the colon or dollar sign, the end offset, and whether it is inside a string.
 pub(crate) type Place = (usize, usize, bool);
 
 fn distinct(text: &str, places: Vec<Place>) -> Vec<&str> {
@@ -148,7 +159,8 @@ fn distinct(text: &str, places: Vec<Place>) -> Vec<&str> {
     names
 }
 
-/// A parameter's name. Several values are always a regular expression, so Grafana's formats for that change nothing.
+/// Returns a parameter's name. Grafana's suffixes `:regex` and `:pipe` are dropped, since several values always become
+/// a regular expression.
 pub(crate) fn name_at(text: &str, (begin, end, _): Place) -> &str {
     let name = text[begin + 1..end].trim_matches(['{', '}']);
     name.strip_suffix(":regex").or(name.strip_suffix(":pipe")).unwrap_or(name)
@@ -176,7 +188,8 @@ pub(crate) fn fill_promql(text: &str, values: &[(String, Value)]) -> Filled {
 
 fn of_grafana(name: &str, values: &[(String, Value)]) -> Option<Value> {
     let seconds = match (name, ["bucket", "from", "to"].map(|name| value_of(values, name))) {
-        // Windows overlap by a sample, so no increase falls between two steps, and each has several samples.
+        // Windows overlap by one sample, so that no increase falls between two steps. Each window also spans several
+        // samples.
         (RATE_INTERVAL, [Some(Value::Seconds(step)), ..]) => (step + SAMPLE_SECONDS).max(4 * SAMPLE_SECONDS),
         (INTERVAL, [Some(Value::Seconds(step)), ..]) => *step,
         (RANGE, [_, Some(Value::Time(from)), Some(Value::Time(to))]) => ((to - from) / 1_000_000).max(1),
@@ -185,18 +198,18 @@ fn of_grafana(name: &str, values: &[(String, Value)]) -> Option<Value> {
     Some(Value::Seconds(seconds))
 }
 
-/// Several values as what `in (…)` takes in SQL.
+/// Formats several values as the list for SQL's `in (…)`.
 pub(crate) fn sql_list(values: &[Value]) -> String {
     if values.is_empty() { "null".to_owned() } else { values.iter().map(Value::operand).collect::<Vec<_>>().join(", ") }
 }
 
-/// Several values as the regular expression that `=~` takes in PromQL.
+/// Formats several values as a regular expression for PromQL's `=~`.
 pub(crate) fn promql_list(values: &[Value]) -> Value {
     let escaped = values.iter().map(|value| match value {
         Value::Text(text) => regex::escape(text),
         other => regex::escape(&other.literal()),
     });
-    // No text has a character before its start.
+    // An empty list must match nothing. `.^` never matches, since no text has a character before its start.
     Value::Text(if values.is_empty() { ".^".to_owned() } else { escaped.collect::<Vec<_>>().join("|") })
 }
 
@@ -215,7 +228,7 @@ fn substitute(sql: &str, places: Vec<Place>, write: impl Fn(&str, bool) -> Optio
     filled
 }
 
-/// The parameters in SQL, skipping strings, quoted names, comments and `::type`.
+/// Finds the parameters in SQL, skipping strings, quoted names, comments and `::type`.
 pub(crate) fn found(sql: &str) -> Vec<Place> {
     let bytes = sql.as_bytes();
     let mut found = Vec::new();
@@ -247,28 +260,29 @@ pub(crate) fn found(sql: &str) -> Vec<Place> {
     found
 }
 
-/// The length of the name that a text begins with.
+/// Returns the length of the parameter name at the start of `text`, or 0 if there is none.
 fn name_length(text: &[u8]) -> usize {
     let length = text.iter().take_while(|byte| byte.is_ascii_alphanumeric() || **byte == b'_').count();
     let is_of_grafana = OF_GRAFANA.iter().any(|name| name.as_bytes() == &text[..length]);
     if is_of_grafana || text.first().is_some_and(u8::is_ascii_alphabetic) { length } else { 0 }
 }
 
-/// The length of what names a parameter after a dollar sign: `name`, `{name}` or `{name:format}`.
+/// Returns the length of the reference after a dollar sign: `name`, `{name}` or `{name:format}`. Returns 0 if there is
+/// none.
 fn reference_length(text: &[u8]) -> usize {
     let Some(inner) = text.strip_prefix(b"{").filter(|inner| name_length(inner) > 0) else { return name_length(text) };
     let length = inner.iter().take_while(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b':')).count();
     if inner.get(length) == Some(&b'}') { length + 2 } else { 0 }
 }
 
-/// The parameters in PromQL. As in Grafana, a matcher's string may hold one; in other strings, `$name` belongs to
-/// `label_replace`.
+/// Finds the parameters in PromQL. As in Grafana, a label matcher's string may hold a parameter. In other strings,
+/// `$name` is left alone, since `label_replace` uses that syntax.
 pub(crate) fn found_in_promql(text: &str) -> Vec<Place> {
     let bytes = text.as_bytes();
     let mut found = Vec::new();
     let mut at = 0;
     let mut is_in_braces = false;
-    // What ends the string or comment that `at` is in.
+    // The byte that ends the string or comment around `at`, if there is one.
     let mut closing = None;
     while let Some(&byte) = bytes.get(at) {
         let is_in_string = matches!(closing, Some(b'"' | b'\''));

@@ -1,7 +1,13 @@
-//! The previous period: the time range that another is compared with.
+//! Finds the previous period, with which a time range is compared.
 //!
-//! A range of the calendar goes back by its days, weeks or months, so that this morning meets yesterday morning. Any
-//! other range goes back by its length.
+//! A calendar range goes back by whole days, weeks or months, so that this morning is compared with yesterday morning.
+//! Any other range goes back by its own length. For example, on a Tuesday at 10:00:
+//!
+//! | range | previous period |
+//! |---|---|
+//! | today | Monday from 00:00 to 10:00 |
+//! | this week | last week from Monday 00:00 to Tuesday 10:00 |
+//! | the last 3 hours | today from 04:00 to 07:00 |
 use crate::calendar::{Calendar, DAY_SECONDS, MONTH_SECONDS, is_whole_days};
 use crate::range::{Micros, Range, is_relative, named};
 use chrono::NaiveDate;
@@ -29,7 +35,7 @@ impl Distance {
     }
 }
 
-/// The way from a time range back to its previous period.
+/// The offset from a time range back to its previous period.
 #[derive(Debug, Clone, Copy)]
 pub struct Shift {
     calendar: Calendar,
@@ -40,7 +46,7 @@ pub struct Shift {
 }
 
 impl Shift {
-    /// For a range that is read at `now`, by someone with this calendar.
+    /// Computes the shift for a range that is read at `now`, in the reader's calendar.
     pub fn new(range: &Range, calendar: Calendar, now: Micros) -> Shift {
         let distance = match unit_of(range, calendar) {
             Some(seconds) => {
@@ -53,7 +59,7 @@ impl Shift {
         Shift { length: range.start - shift.earlier(range.start), ..shift }
     }
 
-    /// The shift for a chart over time, which is by whole buckets, so that both periods cut theirs alike.
+    /// Rounds the shift up to whole buckets, so that a chart over time cuts both periods into buckets alike.
     #[must_use]
     pub fn in_buckets(self, seconds: i64) -> Shift {
         let keeps_buckets = match self.distance {
@@ -70,31 +76,34 @@ impl Shift {
             Distance::Days(days) => self.calendar.days_before(at, days),
             Distance::Months(months) => self.calendar.months_before(at, months),
         };
-        // SQL has no times long before 1970.
+        // Stop at 1970, since SQL cannot represent times long before that.
         found.unwrap_or(at).max(at.min(0))
     }
 
-    /// The previous period of a range. A day that is not over is compared with as much of the earlier one.
+    /// Returns the previous period of `range`. A day that is not over is compared with the same part of the earlier
+    /// day.
     pub fn period(self, range: &Range) -> Range {
         let is_running = !matches!(self.distance, Distance::Micros(_)) && range.start < self.now;
         let end = if is_running { range.end.min(self.now) } else { range.end };
         Range::from_instants(self.earlier(range.start), self.earlier(end))
     }
 
-    /// The start of the bucket that the one at `start` is compared with; `None` for a day that the earlier month lacks.
+    /// Returns the start of the bucket with which the bucket at `start` is compared. Returns `None` for a day that the
+    /// earlier month lacks.
     pub fn bucket(self, seconds: i64, start: Micros) -> Option<Micros> {
         let earlier = self.earlier(start);
         let day_of_month = |at: Micros| self.calendar.date(at).rsplit('-').next().map(str::to_owned);
         if matches!(self.distance, Distance::Months(_)) && day_of_month(earlier) != day_of_month(start) {
             return None;
         }
-        // After a change of clocks, an exact distance ends up to an hour beside the start of a long bucket.
+        // After a change of clocks, an exact distance can miss the start of a long bucket by an hour, so aim at the
+        // bucket's middle.
         let is_exact = matches!(self.distance, Distance::Micros(_));
         Some(self.calendar.start(seconds, earlier + if is_exact { seconds * SECOND / 2 } else { 0 }))
     }
 }
 
-/// The seconds of the unit of the calendar that a range is counted in, if there is one.
+/// Returns the length in seconds of the calendar unit in which a range is counted, or `None` for any other range.
 fn unit_of(range: &Range, calendar: Calendar) -> Option<i64> {
     if let Some((seconds, _)) = named(&range.from) {
         return Some(seconds);

@@ -1,4 +1,4 @@
-//! A view's time range, as typed in its URL: relative or absolute.
+//! Parses a view's time range from the URL. Each end is either relative, such as `-1h`, or absolute.
 use crate::calendar::{Calendar, DAY_SECONDS, MONTH_SECONDS, WEEK_SECONDS};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime};
 use metlog_model::duration::millis;
@@ -25,7 +25,7 @@ pub const CALENDAR: [(&str, &str, &str); 6] = [
     ("last month", "this month", "Last month"),
 ];
 
-/// The words for the start of a unit of the calendar, with the unit's seconds and how many units ago that is.
+/// The words for the start of a calendar unit, as `(word, the unit's seconds, how many units ago)`.
 const NAMED: [(&str, i64, i64); 6] = [
     ("today", DAY_SECONDS, 0),
     ("yesterday", DAY_SECONDS, 1),
@@ -38,7 +38,7 @@ const NAMED: [(&str, i64, i64); 6] = [
 /// The default start of a view's range.
 pub const FROM: &str = "-1h";
 
-/// µs since 1970 UTC.
+/// A time in µs since 1970 UTC, or a length of time.
 pub type Micros = i64;
 
 const SECOND: i64 = 1_000_000;
@@ -54,7 +54,7 @@ pub enum Zone {
 }
 
 impl Zone {
-    /// Its name in URLs.
+    /// Returns the value that selects this zone in a URL.
     pub const fn name(self) -> &'static str {
         match self {
             Zone::Utc => "utc",
@@ -66,26 +66,26 @@ impl Zone {
 /// A time range, as typed and as currently resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Range {
-    /// As typed: `-1h`.
+    /// The start as it was typed, such as `-1h`.
     pub from: String,
-    /// As typed: `now`.
+    /// The end as it was typed, such as `now`.
     pub to: String,
-    /// Inclusive.
+    /// The resolved start, which is inclusive.
     pub start: Micros,
-    /// Exclusive.
+    /// The resolved end, which is exclusive.
     pub end: Micros,
 }
 
-/// Why a range cannot be read. It holds what was typed.
+/// Why a range cannot be parsed. Each variant holds the text that was typed.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidRange {
-    /// Its start is no time.
+    /// The start is not a valid time.
     #[error("from: {}", unreadable(.0))]
     From(String),
-    /// Its end is no time.
+    /// The end is not a valid time.
     #[error("to: {}", unreadable(.0))]
     To(String),
-    /// It does not begin before it ends.
+    /// The start is not before the end.
     #[error("from ({0}) is not before to ({1})")]
     Empty(String, String),
 }
@@ -99,10 +99,10 @@ impl Range {
         Range::read_in(Calendar::default(), from, to, now).map_err(|error| error.to_string())
     }
 
-    /// Like [`Range::read`], with days and times of day in a zone.
+    /// Like [`Range::read`], with dates and times of day in the zone of `calendar`.
     ///
     /// # Errors
-    /// [`InvalidRange`].
+    /// If either end is not a valid time, or the start is not before the end.
     pub fn read_in(calendar: Calendar, from: &str, to: &str, now: Micros) -> Result<Range, InvalidRange> {
         let start = moment_in(calendar, from, now).ok_or_else(|| InvalidRange::From(from.to_owned()))?;
         let end = moment_in(calendar, to, now).ok_or_else(|| InvalidRange::To(to.to_owned()))?;
@@ -112,7 +112,7 @@ impl Range {
         Ok(Range { from: from.to_owned(), to: to.to_owned(), start, end })
     }
 
-    /// The default range.
+    /// Returns the default range, which is the last hour.
     pub fn usual(now: Micros) -> Range {
         Range { from: FROM.to_owned(), to: "now".to_owned(), start: now - 3_600 * SECOND, end: now }
     }
@@ -122,7 +122,7 @@ impl Range {
         Range { from: crate::number::iso(start), to: crate::number::iso(end), start, end }
     }
 
-    /// Its label: `Last 14 days`, `Yesterday`, or its two bounds.
+    /// Returns a label for the range: `Last 14 days`, `Yesterday`, or the two bounds.
     pub fn title(&self) -> String {
         if let Some((.., label)) = CALENDAR.iter().find(|(from, to, _)| *from == self.from && *to == self.to) {
             return (*label).to_owned();
@@ -151,7 +151,8 @@ impl Range {
         Calendar::default().starts(seconds, self.start..self.end)
     }
 
-    /// The SQL condition on a table column. It also filters partitions, to avoid listing the others.
+    /// Returns the SQL condition that `column` lies in the range. The condition also prunes partitions, so that the
+    /// others need not be listed.
     pub fn condition(&self, column: &str) -> String {
         format!("{column} >= {} and {column} < {}", timestamp(self.start), timestamp(self.end))
     }
@@ -171,7 +172,7 @@ pub fn moment(typed: &str, now: Micros) -> Result<Micros, String> {
     moment_in(Calendar::default(), typed, now).ok_or_else(|| unreadable(typed))
 }
 
-/// Like [`moment`], with days and times of day in a zone.
+/// Like [`moment`], with dates and times of day in the zone of `calendar`.
 pub fn moment_in(calendar: Calendar, typed: &str, now: Micros) -> Option<Micros> {
     let text = typed.trim();
     let lower = text.to_ascii_lowercase();
@@ -184,7 +185,7 @@ pub fn moment_in(calendar: Calendar, typed: &str, now: Micros) -> Option<Micros>
     }
 }
 
-/// For a word such as `last week`: the seconds of its unit, and how many units ago it began.
+/// Parses a word such as `last week` into the unit's length in seconds, and how many units ago the period began.
 pub(crate) fn named(typed: &str) -> Option<(i64, i64)> {
     let found = NAMED.iter().find(|(word, ..)| word.eq_ignore_ascii_case(typed.trim()));
     found.map(|&(_, seconds, back)| (seconds, back))
@@ -195,7 +196,8 @@ pub(crate) fn is_relative(typed: &str) -> bool {
     typed.trim_start_matches("now").starts_with('-')
 }
 
-/// The length of a range that begins at `from`, if that is the same at all times. `last week` counts as one week.
+/// Returns the length of a range from `from` to now, if that length does not depend on the current time. `last week`
+/// counts as one week.
 pub(crate) fn usual_length(from: &str) -> Option<Micros> {
     let length = match named(from) {
         Some((seconds, back)) => back * seconds * SECOND,
@@ -204,7 +206,7 @@ pub(crate) fn usual_length(from: &str) -> Option<Micros> {
     (length > 0).then_some(length)
 }
 
-/// `14d` as `14 days`.
+/// Spells out a length: `14d` becomes `14 days`.
 fn in_words(length: &str) -> Option<String> {
     let units = [('s', "second"), ('m', "minute"), ('h', "hour"), ('d', "day"), ('w', "week")];
     let (count, noun) = units.into_iter().find_map(|(sign, noun)| Some((length.strip_suffix(sign)?, noun)))?;
@@ -218,7 +220,7 @@ fn unreadable(typed: &str) -> String {
     )
 }
 
-/// `-1h`, `-1h30m`, or nothing.
+/// Adds an offset such as `-1h` or `-1h30m` to `now`. An empty offset means `now`.
 fn relative(offset: &str, now: Micros) -> Option<Micros> {
     let offset = offset.trim();
     if offset.is_empty() {
@@ -313,7 +315,7 @@ mod tests {
             ("America/Los_Angeles", "2025-11-01", "2025-11-04", [1_440, 1_500]),
             // The second day has no midnight.
             ("America/Santiago", "2025-09-06", "2025-09-09", [1_440, 1_380]),
-            // The second day has two.
+            // The second day has two midnights.
             ("America/Havana", "2025-11-01", "2025-11-04", [1_440, 1_500]),
             ("Australia/Lord_Howe", "2025-10-04", "2025-10-07", [1_440, 1_410]),
         ] {

@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::path::Path;
 
-/// `None` if the file is missing or unreadable. A corrupt one is kept alongside.
+/// Reads the state, or returns `None` if the file is missing or unreadable. A corrupt file is renamed to `.unreadable`.
 pub fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {
     let text = match std::fs::read(file) {
         Ok(text) => text,
@@ -27,7 +27,7 @@ pub fn write(file: &Path, state: &impl Serialize) -> std::io::Result<()> {
     write_bytes(file, &serde_json::to_vec(state)?)
 }
 
-/// The same for a state that is already serialised.
+/// Like [`write()`], for a state that is already serialised.
 pub fn write_bytes(file: &Path, text: &[u8]) -> std::io::Result<()> {
     // A server without a listener has no data directory yet.
     if let Some(directory) = file.parent() {

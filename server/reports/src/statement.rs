@@ -1,4 +1,4 @@
-//! A query as a user wrote it, in SQL or PromQL, and what a worker is sent for it.
+//! A query in SQL or PromQL, from the text that a user wrote to the request that is sent to a query worker.
 use crate::calendar::Calendar;
 use crate::exceptions::{self, Run};
 use crate::parameter::{self, Filled, Value, of_range};
@@ -12,14 +12,14 @@ use std::sync::Arc;
 /// The language of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Language {
-    /// Its parameters are written `:name`.
+    /// SQL, in which parameters are written `:name`.
     Sql,
-    /// Its parameters are written `$name`.
+    /// PromQL, in which parameters are written `$name`.
     Promql,
 }
 
 impl Language {
-    /// The key of such a query in a file or URL.
+    /// Returns the key under which a file or URL holds a query in this language.
     pub const fn key(self) -> &'static str {
         match self {
             Language::Sql => "sql",
@@ -27,7 +27,7 @@ impl Language {
         }
     }
 
-    /// Its name for readers.
+    /// Returns the language's name for display.
     pub const fn title(self) -> &'static str {
         match self {
             Language::Sql => "SQL",
@@ -35,7 +35,7 @@ impl Language {
         }
     }
 
-    /// What precedes a parameter's name.
+    /// Returns the character that precedes a parameter's name.
     pub const fn sigil(self) -> char {
         match self {
             Language::Sql => ':',
@@ -43,7 +43,7 @@ impl Language {
         }
     }
 
-    /// The names of the parameters in a query, each once, in order.
+    /// Returns the names of the parameters in a query, in order and without duplicates.
     pub fn names(self, text: &str) -> Vec<&str> {
         match self {
             Language::Sql => parameter::names(text),
@@ -55,24 +55,24 @@ impl Language {
 /// A query that may still have parameters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Statement {
-    /// Its language.
+    /// Whether the text is SQL or PromQL.
     pub language: Language,
-    /// Its text.
+    /// The query's text, which may contain parameters.
     pub text: String,
 }
 
 impl Statement {
-    /// As a parameter of a URL.
+    /// Returns the key and value that represent the query in a URL.
     pub fn pair(&self) -> (&'static str, &str) {
         (self.language.key(), &self.text)
     }
 
-    /// The same query, with those parameters filled in that have a value.
+    /// Returns the query with `values` filled in. Other parameters stay as they are.
     pub fn with(&self, values: &[(String, Value)]) -> Statement {
         Statement { language: self.language, text: self.fill(values).sql }
     }
 
-    /// This query, with those parameters filled in that have a list of values.
+    /// Returns the query with `lists` filled in. Other parameters stay as they are.
     pub fn with_lists(&self, lists: &[(String, Vec<Value>)]) -> Statement {
         if self.language == Language::Promql {
             return self
@@ -89,8 +89,8 @@ impl Statement {
         }
     }
 
-    /// For a time range. PromQL is evaluated once for each bucket, counted back from the end so that the latest samples
-    /// show.
+    /// Prepares the query for a time range. PromQL is evaluated once for each bucket. The steps are counted back from
+    /// the end of the range, so that the latest samples show.
     pub fn over(&self, range: &Range) -> Prepared {
         let end = range.end / 1_000;
         let step = parameter::bucket_seconds(range) * 1_000;
@@ -111,12 +111,12 @@ impl Statement {
 /// A query for one time range.
 #[derive(Debug, Clone)]
 pub struct Prepared {
-    /// Its text, in either language.
+    /// The text with the time range filled in, in either language.
     pub filled: Filled,
-    /// `None` for SQL.
+    /// The times at which PromQL is evaluated. `None` for SQL.
     pub(crate) timing: Option<Result<Timing, Error>>,
     pub(crate) range: Range,
-    /// For an alert rule, the queries of the rules that were due with it.
+    /// For an alert rule, the round that the query shares with the other rules that were due at the same time.
     pub(crate) round: Option<Arc<Round>>,
     pub(crate) as_of: Option<AsOf>,
 }
@@ -130,11 +130,11 @@ impl Prepared {
         Prepared { filled: Statement { language, text: self.filled.written.clone() }.fill(&values), ..self.clone() }
     }
 
-    /// The query with its table of new exceptions, if it names that. `run` has the permissions that it will run with.
-    /// For an alert, the exceptions of rows that have arrived late since `backlogs_since` are new too.
+    /// Fills in the table `:new_exceptions` if the query uses it. `run` must have the same permissions as the query.
+    /// For an alert, exceptions in rows that have arrived late since `backlogs_since` count as new too.
     ///
     /// # Errors
-    /// If they cannot be read.
+    /// If the exceptions cannot be read.
     #[boxed]
     pub async fn with_exceptions<'r>(
         &self,
@@ -158,12 +158,12 @@ impl Prepared {
         Prepared { filled, timing, range, round: None, as_of: None }
     }
 
-    /// Other SQL, which has no parameters.
+    /// Returns a query with the same settings and different SQL, which must have no parameters.
     pub(crate) fn with_sql(&self, sql: &str) -> Prepared {
         Prepared { filled: parameter::fill(sql, &[]), timing: None, ..self.clone() }
     }
 
-    /// `make` is [`Query::batches`] or [`Query::streamed`].
+    /// Builds the request for a query worker. `make` is [`Query::batches`] or [`Query::streamed`].
     ///
     /// # Errors
     /// If PromQL cannot be evaluated for the time range.

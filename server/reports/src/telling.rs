@@ -1,8 +1,8 @@
-//! Which of a message's fields say most about it, for a row in the web UI and a line of `metlog tail`.
+//! Picks the most informative fields of a message, for a row in the web UI and a line of `metlog tail`.
 
 /// Maximum fields of one message.
 const FIELDS_MAX: usize = 6;
-/// A longer value would crowd out the others.
+/// The longest value that is shown. A longer value would crowd out the other fields.
 const VALUE_BYTES_MAX: usize = 80;
 /// The last parts of the keys that describe a request, in the order in which they are shown.
 const OF_REQUEST: [&[&str]; 4] = [
@@ -22,7 +22,7 @@ fn last_part(key: &str) -> &str {
     key.rsplit('.').next().unwrap_or(key)
 }
 
-/// A message's type, unless it is only what every log record or line of a file gets.
+/// Returns a message's type, unless the type is just the default that every log record or line of a file gets.
 pub fn kind(of_message: &str) -> Option<&str> {
     Some(of_message).filter(|kind| !matches!(*kind, "" | "log" | "line"))
 }
@@ -32,7 +32,8 @@ pub fn is_status(key: &str, value: &str) -> bool {
     STATUS.contains(&last_part(key)) && value.parse().is_ok_and(|code: u16| (100..600).contains(&code))
 }
 
-/// A request's method, path, status and duration, and then other short fields that the payload does not repeat.
+/// Returns the fields to show: a request's method, path, status and duration, and then other short fields whose values
+/// the payload does not repeat.
 pub fn fields<'m>(payload: &str, all: impl Iterator<Item = (&'m str, &'m str)>) -> Vec<(&'m str, &'m str)> {
     let is_routine = |key: &str| {
         let first = key.split(['.', '[', '#']).next();
@@ -41,7 +42,7 @@ pub fn fields<'m>(payload: &str, all: impl Iterator<Item = (&'m str, &'m str)>) 
     };
     let is_short =
         |value: &str| value.len() <= VALUE_BYTES_MAX && !value.contains('\n') && !value.starts_with(['{', '[']);
-    // A number or a short word may be in the payload by chance.
+    // A very short value is kept even if the payload contains it, since that may be chance.
     let is_news = |value: &str| !matches!(value, "" | "-") && (value.len() < 4 || !payload.contains(value));
     let mut telling: Vec<_> = all.filter(|(key, value)| !is_routine(key) && is_short(value)).collect();
     let rank = |key: &str| OF_REQUEST.iter().position(|names| names.contains(&last_part(key))).unwrap_or(usize::MAX);

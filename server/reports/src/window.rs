@@ -1,17 +1,30 @@
-//! Which windows of `metrics` belong to a time range: those that it overlaps. A row's `timestamp` is its window's end.
+//! Writes the SQL that selects the windows of `metrics` for a time range.
+//!
+//! A row's `timestamp` is the end of its window, and a window belongs to every range that it overlaps. For a range from
+//! 10:00:05 to 10:00:25, and windows of ten seconds:
+//!
+//! | `timestamp` | window starts at | selected |
+//! |---|---|---|
+//! | 10:00:00 | 09:59:50 | no |
+//! | 10:00:10 | 10:00:00 | yes |
+//! | 10:00:30 | 10:00:20 | yes, although the timestamp is after the range |
+//! | 10:00:40 | 10:00:30 | no |
 use crate::parameter::{fill, of_range};
 use crate::range::{Micros, Range, timestamp};
 use metlog_model::time::{HOUR, MINUTE};
 
-/// How long after a range its windows may end, as an SQL interval and in µs. Without a bound, all later objects would be
-/// read.
+/// How long after a range an overlapping window may end, as an SQL interval and in µs. Without this bound, all later
+/// objects would be read.
 const LATE: (&str, Micros) = ("1 hour", HOUR);
-/// From this length on, [`Windows::new`] rounds a range up to a whole minute instead.
+/// For a range of at least this length, [`Windows::new`] rounds the end up to a whole minute instead of testing for
+/// overlap.
 const LONG: Micros = 24 * HOUR;
 /// The windows that end in the time range.
 const PLAIN: &str = "timestamp > :from and timestamp <= :to";
 
-/// A value with its own timestamp has a window without length. The oldest rows do not say when theirs started. Only
+/// Returns the SQL condition that a window overlaps the time from `start` to `end`.
+///
+/// A value with its own timestamp has a window of length 0, and rows in the oldest format have no `window_start`. Only
 /// bare columns are compared with the times, so that the engine can use one plan for every range.
 fn overlaps(start: &str, end: &str) -> String {
     let has_begun = format!("window_start < {end} or (window_start is null and timestamp <= {end})");
@@ -24,7 +37,7 @@ pub fn of_parameters(period: usize) -> String {
     format!("timestamp >= :from and timestamp {end}\n  and {}", overlaps(":from", ":to"))
 }
 
-/// The condition for those windows of a range that end from `first` until before `last`.
+/// Returns the condition for the windows that overlap `range`, and end at `first` or later but before `last`.
 fn ending(range: &Range, first: Micros, last: Micros) -> String {
     format!("{} and {}", between(first, last), overlaps(&timestamp(range.start), &timestamp(range.end)))
 }
@@ -37,13 +50,14 @@ fn between(first: Micros, last: Micros) -> String {
 #[derive(Debug, Clone)]
 pub(crate) struct Windows {
     pub(crate) condition: String,
-    /// The SQL for the present, if the range reaches it. Later windows have yet to arrive.
+    /// The SQL for the current time, if the range reaches the present. Later windows have not arrived yet.
     present: Option<&'static str>,
 }
 
 impl Windows {
-    /// Rollups do not know their rows' windows and serve only plain ranges, so the condition is plain where little or
-    /// nothing is left out by that.
+    /// Chooses the condition for a range that is read at `now`. Rollups do not record their rows' windows, and can only
+    /// serve a plain range of timestamps. The plain condition is therefore used wherever it leaves out little or
+    /// nothing.
     pub(crate) fn new(range: &Range, now: Micros) -> Windows {
         if range.end >= now {
             let present = if range.end == now { ":to" } else { "now()" };
@@ -62,8 +76,9 @@ impl Windows {
         Windows { condition: PLAIN.to_owned(), present: Some(":to") }
     }
 
-    /// The SQL for the seconds that the windows cover, of the range or of a bucket with this start and end. It reads
-    /// the column `window_seconds`. A bucket that is still open gets null, since its last window is missing.
+    /// Returns the SQL for the seconds that the windows cover, either in the whole range or in a `bucket` with this
+    /// start and end. The SQL reads the column `window_seconds`. An open bucket gets null, since its last window is
+    /// missing.
     pub(crate) fn seconds_covered(&self, bucket: Option<[&str; 2]>) -> String {
         let epoch = |time: &str| format!("extract(epoch from {time})");
         // Windows end at multiples of their length.
@@ -86,14 +101,16 @@ impl Windows {
     }
 }
 
-/// One condition for the windows of a range.
+/// Returns one SQL condition for the windows of a range, with the times filled in.
 pub fn overlapping(range: &Range, now: Micros) -> String {
     fill(&Windows::new(range, now).condition, &of_range(range)).sql
 }
 
-/// The union of a query over parts of each range, with the range's position as the column `period`. `select` is given
-/// the condition on time. The whole hours within a range are a part of their own, which rollups can serve. A window that
-/// overlaps the first range and the one before it counts only for the first.
+/// Returns the union of a query over the parts of each range, with the range's index as the column `period`. `select`
+/// writes the query, given the condition on time.
+///
+/// The whole hours within a range form a separate part, which rollups can serve. A window that overlaps both the first
+/// range and the preceding one counts only for the first range.
 pub fn over(ranges: &[Range], select: impl Fn(&str) -> String) -> String {
     let mut queries = Vec::new();
     for (period, range) in ranges.iter().enumerate() {

@@ -20,22 +20,23 @@ const TIME_MAX: Micros = 366 * 86_400 * SECOND;
 /// The default span from `:from` to `:to`.
 const WINDOW: Micros = 3_600 * SECOND;
 
-/// All that a report says about its alert. Programs build a [`Rule`] with a literal, so a rule cannot get new fields.
+/// Everything that a report says about its alert. Other programs build a [`Rule`] with a struct literal, so new
+/// settings go here and not into `Rule`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Definition {
-    /// What is evaluated.
+    /// The query, the threshold and the timing.
     pub rule: Rule,
     /// What a notification says besides the value.
     pub details: Details,
-    /// The names in `alert.receiver`.
+    /// The names of the receivers to notify, from `alert.receiver`.
     pub receivers: Vec<String>,
 }
 
 impl Rule {
-    /// The rule in a report's text; `None` if the report has no `[alert]`.
+    /// Parses the rule in a report's text. Returns `None` if the report has no `[alert]`.
     ///
     /// # Errors
-    /// [`RuleError`].
+    /// If a problem in the text keeps the rule from being evaluated.
     pub fn read(name: &str, text: &str) -> Result<Option<Rule>, RuleError> {
         let definition = Definition::read(name, text).map_err(|problems| RuleError::from_problems(name, &problems))?;
         Ok(definition.map(|definition| definition.rule))
@@ -43,7 +44,7 @@ impl Rule {
 }
 
 impl Definition {
-    /// The alert in a report's text; `None` if the report has no `[alert]`.
+    /// Parses the alert in a report's text. Returns `None` if the report has no `[alert]`.
     ///
     /// # Errors
     /// The problems that keep the rule from being evaluated.
@@ -54,7 +55,7 @@ impl Definition {
         }
         let report = Report::from_document(name, text, &document);
         let problems = document.take_problems();
-        // A mistake that only spoils the report's page, such as a missing title, must not silence its alert.
+        // A mistake that only spoils the report's page, such as a missing title, must not silence the alert.
         let Some(report) = report else { return Err(problems) };
         let definition = Definition::from_report(&report, &mut document.root());
         let problems = document.take_problems();
@@ -63,7 +64,7 @@ impl Definition {
 
     fn from_report(report: &Report, root: &mut Section<'_>) -> Definition {
         let mut alert = root.section("alert");
-        // As in Prometheus, an expression is a condition by itself.
+        // A PromQL expression needs no threshold. As in Prometheus, every series in the result is then an alert.
         if report.query.language == Language::Sql || report.description.is_some() {
             alert.require("threshold");
         }
@@ -96,7 +97,7 @@ impl Definition {
         if rule.every < SECOND {
             alert.problem("every", "must be at least 1s");
         }
-        // A threshold is chosen for the buckets that the report opens with.
+        // Users choose a threshold for the buckets that the report opens with, so the rule uses the same bucket length.
         if statement.language.names(&statement.text).iter().any(|name| [BUCKET, INTERVAL, RATE_INTERVAL].contains(name))
         {
             let range = Range { from: String::new(), to: String::new(), start: 0, end: shown };
@@ -116,13 +117,13 @@ impl Definition {
 
 type Named<T> = Vec<(String, T)>;
 
-/// The defaults of the parameters that take one value, and of those that take several.
+/// Returns the default values of the single-valued parameters, and of the multi-valued parameters.
 fn default_values(report: &Report, root: &Section<'_>) -> (Named<Literal>, Named<Vec<Literal>>) {
     let mut single = Vec::new();
     let mut lists = Vec::new();
     for parameter in &report.parameters {
         let name = parameter.name.clone();
-        // The choices of a query differ by reader and time range, so a rule cannot take them.
+        // Choices that come from a query differ by reader and time range, so a rule cannot default to them.
         if parameter.query.is_some() && parameter.alert_values.is_empty() {
             root.problem(
                 "parameters",
@@ -157,7 +158,7 @@ fn label(name: &str, text: &str) -> Result<(String, String), ValueError> {
     Ok((name.to_owned(), text.to_owned()))
 }
 
-/// `"> 5"`, `"any"`, or a number that must not be exceeded.
+/// Parses a threshold: a comparison such as `"> 5"`, `"any"`, or a plain number that must not be exceeded.
 fn threshold(value: &DeValue<'_>) -> Result<(Comparison, f64), ValueError> {
     let text = scalar(value).unwrap_or_default();
     let text = text.trim();
@@ -172,7 +173,7 @@ fn threshold(value: &DeValue<'_>) -> Result<(Comparison, f64), ValueError> {
     }
 }
 
-/// Whole seconds, such as `"90s"`, `"1h30m"` or `"2d"`.
+/// Parses a duration of whole seconds, such as `"90s"`, `"1h30m"` or `"2d"`.
 fn duration(value: &DeValue<'_>) -> Result<Micros, ValueError> {
     let micros = value.as_str().and_then(|text| millis(text.trim())?.checked_mul(1_000));
     let micros = micros.filter(|micros| micros % SECOND == 0 && *micros <= TIME_MAX);

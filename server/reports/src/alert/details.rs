@@ -1,4 +1,4 @@
-//! What a rule says about its alerts besides their values: its description, its runbook, and labels of its own.
+//! The description, runbook and extra labels that a rule adds to its alerts, and the placeholders in these texts.
 use super::instances::{Evaluation, Labels, label_name};
 use crate::number::{rounded, short, span};
 use regex::{Captures, Regex};
@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 /// Maximum length of an alert's description, in characters.
 const DESCRIPTION_MAX: usize = 1_000;
 
-/// A placeholder of Prometheus's templates: a label or the value, and what formats it.
+/// Matches a placeholder in the syntax of Prometheus's templates: a label or the value, with an optional formatter.
 static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
     let format = r#"(?<format>humanize\w*|printf\s+"[^"]*")"#;
     let before = r#"(?<before>humanize\w*|printf\s+"[^"]*")"#;
@@ -20,17 +20,17 @@ static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Details {
     pub(super) description: String,
-    /// Those of `[alert.labels]`.
+    /// The labels from `[alert.labels]`, which are added to every alert.
     pub labels: Labels,
-    /// The URL of `alert.runbook`; may be empty.
+    /// The URL from `alert.runbook`, or the empty string.
     pub(super) runbook: String,
-    /// True if a chart writes the rule's query. Its columns are then the chart's groups, and not chosen as labels.
-    /// Incidents have no groups.
+    /// True if the rule's query is generated from a chart. The columns are then the chart's groups, whose names the
+    /// author did not choose as labels. False for a chart of incidents, which has no groups.
     pub(super) is_chart: bool,
 }
 
 impl Details {
-    /// The description of one alert.
+    /// Returns the description of one alert, with the placeholders filled in.
     pub(super) fn describe(&self, labels: &Labels, value: f64) -> String {
         expand(&self.description, labels, value).chars().take(DESCRIPTION_MAX).collect()
     }
@@ -40,12 +40,12 @@ impl Details {
         Some(expand(&self.runbook, labels, value)).filter(|url| !url.is_empty())
     }
 
-    /// The URL of the rule's runbook, if it is the same for all of its alerts.
+    /// Returns the URL of the rule's runbook, unless a placeholder makes the URL differ between alerts.
     pub fn runbook(&self) -> Option<&str> {
         Some(self.runbook.as_str()).filter(|url| !url.is_empty() && !url.contains("{{"))
     }
 
-    /// A description for a page that is about no single alert: `{{ $labels.job }}` reads `‹job›`.
+    /// Rewrites a description for a page that is not about one alert: `{{ $labels.job }}` becomes `‹job›`.
     pub fn in_general(description: &str) -> String {
         let name = |found: &Captures<'_>| {
             let other = if found.name("labels").is_some() { "labels" } else { "value" };
@@ -54,7 +54,7 @@ impl Details {
         PLACEHOLDER.replace_all(description, name).into_owned()
     }
 
-    /// The evaluation with the rule's labels on each breach. As in Prometheus, they replace those of the row.
+    /// Adds the rule's labels to each breach. As in Prometheus, the rule's labels override the labels of the row.
     pub(super) fn label(&self, evaluation: Evaluation) -> Evaluation {
         let labelled = evaluation.breaches.into_iter().map(|(of_row, value)| {
             let of_row: Labels =

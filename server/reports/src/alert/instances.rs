@@ -19,7 +19,7 @@ const LABEL_CHARACTERS_MAX: usize = 200;
 pub struct Evaluation {
     /// The value of each label set that breaches the threshold.
     pub breaches: BTreeMap<Labels, f64>,
-    /// The highest value of all rows, or the lowest if low values breach; `None` without rows.
+    /// The highest value of all rows, or the lowest if low values breach. `None` if there are no rows.
     pub worst: Option<f64>,
 }
 
@@ -52,7 +52,8 @@ pub fn instances(rule: &Rule, batches: &[RecordBatch]) -> Result<Evaluation, Eva
     Ok(found)
 }
 
-/// The worst value of each label set, whether or not it breaches the threshold; of many, only those of the first.
+/// Returns the worst value of each label set, whether or not the value breaches the threshold. With very many label
+/// sets, only the first ones are returned.
 ///
 /// # Errors
 /// If no column can be compared.
@@ -60,7 +61,8 @@ pub fn values(rule: &Rule, batches: &[RecordBatch]) -> Result<BTreeMap<Labels, f
     Ok(worst_of_each(rule, batches, |_| true)?.breaches)
 }
 
-/// Stops after one more than [`INSTANCES_MAX`].
+/// Collects the worst wanted value of each label set. Stops at one label set more than [`INSTANCES_MAX`], so that the
+/// caller can detect the excess.
 fn worst_of_each(
     rule: &Rule,
     batches: &[RecordBatch],
@@ -91,10 +93,10 @@ fn worst_of_each(
     Ok(found)
 }
 
-/// The position of the column that the threshold applies to.
+/// Returns the index of the column that the threshold applies to.
 ///
 /// # Errors
-/// If there is none.
+/// If the result lacks the rule's column or, if the rule names none, has no numeric column.
 pub fn compared_column(rule: &Rule, schema: &Schema) -> Result<usize, EvaluationError> {
     match &rule.column {
         Some(name) => schema.index_of(name).map_err(|_| EvaluationError::MissingColumn(name.clone())),
@@ -126,9 +128,11 @@ fn label_columns(batch: &RecordBatch) -> Vec<(String, arrow::array::StringArray)
     texts.collect()
 }
 
-/// Letters, digits and `_`, as Alertmanager requires. A name that every alert already has gets a prefix, or the rows
-/// that it tells apart would share a fingerprint. Whoever writes `severity` in a query or a rule means to set it, but a
-/// chart's group only happens to have that name.
+/// Converts a column name to a label name of letters, digits and `_`, as Alertmanager requires.
+///
+/// A name that every alert already has gets the prefix `exported_`. Otherwise rows that differ only in that column
+/// would share a fingerprint. `severity` is prefixed only for a chart's group, which has that name by chance. A query
+/// or a rule that says `severity` means to set the label.
 pub(super) fn label_name(name: &str, is_group_of_chart: bool) -> String {
     if matches!(name, "alertname" | "rule") || (is_group_of_chart && name == "severity") {
         return format!("exported_{name}");

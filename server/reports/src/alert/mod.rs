@@ -1,16 +1,24 @@
-//! Alerts: reports with a threshold, evaluated periodically, sent to receivers and shown in the web UI.
+//! Alerts: reports with a threshold, which are evaluated periodically, sent to receivers and shown in the web UI.
 //!
-//! `definition` makes a `rule` and its `details` from a report's `[alert]`, `window` chooses the time that it reads,
-//! `instances` finds threshold breaches in its rows, `state` decides what is
-//! pending, firing or resolved, and `payload` formats that as Alertmanager does. These are pure; time is an argument.
-//! In the tasks of `runner`, `evaluation` runs the rules by their `schedule`, and `notify` sends each `receiver` what
-//! is due and no `silence` holds back. `saved` adds the rules that users saved.
-//! A rule's `route` names its receivers, and `pacing` spaces the requests to each.
+//! The pure parts take the time as an argument:
 //!
-//! **Invariants.** An alert is recorded before it is posted, and is resent until its receiver accepts it, even after a
-//! restart. It resolves with the labels, and at the receiver, that it fired with.
-//! A rule that cannot be read or evaluated raises an alert itself; meanwhile its other alerts stay unchanged. A partial
-//! result resolves nothing, and fires only what the missing rows could not undo.
+//! - `definition` makes a `rule` and its `details` from a report's `[alert]` table.
+//! - `window` chooses the time range that a rule reads, and `instances` finds the threshold breaches in the rows.
+//! - `state` decides which alerts are pending, firing or resolved.
+//! - `payload` formats alerts for each kind of receiver.
+//!
+//! The background tasks in `runner` drive the rest:
+//!
+//! - `evaluation` runs the rules according to the `schedule`. `saved` adds the rules that users saved.
+//! - `notify` sends each `receiver` the alerts that are due, unless a `silence` holds them back.
+//! - `route` names a rule's receivers, and `pacing` spaces the requests to each receiver.
+//!
+//! # Invariants
+//!
+//! - An alert is recorded before it is posted, and is resent until the receiver accepts it, even after a restart.
+//! - An alert resolves with the same labels, and at the same receiver, as it fired.
+//! - A rule that cannot be read or evaluated raises an alert about that. The rule's other alerts stay unchanged.
+//! - A partial result resolves nothing, and fires only alerts that the missing rows could not undo.
 mod definition;
 mod details;
 mod evaluation;

@@ -14,18 +14,18 @@ use std::sync::Arc;
 /// Why a test notification was not accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum TestError {
-    /// The user may not send one.
+    /// The user's role does not allow sending tests.
     #[error("Sending a test requires the role `editor` or `admin`.")]
     NotAnEditor,
-    /// The name is not in the configuration.
+    /// No receiver with that name is configured.
     #[error("This server has no such receiver.")]
     NoReceiver,
-    /// It was sent, and failed for this reason.
+    /// The test was sent, and failed for this reason.
     #[error("The test was not delivered: {0}")]
     Failed(String),
 }
 
-/// What restricted users are told instead of an error, which may name hosts.
+/// The text that restricted users see instead of a receiver's error, since the error may name hosts.
 const HIDDEN: &str = "the receiver did not accept it";
 
 impl Alerts {
@@ -37,7 +37,7 @@ impl Alerts {
         self.receivers().into_iter().find(|receiver| receiver.name == name)
     }
 
-    /// The configured receivers, as far as this user may know them.
+    /// Returns the status of each configured receiver. A restricted user does not get the details of errors.
     pub fn receivers_for(&self, user: &Permissions) -> Vec<ReceiverStatus> {
         let mut all: Vec<_> = self.receivers().iter().map(|receiver| receiver.status()).collect();
         for status in all.iter_mut().filter(|_| user.is_restricted()) {
@@ -47,14 +47,14 @@ impl Alerts {
         all
     }
 
-    /// Why notifications are not reaching their receivers.
+    /// Returns the reasons why notifications are not reaching their receivers, or `None` if all is well.
     pub fn webhook_error(&self) -> Option<String> {
         let named = |ReceiverStatus { name, error, .. }| {
             error.map(|why| if name == DEFAULT_RECEIVER { why } else { format!("{name}: {why}") })
         };
         let receivers = self.receivers();
         let mut errors: Vec<String> = receivers.iter().map(|receiver| receiver.status()).filter_map(named).collect();
-        // A server without receivers leaves notifying to the others.
+        // A server without any receivers leaves notifying to other servers, so unknown names are no error there.
         for (rule, state) in self.state.lock().rules.iter().filter(|_| !receivers.is_empty()) {
             errors.extend(
                 state
@@ -67,32 +67,32 @@ impl Alerts {
         (!errors.is_empty()).then(|| errors.join("; "))
     }
 
-    /// From now on, leaves out the notifications that other servers with this log have sent.
+    /// Starts sharing `log` with other servers, so that a notification that another server has sent is not repeated.
     pub fn share(&self, log: NotificationLog) {
         self.log.get_or_init(|| log);
     }
 
-    /// An Alertmanager merges duplicates itself.
+    /// Returns the shared log if any receiver needs it. An Alertmanager does not, since it merges duplicates itself.
     pub(super) fn shared_log(&self) -> Option<&NotificationLog> {
         self.log.get().filter(|_| self.receivers().iter().any(|receiver| !receiver.is_alertmanager()))
     }
 
-    /// Why this server may repeat the notifications of others.
+    /// Returns the reason why the shared log is unusable. This server may then repeat other servers' notifications.
     pub fn sharing_error(&self) -> Option<String> {
         self.shared_log()?.error()
     }
 
-    /// Keeps [`Alerts::sharing_error`] up to date, so that it is known before an alert fires.
+    /// Keeps [`Alerts::sharing_error`] up to date, so that a problem is known before an alert fires.
     pub(super) async fn check_sharing(&self, now: Micros) {
         if let Some(log) = self.shared_log() {
             log.check(now).await;
         }
     }
 
-    /// Sends a made-up alert to a receiver.
+    /// Sends a made-up alert to the receiver called `name`.
     ///
     /// # Errors
-    /// [`TestError`].
+    /// If the user may not send tests, the receiver does not exist, or the delivery fails.
     #[boxed]
     pub async fn send_test(&self, name: &str, by: &Permissions, now: Micros) -> Result<(), TestError> {
         if !by.can_edit() {
@@ -104,7 +104,7 @@ impl Alerts {
         error.map_or(Ok(()), |why| Err(TestError::Failed(if by.is_restricted() { HIDDEN.to_owned() } else { why })))
     }
 
-    /// Sends outstanding notifications. False if a receiver did not accept all of its own.
+    /// Sends the outstanding notifications. Returns false if any receiver did not accept all its notifications.
     #[boxed]
     pub async fn tell(&self, now: Micros) -> bool {
         self.forget_unsendable();
@@ -115,12 +115,12 @@ impl Alerts {
         join_all(rounds).await.into_iter().all(|it| it)
     }
 
-    /// Drops the resolved alerts that have no receiver.
+    /// Drops the resolved alerts whose receiver is not configured.
     pub(super) fn forget_unsendable(&self) {
         self.state.lock().forget_resolved(|name| self.receiver(name).is_none());
     }
 
-    /// Like [`Alerts::tell`], for one receiver and until the end of the round, if `pacing` has begun one.
+    /// Like [`Alerts::tell`], for one receiver. If `pacing` has begun a round, sending stops at the end of that round.
     pub(super) async fn tell_one(&self, receiver: &Receiver, pacing: &mut Pacing, mut now: Micros) -> bool {
         let repeat = receiver.repeat_interval();
         let expires = receiver.is_alertmanager();
@@ -149,7 +149,7 @@ impl Alerts {
         pacing.error().is_none()
     }
 
-    /// Posts one rule's notification; false if there is none, or that is up to another server.
+    /// Posts one rule's notification. Returns false if there is nothing to post, or if another server is responsible.
     async fn notify(
         &self,
         receiver: &Receiver,
@@ -184,7 +184,7 @@ impl Alerts {
     }
 }
 
-/// Makes a notification's requests, records their outcome in `pacing`, and returns the alerts that were delivered.
+/// Makes a notification's requests, records the outcomes in `pacing`, and returns the alerts that were delivered.
 async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audience<'_>, now: Micros) -> Group {
     let rule = group.rule.clone();
     let mut accepted = Group { rule: rule.clone(), ..Group::default() };
@@ -216,7 +216,8 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
                 }
             }
         }
-        // After a failure the whole rule waits, so its other alerts get their turn now.
+        // After a failure the whole rule will back off, so the rule's other alerts are sent now even if the round is
+        // over.
         if failure.is_none() && pacing.is_round_over() {
             break;
         }
@@ -229,7 +230,7 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
     accepted
 }
 
-/// A group for each of a notification's alerts that are due, the most urgent first.
+/// Splits a notification into one group for each alert that is due, with the most urgent alert first.
 fn single_alerts(group: Group, to: Audience<'_>, now: Micros) -> Vec<Group> {
     let Group { rule, title, alerts } = group;
     let mut due = Vec::from_iter(alerts.into_iter().filter(|(_, tracked)| tracked.is_due(to, now)));

@@ -1,5 +1,14 @@
-//! What one receiver is sent next, and when: the most urgent alerts first, within the receiver's rate, after its
-//! failures, and to repeat resolutions.
+//! Decides what one receiver is sent next, and when.
+//!
+//! The most urgent alerts go first, within the receiver's rate limit. A failure delays as little as possible:
+//!
+//! | outcome of a request | what waits |
+//! |---|---|
+//! | an error about this notification, such as 413 from a webhook | that rule, with a growing backoff |
+//! | no response, or 429 | the whole receiver, with a growing backoff |
+//! | a final refusal | the refused alerts, until they change or a reminder is due |
+//!
+//! This module also schedules the repeats of resolved alerts that an Alertmanager expects.
 use super::receiver::{Rate, ReceiverError};
 use super::state::{Audience, Group, Phase, State, Tracked};
 use super::urgency::Urgency;
@@ -16,25 +25,25 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_sec
 const RESOLUTION_TIME: Micros = 5 * MINUTE;
 /// The time in which a [`Rate`] counts requests.
 const RATE_WINDOW: Duration = Duration::from_mins(1);
-/// A round ends after this time, so that a new page need not wait for the warnings that were due before it.
+/// A round of sending ends after this time, so that a new urgent alert need not wait for earlier warnings.
 const ROUND_TIME: Duration = Duration::from_secs(1);
 
-/// What a receiver's task remembers between its rounds.
+/// The state that a receiver's task keeps between rounds of sending.
 #[derive(Default)]
 pub(super) struct Pacing {
-    /// When the current round ends; `None` if a round sends all that is due.
+    /// When the current round ends. `None` if the round runs until everything due is sent.
     round_end: Option<Instant>,
-    /// When the latest requests were made, if the receiver limits them.
+    /// The times of the latest requests. Only recorded for a receiver with a rate limit.
     requests: VecDeque<Instant>,
-    /// Until when the rest of the receiver's rate is kept for pages.
+    /// Until this time, the remainder of the receiver's rate limit is reserved for alerts that page.
     busy_until: Option<Instant>,
     /// Set while the receiver cannot be reached, or wants fewer requests.
     of_receiver: Option<Failure>,
-    /// The rules whose last notification failed. Each waits by itself, so that it delays no other.
+    /// The rules whose last notification failed. Each rule has its own backoff, and so delays no other rule.
     of_rules: BTreeMap<String, Failure>,
-    /// Resolved alerts that are repeated, and when each group is next.
+    /// The groups of resolved alerts that must be repeated, each with the time of the next repeat.
     resolutions: Vec<(Micros, Group)>,
-    /// The alerts that were refused for good, by their rule and key. They stay due, so that they are sent once the
+    /// The alerts that were refused permanently, by rule and key. These alerts stay due, so that they are sent once the
     /// configuration has been corrected.
     rejected: BTreeMap<(String, String), Rejection>,
     /// Why the last notification reached only some of its recipients.
@@ -83,20 +92,20 @@ impl Pacing {
         }
     }
 
-    /// True if an alert that is due may be sent now: it was not rejected, and the rate leaves room for it.
+    /// Returns true if a due alert may be sent now: the alert was not rejected, and the rate limit leaves room.
     pub(super) fn admits(&self, rule: &str, key: &str, tracked: &Tracked) -> bool {
         let is_busy = self.busy_until.is_some_and(|end| Instant::now() < end);
         (!is_busy || Urgency::from_alert(tracked) == Urgency::Page)
             && !self.rejected.contains_key(&(rule.to_owned(), key.to_owned()))
     }
 
-    /// True while the receiver must be sent nothing.
+    /// Returns true while the whole receiver is backing off.
     pub(super) fn is_paused(&self) -> bool {
         self.of_receiver.as_ref().is_some_and(Failure::is_waiting)
     }
 
-    /// Of the rules that are due, those whose turn it is, by their most urgent alert. Among equals, a rule that has
-    /// failed comes last, and one with few alerts before one with many.
+    /// Returns the due rules that may be sent now, ordered by each rule's most urgent alert. At equal urgency, a rule
+    /// that has failed comes last, and a rule with few alerts comes before one with many.
     pub(super) fn ready(&mut self, state: &State, to: Audience<'_>, now: Micros) -> Vec<String> {
         self.forget_rejections(state, to, now);
         let due = state.due(to, now);
@@ -134,7 +143,7 @@ impl Pacing {
         }
     }
 
-    /// Holds back these alerts until they change, or a reminder would be due.
+    /// Holds back the alerts in `group` until their phase changes, or until a reminder would be due.
     pub(super) fn reject(&mut self, group: &Group, error: &ReceiverError, now: Micros) {
         for (key, tracked) in &group.alerts {
             let rejection = Rejection { why: error.to_string(), phase: tracked.alert.phase, at: now };
@@ -153,14 +162,15 @@ impl Pacing {
         });
     }
 
-    /// Why a notification is still waiting, or did not reach everybody.
+    /// Returns the reason why a notification is still waiting, or did not reach every recipient.
     pub(super) fn error(&self) -> Option<String> {
         let failure = self.of_rules.values().max_by_key(|failure| failure.retry_at).map(|failure| &failure.why);
         let rejection = self.rejected.values().next().map(|rejection| &rejection.why);
         failure.or(rejection).or(self.shortfall.as_ref()).cloned()
     }
 
-    /// Plans to repeat the resolutions in a notification, instead of earlier ones of any of its alerts.
+    /// Schedules a repeat of the resolved alerts in `group`. Cancels any earlier repeat of the group's alerts, since
+    /// these may be firing again.
     pub(super) fn repeat_resolutions(&mut self, mut group: Group, now: Micros) {
         for (_, earlier) in self.resolutions.iter_mut().filter(|(_, earlier)| earlier.rule == group.rule) {
             earlier.alerts.retain(|key, _| !group.alerts.contains_key(key));
@@ -172,7 +182,7 @@ impl Pacing {
         self.resolutions.retain(|(_, group)| !group.alerts.is_empty());
     }
 
-    /// Resolutions that are due to be repeated.
+    /// Returns the next group of resolved alerts whose repeat is due, and schedules the repeat after that.
     pub(super) fn next_resolutions(&mut self, now: Micros) -> Option<Group> {
         let (_, group) = self.resolutions.iter().find(|(at, _)| *at <= now && !self.is_paused())?.clone();
         self.repeat_resolutions(group.clone(), now);
@@ -188,7 +198,7 @@ mod tests {
 
     const TO: Audience<'_> = Audience { receiver: "default", repeat: 60 * MINUTE, expires: false };
 
-    /// Each rule has a name, a severity, and a number of firing alerts.
+    /// Returns a state with firing alerts. Each rule is given as `(name, severity, number of alerts)`.
     fn firing(rules: &[(&str, &str, usize)]) -> State {
         let mut state = State::new();
         for (name, severity, count) in rules {

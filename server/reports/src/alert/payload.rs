@@ -1,5 +1,5 @@
-//! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; as a message for Slack,
-//! Teams or mail; and as an event for PagerDuty.
+//! Formats alerts for each kind of receiver: as Alertmanager's webhook body (version 4), as a request to Alertmanager's
+//! API, as a message for Slack, Teams or mail, and as an event for PagerDuty.
 use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
 use super::urgency::Urgency;
 use crate::exceptions::PAGE;
@@ -9,16 +9,16 @@ use metlog_model::time::rfc3339;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 use serde_json::{Map, Value, json};
 
-/// What is escaped in a rule's name, and in a label.
+/// The characters that are percent-encoded when a rule's name or a label goes into a link.
 const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 /// The placeholder end time for an ongoing alert.
 const NO_END: &str = "0001-01-01T00:00:00Z";
-/// How many alerts a message lists, and how many characters of each. Slack cuts a text at 40,000.
+/// The most alerts that a message lists, and the most characters for each. Slack cuts a text at 40,000 characters.
 const LINES_MAX: usize = 20;
 const CHARACTERS_MAX: usize = 350;
 /// How much JSON the lines of a card may take. Teams refuses a message of more than 28 KB.
 const TEAMS_BYTES_MAX: usize = 16_000;
-/// Mail programs show no more of a subject.
+/// The longest subject. Mail programs do not show more.
 const SUBJECT_CHARACTERS_MAX: usize = 160;
 /// PagerDuty's limit for a summary.
 const SUMMARY_BYTES_MAX: usize = 1_024;
@@ -51,7 +51,7 @@ fn annotations(Tracked { alert, context, .. }: &Tracked) -> Value {
     annotations
 }
 
-/// A stable hash of the labels: FNV-1a.
+/// Returns a hash of the labels (FNV-1a) that stays the same across releases.
 fn fingerprint(labels: &Map<String, Value>) -> String {
     let bytes = Value::from(labels.clone()).to_string();
     let hash = bytes
@@ -60,8 +60,8 @@ fn fingerprint(labels: &Map<String, Value>) -> String {
     format!("{hash:016x}")
 }
 
-/// The link to the report at the time of these alerts. That of a single one has its labels, or leads to its
-/// exception.
+/// Returns a link to the report at the time of `alerts`. The link for a single alert includes the alert's labels.
+/// Alerts about an exception or an incident link to the page of the exception or the incidents instead.
 fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
     if group.rule.is_empty() || group.rule == OUTAGE {
         return format!("{url}/alerts");
@@ -72,7 +72,7 @@ fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
     }
     let of_incidents = alerts.iter().filter_map(|tracked| tracked.context.as_ref().filter(|it| it.is_incident));
     if let Some(from) = of_incidents.map(|context| context.range[0]).min() {
-        // The page judges the end of its range, so a link to what is over must have one.
+        // The page shows the state at the end of its range, so a link to incidents that are over needs an end time.
         let ends: Option<Vec<_>> = alerts.iter().map(|tracked| tracked.alert.until).collect();
         let to = ends.into_iter().flatten().max().map(|end| format!("&to={}", iso(end))).unwrap_or_default();
         return format!("{url}{}?from={}{to}", metlog_incidents::PAGE, iso(from));
@@ -91,7 +91,7 @@ fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
     link
 }
 
-/// The entries common to all alerts.
+/// Returns the entries of the map `key` that are the same in all alerts.
 fn common(of: &[Value], key: &str) -> Map<String, Value> {
     let mut maps = of.iter().filter_map(|alert| alert[key].as_object());
     let Some(mut common) = maps.next().cloned() else { return Map::new() };
@@ -105,7 +105,7 @@ fn status(phase: Phase) -> &'static str {
     if phase == Phase::Resolved { "resolved" } else { "firing" }
 }
 
-/// The webhook body. `url` is this server's, without a trailing slash.
+/// Returns the webhook body. `url` is this server's URL, without a trailing slash.
 pub fn for_webhook(url: &str, group: &Group) -> Value {
     let one = |tracked: &Tracked| {
         let alert = &tracked.alert;
@@ -128,7 +128,7 @@ pub fn for_webhook(url: &str, group: &Group) -> Value {
     })
 }
 
-/// The body for Alertmanager's `/api/v2/alerts`; firing alerts expire at `end` unless resent.
+/// Returns the body for Alertmanager's `/api/v2/alerts`. Firing alerts expire at `end` unless they are resent.
 pub fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
     let one = |tracked: &Tracked| {
         let alert = &tracked.alert;
@@ -140,12 +140,12 @@ pub fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
     group.alerts.values().map(one).collect()
 }
 
-/// True for control characters, and for those that change the direction of the text after them.
+/// Returns true for control characters, and for the characters that change the direction of the following text.
 fn is_unprintable(c: char) -> bool {
     c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// An alert's summary, threshold and labels.
+/// Returns one line with an alert's summary, threshold and labels.
 fn headline(tracked: &Tracked) -> String {
     let Alert { labels, summary, .. } = &tracked.alert;
     let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -183,8 +183,8 @@ pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     })
 }
 
-/// A group's alerts in the order for people: new ones by their severity, resolved ones, and then the known ones. The
-/// first becomes a subject or a preview, so it is a firing alert if there is any.
+/// Sorts a group's alerts for a human reader: new alerts by severity, then resolved alerts, then alerts that were
+/// already notified. The first alert becomes a subject or a preview, so a firing alert is moved to the front.
 fn in_reading_order(group: &Group) -> Vec<&Tracked> {
     let is_resolved = |tracked: &Tracked| tracked.alert.phase == Phase::Resolved;
     let mut alerts = Vec::from_iter(group.alerts.values());
@@ -195,7 +195,8 @@ fn in_reading_order(group: &Group) -> Vec<&Tracked> {
     alerts
 }
 
-/// What people read: a line for each alert, and their descriptions. The link leads to what has changed.
+/// Returns the lines of a message, with one line for each alert followed by the descriptions and runbooks. Also returns
+/// a link to the alerts that have changed.
 fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
     let line = |tracked: &&Tracked| {
         let state = match tracked.alert.phase {
@@ -233,7 +234,7 @@ pub fn for_slack(url: &str, group: &Group) -> Value {
 
 /// The body for the webhook of a workflow in Teams.
 pub fn for_teams(url: &str, group: &Group) -> Value {
-    // Unlike a `TextBlock`, this is not read as Markdown.
+    // A `RichTextBlock` is not interpreted as Markdown, unlike a `TextBlock`.
     let paragraph = |text: &str| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text }] });
     let (lines, link) = lines_and_link(url, group);
     let mut body = Vec::new();
@@ -258,7 +259,7 @@ pub struct Mail {
     pub text: String,
 }
 
-/// The mail for a notification. Its subject is the first line, and how many alerts follow.
+/// Returns the mail for a notification. The subject has the first line, and the number of further alerts.
 pub fn for_mail(url: &str, group: &Group) -> Mail {
     let (lines, link) = lines_and_link(url, group);
     let mut subject: String = lines.first().unwrap_or(&group.title).chars().take(SUBJECT_CHARACTERS_MAX).collect();
@@ -270,8 +271,10 @@ pub fn for_mail(url: &str, group: &Group) -> Mail {
     Mail { subject, text: format!("{}\n\n{link}\n", lines.join("\n")) }
 }
 
-/// What tells a notification from the rule's others, and stays the same while it is retried. An alert's value does not
-/// count. The time at which the alert was last told does, so a reminder is a new mail, and so is a worse incident.
+/// Returns a text that identifies a notification among the rule's notifications, and stays the same across retries.
+///
+/// An alert's value is not part of the text. The time of the alert's last notification is, so that a reminder or a
+/// worsened incident becomes a new mail.
 pub fn news(group: &Group) -> String {
     let mut alerts = Vec::new();
     for (key, tracked) in &group.alerts {

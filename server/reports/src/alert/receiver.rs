@@ -1,5 +1,5 @@
-//! The receivers of notifications: webhooks, Alertmanagers, Slack, Teams, PagerDuty and mail. Their addresses are
-//! secrets, and never leave here.
+//! The receivers of notifications: webhooks, Alertmanagers, Slack, Teams, PagerDuty and mail. A receiver's address is a
+//! secret, and is kept out of errors and status pages.
 mod mail;
 mod smtp;
 
@@ -27,17 +27,17 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_secs(3_600);
 /// The wait that PagerDuty advises after status 429.
 const PAGERDUTY_WAIT: Duration = Duration::from_secs(30);
-/// PagerDuty takes 120 events in any minute. Beyond this many, the rest are kept for pages.
+/// PagerDuty accepts 120 events in any minute. After this many, the remainder is reserved for alerts that page.
 const PAGERDUTY_SHARED_EVENTS: usize = 80;
-/// Slack takes one message a second, and Teams few more.
+/// The pause between chat messages. Slack accepts one message a second, and Teams only a few more.
 const CHAT_PAUSE: Duration = Duration::from_secs(1);
-/// The wait after a mail server has refused a login for good. Many attempts in a row can lock the account.
+/// The wait after a mail server has permanently refused a login. Many attempts in a row can lock the account.
 const REFUSED_LOGIN_WAIT: Duration = Duration::from_mins(5);
 /// The most characters of PagerDuty's explanation that an error repeats.
 const REASON_CHARACTERS_MAX: usize = 200;
 /// How often alerts that are still firing are resent.
 const REPEAT: Micros = 4 * HOUR;
-/// Alertmanager expires alerts that are not resent.
+/// How often firing alerts are resent to an Alertmanager, which would otherwise let them expire.
 const REPEAT_ALERTMANAGER: Micros = 60 * SECOND;
 /// The lifetime given to firing alerts sent to Alertmanager.
 const LIFETIME_ALERTMANAGER: Micros = 4 * REPEAT_ALERTMANAGER;
@@ -52,28 +52,28 @@ fn kind_of(url: &Url) -> ReceiverKind {
     }
 }
 
-/// How much a receiver takes, and how often. By default, it takes whole notifications without a limit.
+/// A receiver's limits on the size and frequency of requests. The default accepts whole notifications at any rate.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Rate {
     /// True if each alert needs a request of its own.
     pub(super) takes_single_alerts: bool,
-    /// After this many requests in a minute, only pages are sent.
+    /// After this many requests in a minute, only alerts that page are sent.
     pub(super) shared_per_minute: Option<usize>,
     /// The wait between two notifications.
     pub(super) pause: Option<Duration>,
 }
 
-/// What users may know of a receiver.
+/// The facts about a receiver that users may see. The address is not among them.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct ReceiverStatus {
-    /// What rules call it.
+    /// The name by which rules refer to the receiver.
     pub name: String,
-    /// What it expects.
+    /// The kind of service, which decides the format of notifications.
     #[serde(rename = "type")]
     pub kind: ReceiverKind,
-    /// Why it did not accept the last notification.
+    /// The reason why the last notification was not accepted, if it was not.
     pub error: Option<String>,
-    /// When it was last sent a test by this server, and why that failed if it did.
+    /// The time of this server's last test notification, and the error if that test failed.
     #[serde(skip)]
     pub test: Option<(Micros, Option<String>)>,
 }
@@ -81,7 +81,7 @@ pub struct ReceiverStatus {
 /// Why a request was not accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiverError {
-    /// Its configuration cannot be used.
+    /// The receiver's configuration is invalid.
     #[error("its URL or one of its headers is invalid")]
     Config,
     /// There was no response, for this reason.
@@ -94,14 +94,14 @@ pub enum ReceiverError {
     #[error("it returned {status}{reason}")]
     Status {
         status: StatusCode,
-        /// Such as `: channel_is_archived`; see [`Endpoint::reason`].
+        /// A suffix for the message, such as `: channel_is_archived`. See [`Endpoint::reason`].
         reason: String,
         retry_after: Option<Duration>,
     },
 }
 
 impl ReceiverError {
-    /// The least wait before the next attempt.
+    /// Returns the minimum wait before the next attempt, if the error implies one.
     pub(super) fn retry_after(&self) -> Option<Duration> {
         match self {
             ReceiverError::Status { retry_after, .. } => *retry_after,
@@ -110,7 +110,7 @@ impl ReceiverError {
         }
     }
 
-    /// False if the receiver may still accept other notifications.
+    /// Returns true if the error would affect any notification to this receiver, and not only the one that was sent.
     pub(super) fn concerns_all(&self) -> bool {
         match self {
             ReceiverError::Status { status, retry_after: None, .. } => *status == StatusCode::TOO_MANY_REQUESTS,
@@ -120,19 +120,19 @@ impl ReceiverError {
     }
 }
 
-/// What an error means for its notification.
+/// What an error means for the notification that caused it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// The notification has reached all whom it ever will.
+    /// The notification has reached every recipient that can be reached.
     Delivered,
-    /// The notification is to be tried again.
+    /// The notification should be tried again.
     Later,
-    /// The receiver wants no second attempt.
+    /// The receiver has refused the notification permanently.
     Never,
 }
 
 impl Outcome {
-    /// The rest of a sentence about the notification.
+    /// Returns the words that complete the log message "a notification …".
     pub(super) fn describe(self) -> &'static str {
         match self {
             Outcome::Delivered => "missed a recipient",
@@ -148,7 +148,7 @@ impl From<reqwest::Error> for ReceiverError {
     }
 }
 
-/// A receiver that cannot be used.
+/// The error for a receiver whose configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("receiver {name}: {cause}")]
 pub struct UnusableReceiver {
@@ -161,7 +161,7 @@ pub struct UnusableReceiver {
 pub struct Receivers(pub(super) Vec<Arc<Receiver>>);
 
 impl Receivers {
-    /// The webhook of `config`, and the named ones.
+    /// Sets up the default webhook from `config`, and the `named` receivers.
     ///
     /// # Errors
     /// If a URL or a header is invalid, or TLS cannot be set up.
@@ -184,11 +184,11 @@ impl std::fmt::Debug for Receivers {
     }
 }
 
-/// A receiver in use.
+/// A configured receiver, with the client that sends to it and its current status.
 pub(super) struct Receiver {
     pub(super) name: String,
     pub(super) kind: ReceiverKind,
-    /// Its addresses and key as configured, by which servers know that they notify the same receiver.
+    /// The configured addresses and key. Servers compare this value to find out whether they notify the same receiver.
     pub(super) identity: String,
     pub(super) status: Mutex<ReceiverStatus>,
     /// This server's URL, for links.
@@ -259,8 +259,8 @@ impl Endpoint {
         Err(ReceiverError::Status { status, reason, retry_after })
     }
 
-    /// An error code such as Slack's, or what PagerDuty says of an invalid event. Any other body is left out, because
-    /// it may repeat the request.
+    /// Extracts a safe explanation from an error response: a code such as Slack's, or PagerDuty's complaint about an
+    /// invalid event. Any other body is left out, because the body may repeat the request.
     fn reason(&self, status: StatusCode, body: &str) -> Option<String> {
         if self.kind != ReceiverKind::PagerDuty || status != StatusCode::BAD_REQUEST {
             let is_code = body.contains('_') && body.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
@@ -308,8 +308,8 @@ impl Receiver {
         }
     }
 
-    /// Classifies an error by the receiver's own documents, and mail by RFC 5321. A webhook has no such contract, and
-    /// may answer anything while it is being deployed, so only "410 Gone" is final there.
+    /// Decides whether an error is final, following each service's documentation, or RFC 5321 for mail. A webhook has
+    /// no such contract, and may answer anything while it is being deployed, so only "410 Gone" is final there.
     pub(super) fn outcome(&self, error: &ReceiverError) -> Outcome {
         let is_final = match error {
             ReceiverError::Mail(MailError::Partly(_)) => return Outcome::Delivered,
@@ -350,7 +350,7 @@ impl Receiver {
         if self.is_alertmanager() { REPEAT_ALERTMANAGER } else { REPEAT }
     }
 
-    /// Posts one notification. After an error, it may have arrived all the same.
+    /// Posts one notification. Even after an error, the notification may have arrived.
     pub(super) async fn post(&self, group: &Group, now: Micros) -> Result<(), ReceiverError> {
         match &self.channel {
             Channel::Http(endpoint) => endpoint.post(&self.external_url, group, now).await,
@@ -358,7 +358,7 @@ impl Receiver {
         }
     }
 
-    /// Creates a silence in an Alertmanager, and returns its ID there.
+    /// Creates a silence in an Alertmanager, and returns the ID that the Alertmanager assigned.
     pub(super) async fn create_silence(&self, silence: &Silence, now: Micros) -> Result<String, ReceiverError> {
         let api = self.endpoint()?;
         let request = api.client.post(api.beside_alerts(&["silences"])).json(&silence_for_alertmanager(silence, now));
@@ -384,7 +384,7 @@ fn silence_for_alertmanager(silence: &Silence, now: Micros) -> Value {
     })
 }
 
-/// Reads `Retry-After`, which is seconds or a date.
+/// Parses a `Retry-After` header, which has either seconds or a date.
 fn requested_wait(text: &str) -> Option<Duration> {
     let until_date = || (DateTime::parse_from_rfc2822(text).ok()?.to_utc() - Utc::now()).to_std().ok();
     text.parse().ok().map(Duration::from_secs).or_else(until_date).map(|wait| wait.min(WAIT_MAX))

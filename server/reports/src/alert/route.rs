@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Route {
-    /// The first is apart from the others, since the state files of earlier releases have only that.
+    /// The first receiver has its own field, since the state files of earlier releases have only this one.
     receiver: Option<String>,
     more_receivers: Vec<Option<String>>,
     /// The receivers that the rule names and this server lacks, with commas between them.
@@ -14,7 +14,8 @@ pub struct Route {
 }
 
 impl Route {
-    /// For the names in a rule. The default receiver stands in for those that do not exist.
+    /// Builds the route for the receiver names in a rule. The default receiver replaces any receiver that does not
+    /// exist.
     pub(super) fn new(names: &[String], exists: impl Fn(&str) -> bool) -> Route {
         let mut receivers = Vec::new();
         let mut unknown = Vec::new();
@@ -33,12 +34,12 @@ impl Route {
         Route { receiver: receivers.next().flatten(), more_receivers: receivers.collect(), unknown_receiver }
     }
 
-    /// At least one.
+    /// Returns the receivers. There is always at least one.
     pub(super) fn receivers(&self) -> impl Iterator<Item = &Option<String>> {
         std::iter::once(&self.receiver).chain(&self.more_receivers)
     }
 
-    /// The names of its receivers. The default one need not exist.
+    /// Returns the names of the receivers. The default receiver may be among them even if none is configured.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.receivers().map(|name| name.as_deref().unwrap_or(DEFAULT_RECEIVER))
     }

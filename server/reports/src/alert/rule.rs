@@ -1,4 +1,5 @@
-//! A rule: a report (`title`, `sql` or `promql`, parameters with their defaults) with an `[alert]` table.
+//! An alert rule: a report's title, query and parameter defaults, with the threshold and timing from its `[alert]`
+//! table.
 use crate::number::rounded;
 use crate::parameter::Value as Literal;
 use crate::range::Micros;
@@ -11,25 +12,26 @@ pub const DEFAULT_SEVERITY: &str = "warning";
 /// The parameter for the length of a chart's buckets.
 pub(super) const BUCKET: &str = "bucket";
 
-/// Precedes PromQL in [`Rule::sql`]. Programs build a rule with a literal, so it cannot get a field for its language.
+/// The prefix that marks [`Rule::sql`] as PromQL. Other programs build a rule with a struct literal, so `Rule` cannot
+/// get a new field for the language.
 pub(super) const PROMQL_MARK: &str = "# PromQL\n";
 
 /// The comparison under which a value breaches the threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Comparison {
-    /// `>`
+    /// `>`: a value above the threshold is a breach.
     Above,
-    /// `>=`
+    /// `>=`: a value at or above the threshold is a breach.
     AtLeast,
-    /// `<`
+    /// `<`: a value below the threshold is a breach.
     Below,
-    /// `<=`
+    /// `<=`: a value at or below the threshold is a breach.
     AtMost,
-    /// `==`
+    /// `==`: a value equal to the threshold is a breach.
     Equal,
-    /// `!=`
+    /// `!=`: any value other than the threshold is a breach.
     Other,
-    /// `any`: every value does.
+    /// `any`: every value is a breach.
     Any,
 }
 
@@ -71,15 +73,15 @@ impl Comparison {
 /// A rule that can be evaluated.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Rule {
-    /// Name of its file, without `.toml`.
+    /// The name of the rule's file, without `.toml`.
     pub name: String,
     /// The report's title.
     pub title: String,
-    /// What it runs, with parameters such as `:from`. See [`Rule::statement`] for PromQL.
+    /// The query, with parameters such as `:from`. See [`Rule::statement`] for PromQL.
     pub sql: String,
     /// Values of the report's parameters.
     pub parameters: Vec<(String, Literal)>,
-    /// See [`Comparison`].
+    /// How values are compared with `threshold`.
     pub comparison: Comparison,
     /// The threshold that values are compared with.
     pub threshold: f64,
@@ -98,9 +100,9 @@ pub struct Rule {
 /// Why a file is not a valid rule: the file, the line if known, and the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RuleError {
-    /// Name of its file, without `.toml`.
+    /// The name of the rule's file, without `.toml`.
     pub name: String,
-    /// The message for the owner.
+    /// A description of the problem, for the rule's author.
     pub message: String,
 }
 
@@ -111,7 +113,7 @@ impl RuleError {
 }
 
 impl Rule {
-    /// The seconds of its `:bucket`, if its query has that.
+    /// Returns the length of `:bucket` in seconds, if the query uses that parameter.
     pub fn bucket_seconds(&self) -> Option<i64> {
         self.parameters.iter().find_map(|(name, value)| match value {
             Literal::Seconds(seconds) if name == BUCKET => Some(*seconds),
@@ -119,29 +121,29 @@ impl Rule {
         })
     }
 
-    /// The same rule for another expression.
+    /// Returns a copy of the rule with another PromQL expression as the query.
     pub fn with_promql(&self, promql: &str) -> Rule {
         Rule { sql: format!("{PROMQL_MARK}{promql}"), ..self.clone() }
     }
 
-    /// Its SQL for the window that ends at `now`, with all parameters filled in.
+    /// Returns the SQL for the window that ends at `now`, with all parameters filled in.
     pub fn sql_at(&self, now: Micros) -> String {
         self.prepare(now).filled.sql
     }
 
-    /// Its query as it was written.
+    /// Returns the query as it was written, together with its language.
     pub fn statement(&self) -> Statement {
         let promql = self.sql.strip_prefix(PROMQL_MARK);
         let (language, text) = promql.map_or((Language::Sql, &*self.sql), |promql| (Language::Promql, promql));
         Statement { language, text: text.to_owned() }
     }
 
-    /// Its query for the window that ends at `now`.
+    /// Returns the query for the window that ends at `now`, ready to run.
     pub fn prepare(&self, now: Micros) -> Prepared {
         self.prepare_between(now - self.window, now)
     }
 
-    /// A value with as few digits as still show on which side of the threshold it is.
+    /// Formats a value with few digits, but enough to show on which side of the threshold the value lies.
     pub fn format_value(&self, value: f64) -> String {
         let side = |number: f64| number.partial_cmp(&self.threshold);
         let mut texts = std::iter::once(rounded(value)).chain((1..16).map(|places| format!("{value:.places$}")));
@@ -150,7 +152,7 @@ impl Rule {
         found.unwrap_or_else(|| value.to_string())
     }
 
-    /// Its threshold, as a file has it: `> 5` or `any`.
+    /// Returns the threshold as a rule file spells it: `> 5` or `any`.
     pub fn condition(&self) -> String {
         match self.comparison {
             Comparison::Any => self.comparison.symbol().to_owned(),

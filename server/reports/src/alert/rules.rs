@@ -1,4 +1,4 @@
-//! The rules of one round, and those among them that are files in the owner's folder.
+//! The set of rules for one round of evaluation, and the reading of rule files from the reports folder.
 use super::definition::Definition;
 use super::details::Details;
 use super::rule::{Rule, RuleError};
@@ -14,11 +14,11 @@ pub const RULES_MAX: usize = 200;
 pub struct Rules {
     /// The rules that can be evaluated.
     pub valid: Vec<Rule>,
-    /// The others.
+    /// The rules that cannot be read, each with the reason.
     pub errors: Vec<RuleError>,
     /// The receivers that rules name, by rule.
     pub receivers: BTreeMap<String, Vec<String>>,
-    /// By rule.
+    /// The description, runbook and labels of each rule, by the rule's name.
     pub details: BTreeMap<String, Details>,
 }
 
@@ -29,16 +29,16 @@ impl Rules {
         self.valid.push(rule);
     }
 
-    /// The names of all, valid or not.
+    /// Returns the names of all rules, valid or not.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.valid.iter().map(|rule| rule.name.as_str()).chain(self.errors.iter().map(|error| error.name.as_str()))
     }
 }
 
-/// The rules in a folder, sorted by name; a missing folder has none.
+/// Reads the rules in a folder, sorted by name. A missing folder has no rules.
 ///
 /// # Errors
-/// If the folder exists but cannot be listed, which says nothing about the rules in it.
+/// If the folder exists but cannot be listed. The rules may then still exist, so their alerts must not resolve.
 pub fn read_folder(folder: &Path) -> std::io::Result<Rules> {
     let mut rules = Rules::default();
     let files = match files_in(folder) {

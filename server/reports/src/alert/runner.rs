@@ -1,4 +1,4 @@
-//! Keeps the rules' state, and runs the background tasks.
+//! Owns the state of all rules, and runs the background tasks that evaluate rules and notify receivers.
 use super::pacing::Pacing;
 use super::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
 use super::rule::Rule;
@@ -28,24 +28,25 @@ use tokio::sync::watch;
 /// How often to check for due rules, changed rule files and notifications to send.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs SQL, and returns either all of its rows or why it cannot.
+/// A function that runs SQL, and returns either all rows or an error message.
 pub type RunQuery = Arc<dyn Fn(String) -> Rows + Send + Sync>;
-/// Runs a query with a rule's permissions. Of a partial result, one batch is marked: see [`MaybePartial::into_marked`].
+/// A function that runs a query with a rule's permissions. If the result is partial, one batch is marked with
+/// [`MaybePartial::into_marked`].
 pub(super) type RunQueryAs = Box<dyn Fn(Prepared, Permissions) -> Rows + Send + Sync>;
 type Rows = BoxFuture<'static, Result<Vec<RecordBatch>, String>>;
 
 /// Where rules and state are kept, and whom to notify.
 #[derive(Clone)]
 pub struct Config {
-    /// The reports folder; empty if there is none.
+    /// The reports folder, or an empty path if there is none.
     pub rules: PathBuf,
     /// The webhook to notify, if any.
     pub webhook: Option<String>,
-    /// Sent with each request.
+    /// The HTTP headers that are sent with each request to the webhook.
     pub headers: Vec<(String, String)>,
     /// This server's URL for links in alerts, without a trailing slash.
     pub url: String,
-    /// The state file.
+    /// The file in which alerts persist across restarts.
     pub state: PathBuf,
 }
 
@@ -59,15 +60,15 @@ impl std::fmt::Debug for Config {
 /// A rule and its state, for the web UI.
 #[derive(Debug, Clone, PartialEq, serde::Serialize)]
 pub struct Seen {
-    /// Name of its file, without `.toml`.
+    /// The name of the rule's file, without `.toml`.
     pub rule: String,
-    /// Its title.
+    /// The title of the rule's report.
     pub title: String,
-    /// When it was last evaluated, µs since 1970 UTC.
+    /// When the rule was last evaluated, in µs since 1970 UTC.
     pub evaluated: Option<Micros>,
-    /// Why it cannot be evaluated.
+    /// The reason why the rule cannot be evaluated, if it cannot.
     pub error: Option<String>,
-    /// Its alerts: pending, firing or resolved.
+    /// The rule's pending, firing and resolved alerts.
     pub alerts: Vec<Alert>,
 }
 
@@ -76,9 +77,10 @@ pub struct Alerts {
     pub(super) config: Config,
     pub(super) run_query: RunQueryAs,
     pub(super) schedule: Schedule,
-    /// False if `run_query` gets only the text of a query, and so cannot run it as of an earlier moment.
+    /// False if `run_query` gets only the text of a query, and so cannot run the query as of an earlier moment.
     pub(super) can_rewind: bool,
-    /// What the file holds. Locked while it is written: evaluating and notifying both do that.
+    /// The current content of the state file. The lock is held during a write, since both evaluating and notifying
+    /// write.
     saved: Mutex<State>,
     pub(super) receivers: watch::Sender<Receivers>,
     /// The names of the receivers that have a task.
@@ -87,7 +89,7 @@ pub struct Alerts {
     pub(super) state: Mutex<State>,
     /// Rules that could be read.
     pub(super) rules: Mutex<Vec<Rule>>,
-    /// Locked before `state`.
+    /// To avoid a deadlock, lock this before `state`.
     pub(super) silences: Mutex<LoadedSilences>,
     pub(super) log: OnceLock<NotificationLog>,
     pub(super) baselines: Baselines,
@@ -100,10 +102,10 @@ impl std::fmt::Debug for Alerts {
 }
 
 impl Alerts {
-    /// Resumes from the state file.
+    /// Creates the alerts from the state file, without starting any background task.
     ///
     /// # Errors
-    /// A description, if a header or TLS cannot be set up.
+    /// Returns a description if a header or TLS cannot be set up.
     pub fn new(config: Config, run_query: RunQuery) -> Result<Alerts, String> {
         Alerts::resume(config, Box::new(move |query, _| run_query(query.filled.sql)), SavedRules::default(), &[])
             .map_err(|error| error.to_string())
@@ -183,7 +185,8 @@ impl Alerts {
         Ok(alerts)
     }
 
-    /// Notifies these receivers from now on. What is due for a name goes to its new address. Needs a runtime.
+    /// Replaces the receivers. Notifications that are due for a name go to that name's new address. Needs a Tokio
+    /// runtime.
     pub fn replace_receivers(self: &Arc<Alerts>, receivers: Receivers) {
         self.receivers.send_replace(receivers);
         self.start_notifying();
@@ -229,7 +232,7 @@ impl Alerts {
         all
     }
 
-    /// Each rule's name and full state, and its definition unless its file is invalid or gone.
+    /// Returns each rule's name, full state and definition. The definition is `None` if the file is invalid or gone.
     pub fn snapshot(&self) -> Vec<(String, RuleState, Option<Rule>)> {
         let states = self.state.lock().rules.clone();
         let rules = self.rules.lock();
@@ -237,7 +240,7 @@ impl Alerts {
         states.into_iter().map(|(name, state)| (name.clone(), state.without_copies(), rule(&name))).collect()
     }
 
-    /// Like [`Alerts::snapshot`], but only of the rules whose data this user may read.
+    /// Like [`Alerts::snapshot`], but only for the rules whose data this user may read.
     pub fn snapshot_for(&self, user: &Permissions) -> Vec<(String, RuleState, Option<Rule>)> {
         let mut rules = self.snapshot();
         rules.retain(|(name, state, _)| {
@@ -246,12 +249,13 @@ impl Alerts {
         rules
     }
 
-    /// Where its saved rules, and the decisions about exceptions, are kept.
+    /// Returns the library that stores the saved rules and the decisions about exceptions.
     pub fn library(&self) -> &Library {
         self.saved_rules.library()
     }
 
-    /// A failure is only logged: a full disk must not keep an alert about it from being sent.
+    /// Writes the state file if the state has changed. A failure is only logged, since a full disk must not block the
+    /// alert about that disk.
     pub(super) fn save(&self) {
         let mut saved = self.saved.lock();
         let state = self.state.lock().clone();
@@ -266,7 +270,7 @@ impl Alerts {
     }
 }
 
-/// The last batch is empty, and marked if the result is partial.
+/// Runs a query on the rows that are available. An empty batch is appended, and is marked if the result is partial.
 async fn rows_at_hand(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Result<Vec<RecordBatch>, String> {
     let round = query.round.clone().unwrap_or_default();
     let query = query.query(Query::batches, &user).map_err(|error| error.to_string())?;
@@ -275,7 +279,8 @@ async fn rows_at_hand(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Re
     Ok(found.batches)
 }
 
-/// How many rules run at a time: one fewer than the queries that the pool has room for, so that users get theirs.
+/// Returns how many rules may run at a time. That is one fewer than the pool has room for, which leaves a place for
+/// users' queries, but at least one.
 fn rules_at_once(PoolConfig { query, budget, .. }: &PoolConfig) -> usize {
     let fit = |count: &usize| memory_within(budget.bytes_max() / 2 / *count as u64) >= query.memory_bytes;
     (2..=query.concurrency).take_while(fit).count().max(1)
@@ -315,8 +320,8 @@ async fn check_sharing_periodically(alerts: Weak<Alerts>) {
     }
 }
 
-/// One task for each receiver, so that one that fails does not delay the others. It outlasts the receiver, so that no two
-/// tasks ever notify the same.
+/// Sends the notifications of the receiver called `name`. Each receiver has its own task, so that a failing receiver
+/// does not delay the others. The task keeps running if the receiver is removed, so that a name never has two tasks.
 async fn notify_periodically(alerts: Weak<Alerts>, name: String) {
     let mut pacing = Pacing::default();
     loop {

@@ -1,4 +1,4 @@
-//! The rules among saved reports: whose permissions they run with, and who may see them.
+//! Loads the rules among saved reports, and decides whose permissions each rule runs with and who may see its alerts.
 use super::definition::Definition;
 use super::rule::{Rule, RuleError};
 use super::rules::{RULES_MAX, Rules};
@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 /// How long another server's change to a remote store may go unnoticed. Each listing is a paid request.
 pub(super) const REMOTE_INTERVAL: Duration = Duration::from_secs(30);
-/// Takes the place of [`REMOTE_INTERVAL`] while no saved report is a rule. The server that saves the first one
-/// evaluates it at once.
+/// Takes the place of [`REMOTE_INTERVAL`] while no saved report is a rule. The server that saves the first rule
+/// evaluates that rule at once.
 const REMOTE_INTERVAL_WITHOUT_RULES: Duration = Duration::from_secs(5 * 60);
 
 /// A user's current permissions; `None` if the user no longer has access.
@@ -29,11 +29,11 @@ pub struct SavedRules {
 
 #[derive(Default)]
 struct Loaded {
-    /// When the library was last listed, and its count of changes then.
+    /// When the library was last listed, and the library's count of changes at that time.
     listed: Option<(Instant, u64)>,
-    /// The last successful listing, which outlasts an outage.
+    /// The last successful listing, which stays in use during an outage of the store.
     items: Option<Vec<Item>>,
-    /// Why the last listing failed; empty if it did not.
+    /// The error of the last listing, or the empty string after a success.
     error: String,
     /// The saved rules in use, by name.
     grants: BTreeMap<String, Grant>,
@@ -48,9 +48,9 @@ impl Loaded {
 }
 
 struct Grant {
-    /// The most that the rule can ever have read; `None` means all loggers.
+    /// The loggers that the rule can ever have read. `None` means all loggers.
     loggers: Option<BTreeSet<String>>,
-    /// What it reads now; `None` if it is not evaluated.
+    /// The permissions that the rule runs with now, or `None` if the rule is invalid and does not run.
     permissions: Option<Permissions>,
 }
 
@@ -60,7 +60,7 @@ impl std::fmt::Debug for SavedRules {
     }
 }
 
-/// No rules.
+/// The default has no rules.
 impl Default for SavedRules {
     fn default() -> SavedRules {
         SavedRules::new(Library::default(), |_| None)
@@ -68,7 +68,8 @@ impl Default for SavedRules {
 }
 
 impl SavedRules {
-    /// `users` returns a user's current permissions, or `None` if the user no longer has access.
+    /// Creates the rules of `library`. `users` returns a user's current permissions, or `None` if the user no longer
+    /// has access.
     pub fn new(library: Library, users: impl Fn(&str) -> Option<Permissions> + Send + Sync + 'static) -> SavedRules {
         SavedRules {
             library,
@@ -83,7 +84,8 @@ impl SavedRules {
         self.has_incident_rule.store(is_on, Ordering::Relaxed);
     }
 
-    /// Adds that rule, unless a file has its name. Like a file's rule, it reads all data.
+    /// Adds the built-in rule for incidents, unless a file has the same name. Like a rule from a file, the built-in
+    /// rule reads all data.
     pub(super) fn add_incident_rule(&self, rules: &mut Rules) {
         if !self.has_incident_rule.load(Ordering::Relaxed) || rules.names().any(|name| name == incidents::RULE) {
             return;
@@ -98,13 +100,14 @@ impl SavedRules {
         &self.library
     }
 
-    /// Adds the saved rules to those from files, which take precedence. `known` are the rules that have a state.
+    /// Adds the saved rules to `rules`. A file with the same name takes precedence. `known` names the rules that have a
+    /// state.
     pub(super) async fn add_to(&self, rules: &mut Rules, known: &[String]) {
         self.refresh().await;
         let files: BTreeSet<String> = rules.names().map(str::to_owned).collect();
         let Loaded { items, error, grants, .. } = &mut *self.loaded.lock();
         let Some(items) = items else {
-            // They may still exist, so their alerts must not resolve.
+            // The library has never been listed. The known rules may still exist, so their alerts must not resolve.
             let unknown = known.iter().filter(|name| !files.contains(*name));
             return rules.errors.extend(unknown.map(|name| RuleError { name: name.clone(), message: error.clone() }));
         };
@@ -143,7 +146,8 @@ impl SavedRules {
         }
     }
 
-    /// The rule in a report, if it has one, and its permissions. `count` rules precede it.
+    /// Parses the rule in a saved report, if there is one, and finds the rule's permissions. `count` is the number of
+    /// rules that were accepted before this one.
     fn read(&self, item: &Item, count: usize) -> Result<Option<(Definition, Permissions)>, RuleError> {
         let error = |message: String| RuleError { name: item.name.clone(), message };
         let text = item.text.as_ref().map_err(|damage| error(damage.to_string()))?;
@@ -172,7 +176,7 @@ impl SavedRules {
         self.loaded.lock().grants.get(rule).map_or(Some(Permissions::everything()), |grant| grant.permissions.clone())
     }
 
-    /// True if the user may read all data that the rule's alerts can show.
+    /// Returns true if the user may read all data that the rule's alerts can show.
     pub(super) fn is_visible(&self, rule: &str, user: &Permissions) -> bool {
         user.covers(self.loaded.lock().grants.get(rule).and_then(|grant| grant.loggers.as_ref()))
     }
@@ -192,7 +196,7 @@ mod tests {
 
     const RULE: &str = "title = \"Errors\"\nsql = \"select :from\"\n[alert]\nthreshold = 5\n";
 
-    /// How many rules there are once the last listing is older by this much.
+    /// Makes the last listing older by `time`, and returns the number of rules that are then loaded.
     async fn count_after(saved: &SavedRules, time: Duration) -> usize {
         if let Some((listed_at, _)) = &mut saved.loaded.lock().listed {
             *listed_at -= time;

@@ -1,4 +1,4 @@
-//! Which rules are being evaluated, whose turn it is, and how late they are.
+//! Tracks which rules are being evaluated, staggers their starts, and measures how late each rule is.
 use crate::range::Micros;
 use metlog_runtime::exposition::Exposition;
 use parking_lot::Mutex;
@@ -8,9 +8,11 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-/// How long the next rule waits for the one before. Quick rules thus share one query worker, and its caches.
+/// How long a rule waits for the previous rule to finish before starting anyway. Quick rules therefore run one after
+/// another, and share one query worker and its caches.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// The wait is longer for a rule that prepares for many, since a second worker would have to repeat that.
+/// The wait for each rule in a round, when the previous rule lists the store for the whole round. A second worker would
+/// have to repeat that listing.
 const PATIENCE_PER_RULE: Duration = Duration::from_millis(20);
 const PATIENCE_MAX: Duration = Duration::from_secs(3);
 
@@ -26,31 +28,31 @@ pub(super) struct Schedule {
 struct Timing {
     /// When the evaluation that is waiting or running became due.
     due: Option<Instant>,
-    /// How long after that the last one ended.
+    /// The time from when the last evaluation became due until it ended.
     lateness: Duration,
-    /// True if it is due whatever its interval.
+    /// True if the rule must be evaluated regardless of its interval.
     is_requested: bool,
     skipped: Micros,
 }
 
 impl Schedule {
-    /// At most `slots` rules are evaluated at a time.
+    /// Creates a schedule that evaluates at most `slots` rules at a time.
     pub fn new(slots: usize) -> Schedule {
         let slots = Semaphore::new(slots);
         Schedule { started: OnceLock::new(), turn: tokio::sync::Mutex::default(), slots, rules: Mutex::default() }
     }
 
-    /// Forgets the idle rules that are not among these.
+    /// Forgets the idle rules that are not in `names`.
     pub fn keep(&self, names: &[&str]) {
         self.rules.lock().retain(|name, timing| timing.due.is_some() || names.contains(&name.as_str()));
     }
 
-    /// Makes a rule due, after its present evaluation if there is one.
+    /// Makes a rule due. If the rule is being evaluated, the new evaluation follows the current one.
     pub fn request(&self, rule: &str) {
         self.rules.lock().entry(rule.to_owned()).or_default().is_requested = true;
     }
 
-    /// True if the caller is to evaluate the rule now, and then call [`Schedule::end`].
+    /// Returns true if the caller should evaluate the rule now. The caller must then call [`Schedule::end`].
     pub fn begin(&self, rule: &str, is_due: bool) -> bool {
         let mut rules = self.rules.lock();
         let timing = rules.entry(rule.to_owned()).or_default();
@@ -73,12 +75,13 @@ impl Schedule {
         }
     }
 
-    /// Counts time that a rule will never examine.
+    /// Adds to the time that a rule could not catch up on, for the metrics.
     pub fn skip(&self, rule: &str, time: Micros) {
         self.rules.lock().entry(rule.to_owned()).or_default().skipped += time;
     }
 
-    /// Runs an evaluation when its turn has come. What it lists will serve so many rules.
+    /// Runs an evaluation when its turn has come. `served` is the number of rules that will use this evaluation's
+    /// listing of the store.
     pub async fn in_turn<T>(&self, served: usize, evaluation: impl Future<Output = T>) -> T {
         let turn = self.turn.lock().await;
         let _slot = self.slots.acquire().await;

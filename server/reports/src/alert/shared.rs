@@ -1,11 +1,22 @@
-//! Lets servers with the same rule and webhook notify once, through a record in the warehouse.
+//! Lets servers with the same rule and receiver send each notification once, through a record in the warehouse.
 //!
-//! Every server evaluates every rule. One that has something to tell reads the rule's record, and skips what the webhook
-//! has already accepted. For the rest it must create the record's next version, which only one server can. That makes it
-//! the only one to notify until the others have evaluated the rule again, so they cannot contradict it with older results.
+//! Every server evaluates every rule. A server with something to send reads the rule's record, and skips the alerts
+//! that the receiver has already accepted. To send the rest, the server must create the record's next version, which
+//! only one server can do:
 //!
-//! **Invariant.** If the store fails or is read-only, the server notifies anyway: twice is better than never. It
-//! finds that out when it starts, and says so.
+//! ```text
+//! server A                      server B
+//! reads version 4               reads version 4
+//! creates version 5             fails to create version 5, and skips
+//! posts the notification
+//! records the accepted alerts   later reads version 5, and marks these alerts as sent
+//! ```
+//!
+//! The new version gives A a lease until the other servers have evaluated the rule again. They therefore cannot
+//! contradict A with older results.
+//!
+//! **Invariant.** If the store fails or is read-only, the server notifies anyway, since twice is better than never. The
+//! server checks the store at start-up, and reports such a problem.
 mod handover;
 
 use super::state::{Audience, Group, Phase, State};
@@ -25,21 +36,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const DIRECTORY: &str = "alerts";
-/// Added to a rule's interval, for a slow webhook and for clocks that differ.
+/// A lease lasts for the rule's interval plus this margin, which allows for a slow receiver and for clock skew.
 const LEASE_MARGIN: Micros = 15 * SECOND;
 /// How long a notification is remembered. Firing alerts are repeated sooner.
 const MEMORY: Micros = 24 * HOUR;
-/// Older versions are deleted. A stalled server could create a deleted one again.
+/// The number of versions that are kept. A few must stay, since a stalled server could create a deleted version again.
 const VERSIONS_KEPT: u64 = 8;
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a timeout, notifications do not wait for the store for this long.
 const PAUSE: Micros = 10 * SECOND;
-/// A record that only shows whether a server can keep records.
+/// The name of a record that only serves to test whether the server can write records.
 const CHECK: &str = "check";
-/// How often that is tried while it fails.
+/// How often the test is repeated while it fails.
 const CHECK_INTERVAL: Micros = 60 * SECOND;
 
-/// The records of a warehouse, as one server uses them.
+/// One server's access to the notification records in a warehouse.
 #[derive(Debug)]
 pub struct NotificationLog {
     store: Arc<dyn ObjectStore>,
@@ -51,7 +62,8 @@ pub struct NotificationLog {
 
 #[derive(Debug, Default)]
 struct Local {
-    /// When this server last notified of a rule without recording it. Earlier entries may be out of date.
+    /// For each rule, when this server last sent a notification without recording it. Older entries in the rule's
+    /// record may be out of date.
     unrecorded: HashMap<String, Micros>,
     paused_until: Micros,
     next_check: Micros,
@@ -62,9 +74,9 @@ struct Local {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Record {
-    /// The server that alone may notify, and until when.
+    /// The only server that may notify, and the time at which that lease ends.
     lease: (String, Micros),
-    /// What the webhook last accepted of each alert, and when, by a digest of its key.
+    /// The phase that the receiver last accepted for each alert, and when. The keys are digests of the alerts' keys.
     told: BTreeMap<String, (Phase, Micros)>,
 }
 
@@ -81,9 +93,9 @@ pub(super) struct Notification<'n> {
 
 /// Whether this server sends a notification.
 pub(super) enum Turn {
-    /// Another server has sent it, or may be about to.
+    /// Another server has sent the notification, or may be about to.
     Skip,
-    /// It sends it, and records the outcome if there is a claim.
+    /// This server sends the notification, and records the outcome if there is a claim.
     Notify(Option<Claim>),
 }
 
@@ -95,7 +107,7 @@ pub(super) struct Claim {
     previous_lease: (String, Micros),
 }
 
-/// Labels may be confidential, and so may a webhook's URL.
+/// Hashes a text before it goes into the warehouse, since labels and a webhook's URL may be confidential.
 fn digest(text: &str) -> String {
     hex::encode(&Sha256::digest(text)[..12])
 }
@@ -109,17 +121,18 @@ async fn bounded<T>(requests: impl Future<Output = io::Result<T>>) -> io::Result
 }
 
 impl NotificationLog {
-    /// `prefix` is the warehouse's location in `store`. `server` tells this server from others, also after a restart.
+    /// Creates the log for the warehouse at `prefix` in `store`. `server` must be unique to this server, and stay the
+    /// same after a restart.
     pub fn new(store: Arc<dyn ObjectStore>, prefix: Path, server: String) -> NotificationLog {
         NotificationLog { store, prefix, server, local: Mutex::default(), handover: tokio::sync::Mutex::default() }
     }
 
-    /// Why this server may repeat the notifications of others.
+    /// Returns the reason why records cannot be kept. This server may then repeat other servers' notifications.
     pub(super) fn error(&self) -> Option<String> {
         self.local.lock().error.clone()
     }
 
-    /// Tries to keep a record, unless that is known to work.
+    /// Tests whether this server can write records. Does nothing after a success, or until the next test is due.
     pub(super) async fn check(&self, now: Micros) {
         if now < self.local.lock().next_check {
             return;
@@ -141,9 +154,10 @@ impl NotificationLog {
     async fn try_record(&self, directory: &Path) -> io::Result<()> {
         self.newest(directory).await?;
         for attempt in 0..2 {
-            // With the same content, a retry of the second create could take the first one's object for its own.
+            // The two attempts need different content. Otherwise a retry of the second create could mistake the first
+            // attempt's object for its own.
             let record = Record { lease: (self.server.clone(), attempt), ..Record::default() };
-            // A store checks the permission before the condition.
+            // A store checks the permission before the condition, so "already exists" proves that both work.
             if !metlog_store::create(&*self.store, &path(directory, 0), encode_json(&record)).await? {
                 return Ok(());
             }
@@ -151,7 +165,7 @@ impl NotificationLog {
         Err(io::Error::other(Quirk::IgnoresCondition("If-None-Match")))
     }
 
-    /// Updates the state with what other servers have told the webhook, and decides who tells it the rest.
+    /// Updates `state` with what other servers have sent, and decides whether this server sends the rest.
     pub(super) async fn begin(&self, due: &Notification<'_>, state: &Mutex<State>) -> Turn {
         if due.now >= self.local.lock().paused_until {
             let error = match bounded(self.claim(due, state)).await {
@@ -181,7 +195,7 @@ impl NotificationLog {
         if is_another && (due.now..=due.now + 2 * (due.every + LEASE_MARGIN)).contains(until) {
             return Ok(None);
         }
-        // Until a response arrives, the webhook may believe either phase.
+        // Until a response arrives, the receiver may know either the old or the new phase, so drop the entry.
         for (key, _) in group.alerts.iter().filter(|(_, tracked)| tracked.alert.told.is_none()) {
             record.told.remove(&digest(key));
         }
@@ -200,7 +214,8 @@ impl NotificationLog {
         Ok((version, decode_json(&bytes).unwrap_or_default()))
     }
 
-    /// Records what the webhook accepted. If it accepted nothing, another server may try.
+    /// Records the alerts that the receiver accepted. If none were accepted, gives up the lease so that another server
+    /// may try.
     pub(super) async fn end(&self, claim: Claim, accepted: Option<&Group>, now: Micros) {
         let Claim { directory, version, mut record, previous_lease } = claim;
         match accepted {
@@ -213,12 +228,13 @@ impl NotificationLog {
             let own = path(&directory, version);
             let bytes = encode_json(&record);
             if self.store.put(&own, bytes.clone().into()).await.is_err() {
-                // The claim was written to the same object a moment ago.
+                // The claim was just written to the same object, and Google Cloud Storage allows only one write a
+                // second.
                 tokio::time::sleep(REWRITE_PAUSE).await;
                 self.store.put(&own, bytes.into()).await?;
             }
             if version > VERSIONS_KEPT {
-                // Listeners need not have permission to delete.
+                // A failure is ignored, since listeners need not have permission to delete.
                 let _ = self.store.delete(&path(&directory, version - VERSIONS_KEPT)).await;
             }
             Ok(())
@@ -229,9 +245,9 @@ impl NotificationLog {
     }
 }
 
-/// Marks as told what the record says is; returns the notification if one is still due.
+/// Marks the alerts that `record` lists as accepted by the receiver. Returns the notification if one is still due.
 fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<Group> {
-    // Another server may post these alerts, so this one has to resolve them too if need be.
+    // `prepare` marks the alerts as posted. Another server may post them, and this server may have to resolve them.
     let group = state.prepare(due.rule, due.to.receiver)?;
     for (key, tracked) in group.alerts {
         let alert = &tracked.alert;

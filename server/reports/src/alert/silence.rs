@@ -1,6 +1,7 @@
-//! Silences: they hold back the notifications of a rule, or of one of its alerts, until a given time.
+//! Silences, which hold back the notifications of a rule, or of some of its alerts, until a given time.
 //!
-//! They are saved items, so all servers of a warehouse share them. If they cannot be read, the last known ones apply.
+//! Silences are saved items, so all servers of a warehouse share them. If the store cannot be read, the last known
+//! silences apply.
 use super::instances::Labels;
 use super::runner::Alerts;
 use super::saved::REMOTE_INTERVAL;
@@ -24,18 +25,18 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many expired silences are deleted with each new one.
 const DELETES_MAX: usize = 4;
 
-/// A silence.
+/// A request to hold back a rule's notifications until a given time.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Silence {
-    /// The name of its rule.
+    /// The name of the silenced rule.
     pub rule: String,
-    /// When it ends, µs since 1970 UTC.
+    /// When the silence ends, in µs since 1970 UTC.
     pub until: Micros,
-    /// The user who created it; on a server without users, the name that they gave.
+    /// The user who created the silence. On a server without users, this is a name that was typed in.
     pub author: String,
-    /// Why.
+    /// The author's explanation, which other users see.
     pub reason: String,
-    /// It covers the alerts that have all of these labels.
+    /// The silence covers the alerts that have all of these labels.
     #[serde(default)]
     pub labels: Labels,
 }
@@ -45,16 +46,16 @@ pub struct Silence {
 struct Record {
     #[serde(flatten)]
     silence: Silence,
-    /// The receiver that is an Alertmanager and has a copy, and the copy's ID.
+    /// If an Alertmanager has a copy of the silence, the name of that receiver and the copy's ID.
     copy: Option<(String, String)>,
 }
 
 /// A silence in the warehouse.
 #[derive(Debug, Clone)]
 pub struct SavedSilence {
-    /// What it says.
+    /// The rule, labels and time that the silence covers.
     pub silence: Silence,
-    /// Its name, and who may end it.
+    /// The stored item, which has the silence's name and determines who may end the silence.
     pub item: Item,
     copy: Option<(String, String)>,
 }
@@ -65,7 +66,8 @@ impl SavedSilence {
         Some(SavedSilence { silence, item, copy })
     }
 
-    /// A file that replaces a saved rule reads all loggers, so a restricted author's silence does not extend to it.
+    /// Returns true if the silence covers an alert. A restricted author's silence does not extend to a file that
+    /// replaces the saved rule, since a rule from a file reads all loggers.
     fn covers(&self, rule: &str, state: &RuleState, labels: &Labels, now: Micros) -> bool {
         let Silence { rule: own, until, labels: required, .. } = &self.silence;
         own == rule
@@ -78,7 +80,7 @@ impl SavedSilence {
 /// Why a silence was not created or ended.
 #[derive(Debug, thiserror::Error)]
 pub enum SilenceError {
-    /// It does not exist, or the user may not see it.
+    /// The rule or silence does not exist, or the user may not see it.
     #[error("There is no such rule or silence.")]
     NotFound,
     /// A field is invalid.
@@ -93,9 +95,9 @@ pub enum SilenceError {
 #[derive(Default)]
 pub(super) struct LoadedSilences {
     all: Vec<SavedSilence>,
-    /// When they were last listed, and the library's count of changes then.
+    /// When the silences were last listed, and the library's count of changes at that time.
     listed: Option<(Instant, u64)>,
-    /// Why that failed.
+    /// The error of the last listing, if that listing failed.
     error: Option<String>,
 }
 
@@ -115,7 +117,8 @@ fn check(silence: &Silence, now: Micros) -> Result<(), SilenceError> {
 }
 
 impl Alerts {
-    /// Reads the silences, unless those of a remote store are younger than `age`, and marks the alerts that they cover.
+    /// Reads the silences, and marks the alerts that are covered. A listing of a remote store is reused while it is
+    /// younger than `age`.
     async fn read_silences(&self, age: Duration, now: Micros) {
         let library = self.saved_rules.library();
         let changes = library.changes();
@@ -131,7 +134,7 @@ impl Alerts {
             let listed =
                 listed.unwrap_or_else(|_| Err(saved::Error::Read(format!("no response in {STORE_TIMEOUT:?}"))));
             let mut known = self.silences.lock();
-            // A listing that began later may have ended sooner.
+            // Keep the newer result: a listing that began later may have finished sooner.
             if known.listed.is_none_or(|(at, _)| at <= started) {
                 known.listed = Some((started, changes));
                 known.error = listed.as_ref().err().map(ToString::to_string);
@@ -144,7 +147,7 @@ impl Alerts {
         self.state.lock().silence(|rule, state, labels| known.all.iter().any(|it| it.covers(rule, state, labels, now)));
     }
 
-    /// Marks the silenced alerts. The store is read only while alerts fire, and again before any is sent.
+    /// Marks the silenced alerts. The store is read only while alerts are firing, and always right before one is sent.
     pub(super) async fn apply_silences(&self, to: Audience<'_>, now: Micros) {
         let is_firing = self.state.lock().is_firing(to.receiver);
         if is_firing {
@@ -156,7 +159,8 @@ impl Alerts {
         }
     }
 
-    /// The silences in force for the rules that this user may see, by their end; and why there may be others.
+    /// Returns the active silences of the rules that this user may see, ordered by their end. If the store could not be
+    /// read, also returns the reason, since the list may then be incomplete.
     #[boxed]
     pub async fn silences_for(&self, user: &Permissions, now: Micros) -> (Vec<SavedSilence>, Option<String>) {
         self.read_silences(Duration::from_secs(1), now).await;
@@ -171,10 +175,11 @@ impl Alerts {
         (all, error.map(|why| if user.is_restricted() { "The warehouse cannot be read.".to_owned() } else { why }))
     }
 
-    /// Creates a silence, also in the rule's receiver if that is an Alertmanager. Returns a warning if only that failed.
+    /// Creates a silence. If the rule notifies an Alertmanager, the silence is copied there. Returns a warning if only
+    /// the copy failed.
     ///
     /// # Errors
-    /// [`SilenceError`].
+    /// If the user may not silence the rule, a field is invalid, or the warehouse fails.
     #[boxed]
     pub async fn silence(
         &self,
@@ -198,7 +203,7 @@ impl Alerts {
             library.change(Kind::Silence, &item.name, item.version, None, &Permissions::everything()).await?;
         }
         let mut copy = None;
-        // An Alertmanager would go on reminding of the alerts that it has.
+        // An Alertmanager needs a copy, or it would keep sending reminders for the alerts that it already has.
         let receivers = state.route.names().filter_map(|name| self.receiver(name));
         let alertmanagers = Vec::from_iter(receivers.filter(|receiver| receiver.is_alertmanager()));
         let mut warning = (alertmanagers.len() > 1)
@@ -224,10 +229,10 @@ impl Alerts {
         Ok(warning)
     }
 
-    /// Ends a silence early. Returns a warning if its copy in an Alertmanager goes on.
+    /// Ends a silence early. Returns a warning if the copy in an Alertmanager could not be ended.
     ///
     /// # Errors
-    /// [`SilenceError`].
+    /// If the silence does not exist, the user may not end it, or the warehouse fails.
     #[boxed]
     pub async fn end_silence(&self, name: &str, by: &Permissions, now: Micros) -> Result<Option<String>, SilenceError> {
         if !by.can_edit() {

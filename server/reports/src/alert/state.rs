@@ -1,4 +1,15 @@
-//! Which alerts are pending, firing or resolved, and what their receivers know of them.
+//! Tracks which alerts are pending, firing or resolved, and what each receiver has accepted.
+//!
+//! | phase | event | result |
+//! |---|---|---|
+//! | none | a row breaches the threshold | pending |
+//! | pending | the breach has lasted for the rule's `for` | firing |
+//! | pending | the breach ends | the alert is dropped |
+//! | firing | the breach ends | resolved, or dropped if the alert was never posted |
+//! | resolved | the breach returns | firing |
+//! | resolved | the receiver accepts the resolution | the alert is dropped |
+//!
+//! A rule with several receivers keeps a separate copy of each alert for every receiver.
 mod findings;
 mod incidents;
 mod inherited;
@@ -21,80 +32,83 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const VERSION: u32 = 1;
 /// The changes of phase that are kept for each rule.
 const HISTORY_MAX: usize = 20;
-/// How many of a rule's resolved alerts wait for a webhook that is down; beyond this, the oldest are dropped.
+/// The most resolved alerts of one rule that wait for an unreachable receiver. Beyond this, the oldest are dropped.
 const RESOLVED_MAX: usize = 5 * INSTANCES_MAX;
-/// The key of the alert for a rule that cannot be evaluated; no label set serialises to this.
+/// The key of the alert for a rule that cannot be evaluated. No label set serialises to this text.
 const BROKEN: &str = "broken";
-/// Stands in for a rule's name in the alert about partial results. No file or saved rule can have it.
+/// Stands in for a rule's name in the alert about partial results. No file or saved rule can have this name.
 pub const OUTAGE: &str = "metlog/outage";
 
 /// An alert's lifecycle phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// In breach of its threshold, but not yet for long enough.
+    /// The threshold is breached, but not yet for long enough to notify.
     Pending,
-    /// Notifications are sent.
+    /// The breach has lasted long enough, and receivers are notified.
     Firing,
-    /// It was firing, and is not any more.
+    /// The alert was firing, and the breach has ended.
     Resolved,
 }
 
-/// One alert.
+/// One breach of a rule's threshold, identified by its labels.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Alert {
-    /// Distinguishes it from the rule's other alerts.
+    /// The labels that distinguish this alert from the rule's other alerts.
     pub labels: Labels,
-    /// The rule's summary of it.
+    /// One line for people, usually the rule's title and the value.
     pub summary: String,
-    /// The latest value; `None` if the rule could not be evaluated.
+    /// The latest value, or `None` if the rule could not be evaluated.
     pub value: Option<f64>,
-    /// Its current phase.
+    /// Whether the alert is pending, firing or resolved.
     pub phase: Phase,
     /// When the breach began, µs since 1970 UTC.
     pub since: Micros,
-    /// When it was resolved.
+    /// When the alert was resolved, or `None` while it is open.
     #[serde(default)]
     pub until: Option<Micros>,
-    /// The phase that the webhook last accepted, and when.
+    /// The phase that the receiver last accepted, and when.
     #[serde(default)]
     pub told: Option<(Phase, Micros)>,
 }
 
-/// An alert with all that it takes to resolve it once its rule has changed or is gone.
+/// An alert, together with everything needed to resolve the alert after its rule has changed or been removed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Tracked {
-    /// The alert.
+    /// The labels, value and phase that users see.
     #[serde(flatten)]
     pub alert: Alert,
-    /// Its rule's title when it began.
+    /// The rule's title when the alert began.
     #[serde(default)]
     pub title: String,
-    /// Its rule's severity when it began; `None` in files from releases that did not record it, see [`State::upgrade`].
+    /// The rule's severity when the alert began. `None` in files from releases that did not record the severity, until
+    /// [`State::upgrade`] fills it in.
     #[serde(default)]
     severity: Option<String>,
-    /// True if the webhook may know of it, whether or not a response arrived.
+    /// True if the receiver may know of the alert, whether or not a response arrived.
     #[serde(default)]
     was_posted: bool,
-    /// Its rule's receiver when it began; `None` for the default one.
+    /// The rule's receiver when the alert began, or `None` for the default receiver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     receiver: Option<String>,
-    /// Whether a silence covers it; `None` until that is checked, which must come before it is posted.
+    /// Whether a silence covers the alert. `None` until the silences are checked, and the alert is not posted before
+    /// then.
     #[serde(skip)]
     pub is_silenced: Option<bool>,
-    /// As of its last breach; `None` for a rule that cannot be evaluated, and in files from earlier releases.
+    /// The details as of the last breach. `None` for a rule that cannot be evaluated, and in files from earlier
+    /// releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<Context>,
-    /// The end of the latest window in which it was in breach. No earlier window can resolve it.
+    /// The end of the latest window with a breach. An earlier window cannot resolve the alert.
     #[serde(default)]
     seen_until: Micros,
-    /// When it fired, if that was for a missed window, and it was over by the present one.
+    /// When the alert fired, if the breach was found in a missed window and was over by the present window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     found_late: Option<Micros>,
-    /// When it stopped being pending.
+    /// When the alert went from pending to firing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) fired: Option<Micros>,
-    /// `None` unless the rule for incidents raised it, and in files from earlier releases.
+    /// The history of the incident behind the alert. `None` for other rules, and in files from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     course: Option<incidents::Course>,
 }
@@ -102,40 +116,40 @@ pub struct Tracked {
 /// What a notification says besides an alert's value and labels.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Context {
-    /// Its rule's description; may be empty.
+    /// The rule's description with the placeholders filled in, or the empty string.
     pub description: String,
-    /// Such as `> 5`; `None` if every row is an alert.
+    /// The threshold, such as `> 5`. `None` if every row is an alert.
     pub threshold: Option<String>,
-    /// The time range that its link opens.
+    /// The time range that the alert's link opens.
     pub range: [Micros; 2],
-    /// The URL of its rule's runbook.
+    /// The URL of the rule's runbook.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runbook: Option<String>,
-    /// The exception that it is about, whose page its link opens instead of the report.
+    /// The exception that the alert is about. The link then opens the exception's page instead of the report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exception: Option<ExceptionKey>,
-    /// True if it is about an incident, so that its link opens their page.
+    /// True if the alert is about an incident. The link then opens the incidents page.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_incident: bool,
 }
 
-/// What the page of an exception needs to find it.
+/// Identifies an exception in a link to the exception's page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExceptionKey {
-    /// Its service.
+    /// The service that had the exception.
     pub service: String,
-    /// The ID of its group.
+    /// The ID of the exception's group.
     pub id: String,
 }
 
-/// A receiver, as far as it decides what is due.
+/// The properties of a receiver that decide which alerts are due.
 #[derive(Debug, Clone, Copy)]
 pub struct Audience<'a> {
-    /// Its name.
+    /// The receiver's name.
     pub receiver: &'a str,
-    /// How often it is reminded of firing alerts.
+    /// How often the receiver is reminded of firing alerts.
     pub repeat: Micros,
-    /// True if it takes an alert for resolved once the reminders stop.
+    /// True if the receiver treats an alert as resolved once the reminders stop.
     pub expires: bool,
 }
 
@@ -165,24 +179,25 @@ impl Tracked {
         self.receiver.as_deref().unwrap_or(DEFAULT_RECEIVER)
     }
 
-    /// True if a silence keeps it from its receiver altogether.
+    /// Returns true if the alert has never been posted, and a silence covers it or has not been ruled out yet.
     fn is_withheld(&self) -> bool {
         self.is_silenced != Some(false) && !self.was_posted
     }
 
-    /// The `severity` label: its row's, or else its rule's.
+    /// Returns the `severity` label from the alert's row, or else the rule's severity.
     pub fn severity(&self) -> &str {
         self.alert.labels.get("severity").or(self.severity.as_ref()).map_or(DEFAULT_SEVERITY, String::as_str)
     }
 
-    /// Receivers tell alerts apart by all their labels, so a new title or severity makes a new alert. So does
-    /// a new receiver, because the old one must still learn that its alert has ended.
+    /// Returns the key that identifies the alert within its rule. Receivers tell alerts apart by all labels, so a new
+    /// title or severity makes a new alert. A new receiver does too, because the old receiver must still get a
+    /// resolution.
     fn key(&self) -> String {
         let labels: String = self.alert.labels.iter().map(|(name, value)| format!("{name:?}={value:?},")).collect();
         format!("{labels}{:?},{:?}{}", self.title, self.severity(), self.receiver.as_deref().unwrap_or_default())
     }
 
-    /// Changes the phase, and records that if it is a change.
+    /// Moves the alert to `phase` and adds the transition to `history`, unless the alert is already in that phase.
     fn enter(&mut self, phase: Phase, now: Micros, history: &mut VecDeque<Transition>) {
         if self.alert.phase == phase {
             return;
@@ -191,14 +206,15 @@ impl Tracked {
         self.alert.until = (phase == Phase::Resolved).then_some(now);
         let Alert { labels, summary, .. } = self.alert.clone();
         let transition = Transition { at: now, phase, labels, summary };
-        // Its copy for another receiver may have just done the same.
+        // The alert's copy for another receiver may have just recorded the same transition.
         if history.front() != Some(&transition) {
             history.push_front(transition);
         }
         history.truncate(HISTORY_MAX);
     }
 
-    /// True if the receiver has not accepted its phase, or needs a reminder. No silence holds back a resolution.
+    /// Returns true if the receiver has not accepted the alert's phase, or needs a reminder. A silence never holds back
+    /// a resolution.
     pub(super) fn is_due(&self, Audience { receiver, repeat, expires }: Audience<'_>, now: Micros) -> bool {
         match (self.alert.phase, self.alert.told) {
             _ if self.receiver() != receiver || self.is_withheld() => false,
@@ -210,54 +226,55 @@ impl Tracked {
     }
 }
 
-/// An alert that began to fire, or resolved.
+/// An entry in a rule's history: an alert began to fire, or resolved.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Transition {
-    /// When, µs since 1970 UTC.
+    /// The time of the change, in µs since 1970 UTC.
     pub at: Micros,
     /// The new phase.
     pub phase: Phase,
     /// The alert's labels.
     pub labels: Labels,
-    /// Its summary when it last breached the threshold.
+    /// The alert's summary as of the last breach.
     pub summary: String,
 }
 
-/// A rule's state.
+/// The alerts, history and progress of one rule.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RuleState {
-    /// Its report's title.
+    /// The title of the rule's report.
     pub title: String,
-    /// When it was last evaluated.
+    /// When the rule was last evaluated.
     pub evaluated: Option<Micros>,
-    /// Why it cannot be evaluated.
+    /// The reason why the rule cannot be evaluated, if it cannot.
     pub error: Option<String>,
     /// The worst value of the last evaluation, whether or not it breached the threshold.
     pub value: Option<f64>,
-    /// Its alerts, keyed by their serialised labels.
+    /// The rule's alerts, keyed by their serialised labels, title, severity and receiver.
     pub alerts: BTreeMap<String, Tracked>,
-    /// Its latest transitions, newest first.
+    /// The latest transitions, with the newest first.
     pub history: VecDeque<Transition>,
-    /// True if all of this comes from the saved rule of its name, and nothing from a file's, which reads all loggers.
+    /// True if this state comes entirely from a saved rule. A rule from a file reads all loggers, so restricted users
+    /// must not see anything that such a rule left here.
     pub is_of_saved_rule: bool,
-    /// Where its new alerts go. It has each of them once for every receiver.
+    /// The receivers of new alerts. `alerts` has a copy of each alert for every receiver.
     #[serde(flatten)]
     pub route: Route,
-    /// Why its last result was partial.
+    /// The reason why the last result was partial, if it was.
     pub gap: Option<String>,
-    /// What its last result said about itself, such as that numbers were compared as text.
+    /// The engine's notes on the last result, such as that numbers were compared as text.
     pub notes: Vec<String>,
-    /// Where its next evaluation goes on.
+    /// How far the rule has read, which is where the next evaluation continues.
     pub examined: Option<Examined>,
 }
 
 /// The end of the last window that a rule has read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Examined {
-    /// With a complete result.
+    /// The end of the last window with a complete result.
     pub wholly: Micros,
-    /// With any result.
+    /// The end of the last window with any result, even a partial one.
     pub partly: Micros,
 }
 
@@ -267,19 +284,19 @@ pub struct Examined {
 pub struct State {
     /// The file format version.
     pub version: u32,
-    /// Keyed by rule name.
+    /// The state of each rule, by the rule's name.
     pub rules: BTreeMap<String, RuleState>,
-    /// Since when exceptions that arrive late are announced. The file of an earlier release gets the time of the
-    /// upgrade, which thus raises no alert.
+    /// The time from which exceptions that arrive late raise alerts. A file from an earlier release gets the time of
+    /// the upgrade, so that the upgrade itself raises no alert.
     pub backlogs_since: Option<Micros>,
 }
 
-/// One notification: all of a rule's firing alerts, and the resolved ones that the webhook has not accepted.
+/// One notification: all of a rule's firing alerts, and the resolved ones that the receiver has not accepted.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Group {
     /// The rule's name; empty for a test.
     pub rule: String,
-    /// Its title.
+    /// The rule's title.
     pub title: String,
     /// The alerts, by key.
     pub alerts: BTreeMap<String, Tracked>,
@@ -303,7 +320,8 @@ impl State {
         State { version: VERSION, rules: BTreeMap::new(), backlogs_since: Some(0) }
     }
 
-    /// Completes alerts from an earlier release, which took title and severity from the rule whenever it posted.
+    /// Completes the alerts in a file from an earlier release. Such releases did not store an alert's title and
+    /// severity, but took both from the rule for each notification.
     pub fn upgrade(&mut self, rules: &[Rule]) {
         for (name, known) in &mut self.rules {
             let severity = rules.iter().find(|rule| rule.name == *name).map_or(DEFAULT_SEVERITY, |rule| &rule.severity);
@@ -319,7 +337,8 @@ impl State {
         }
     }
 
-    /// Raises an alert for a rule that cannot be evaluated, or read (then `rule` is `None`), keeping its other alerts.
+    /// Raises an alert for a rule that cannot be evaluated, and keeps the rule's other alerts. `rule` is `None` if the
+    /// rule could not even be parsed.
     pub fn failed(&mut self, name: &str, rule: Option<&Rule>, why: &str, now: Micros) {
         let untitled = || RuleState { title: name.to_owned(), ..RuleState::default() };
         let known = self.rules.entry(name.to_owned()).or_insert_with(untitled);
@@ -336,7 +355,7 @@ impl State {
             let key = format!("{BROKEN}{}", receiver.as_deref().unwrap_or_default());
             let tracked = known.alerts.entry(key).or_insert(Tracked { receiver: receiver.clone(), ..new.clone() });
             tracked.alert.summary = format!("{} cannot be evaluated: {why}", known.title);
-            // A failure must last as long as a breach.
+            // Like a breach, a failure fires only once it has lasted for the rule's `for`.
             if tracked.alert.phase != Phase::Pending || rule.is_none_or(|rule| now - tracked.alert.since >= rule.hold) {
                 tracked.fired.get_or_insert(now);
                 tracked.enter(Phase::Firing, now, &mut known.history);
@@ -344,7 +363,7 @@ impl State {
         }
     }
 
-    /// Keeps only these rules, resolving the alerts of all others.
+    /// Resolves the alerts of every rule that is not in `names`, and drops such a rule once it has no alerts left.
     pub fn keep_rules(&mut self, names: &[&str], now: Micros) {
         for (_, known) in self.rules.iter_mut().filter(|(name, _)| *name != OUTAGE && !names.contains(&name.as_str())) {
             known.error = None;
@@ -357,7 +376,7 @@ impl State {
         self.rules.retain(|name, known| names.contains(&name.as_str()) || !known.alerts.is_empty());
     }
 
-    /// Marks the alerts that a silence covers, given their rule's name and state and their labels.
+    /// Marks the alerts that a silence covers. `covers` gets the rule's name, the rule's state and the alert's labels.
     pub fn silence(&mut self, covers: impl Fn(&str, &RuleState, &Labels) -> bool) {
         for (name, known) in &mut self.rules {
             let covered: Vec<bool> = known.alerts.values().map(|it| covers(name, known, &it.alert.labels)).collect();
@@ -375,7 +394,7 @@ impl State {
         alerts.any(|tracked| tracked.alert.phase == Phase::Firing && tracked.receiver() == receiver)
     }
 
-    /// By rule, the alerts that have changed or that the receiver needs a reminder of, each with its key.
+    /// Returns, for each rule, the keys and alerts that have changed or that are due for a reminder.
     pub fn due(&self, to: Audience<'_>, now: Micros) -> BTreeMap<&str, Vec<(&String, &Tracked)>> {
         let mut due: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for (name, known) in &self.rules {
@@ -386,7 +405,8 @@ impl State {
         due
     }
 
-    /// Records that a rule's notification is about to be posted, and returns it; `None` if it would be empty.
+    /// Returns a rule's notification, and marks the alerts as posted. Returns `None` if the notification would be
+    /// empty.
     pub fn prepare(&mut self, rule: &str, receiver: &str) -> Option<Group> {
         let known = self.rules.get_mut(rule)?;
         let mut alerts = BTreeMap::new();
@@ -394,7 +414,7 @@ impl State {
             |it: &Tracked| it.receiver() == receiver && it.alert.phase != Phase::Pending && !it.is_withheld();
         for (key, tracked) in known.alerts.iter_mut().filter(|(_, tracked)| is_listed(tracked)) {
             tracked.was_posted = true;
-            // Until a response arrives, the webhook may believe either phase.
+            // Until a response arrives, the receiver may know either the old or the new phase.
             let phase = tracked.alert.phase;
             tracked.alert.told.take_if(|(accepted, _)| *accepted != phase);
             alerts.insert(key.clone(), tracked.clone());
@@ -402,7 +422,7 @@ impl State {
         (!alerts.is_empty()).then(|| Group { rule: rule.to_owned(), title: known.title.clone(), alerts })
     }
 
-    /// Records that the webhook accepted a notification. Its alerts may have changed while it was in flight.
+    /// Records that the receiver accepted a notification. The alerts may have changed while the request was in flight.
     pub fn accepted(&mut self, group: &Group, now: Micros) {
         let Some(known) = self.rules.get_mut(&group.rule) else { return };
         known.alerts.retain(|key, tracked| {
@@ -421,7 +441,7 @@ impl State {
 }
 
 impl RuleState {
-    /// The state as users see it: with each alert once, however many receivers it has.
+    /// Returns the state as users see it, with each alert listed once however many receivers the rule has.
     pub(super) fn without_copies(&self) -> RuleState {
         let mut shown = self.clone();
         let mut seen = BTreeSet::new();
@@ -429,8 +449,8 @@ impl RuleState {
         shown
     }
 
-    /// Adds its exception to each alert whose labels name one of these. An exception's text differs from one occurrence
-    /// to the next, so as a label it would start a new alert each time.
+    /// Adds the exception's text and link to each alert whose labels name an exception in `all`. The text cannot be a
+    /// label: it differs between occurrences, and each new label value would start a new alert.
     pub(super) fn describe_exceptions(&mut self, all: &[Exception]) {
         for tracked in self.alerts.values_mut().filter(|tracked| tracked.alert.phase != Phase::Resolved) {
             let alert = &mut tracked.alert;
@@ -447,8 +467,8 @@ impl RuleState {
         }
     }
 
-    /// Records that a saved rule was just evaluated, or failed. After a file's rule of the same name, the state becomes
-    /// its own once that rule's alerts are gone, without the history.
+    /// Records that a saved rule was just evaluated, or failed. If a file with the same name was in force before, the
+    /// state counts as the saved rule's only once the file's alerts are gone. The file's history is then dropped.
     pub fn claim_for_saved_rule(&mut self, is_new: bool) {
         let is_settled = self.error.is_none() && self.alerts.values().all(|it| it.alert.phase != Phase::Resolved);
         if is_new {
@@ -459,7 +479,7 @@ impl RuleState {
         }
     }
 
-    /// Ends all alerts but those with these keys. Only the ones that were posted need a notification.
+    /// Ends all alerts whose key is not in `keys`. Only the alerts that were posted are kept for a notification.
     fn resolve_all_but(&mut self, keys: &BTreeSet<String>, now: Micros) {
         self.alerts.retain(|key, tracked| {
             if keys.contains(key) {

@@ -1,7 +1,7 @@
 //! How urgent an alert is, which decides the order of notifications and of the lines in a message.
 use super::state::{Phase, Tracked};
 
-/// The most urgent comes first.
+/// The levels of urgency. The most urgent level sorts first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Urgency {
     Page,
@@ -11,7 +11,8 @@ pub(super) enum Urgency {
 }
 
 impl Urgency {
-    /// By the alert's severity. A page's resolution or reminder wakes nobody, and counts as an error.
+    /// Derives the urgency from an alert's severity. A resolution or a reminder wakes nobody, so it ranks as `Error` at
+    /// most.
     pub(super) fn from_alert(tracked: &Tracked) -> Urgency {
         let is_news = tracked.alert.phase == Phase::Firing && !matches!(tracked.alert.told, Some((Phase::Firing, _)));
         Urgency::from_severity(tracked.severity()).max(if is_news { Urgency::Page } else { Urgency::Error })

@@ -1,7 +1,15 @@
-//! Which time a rule reads, so that it finds the values that its chart shows.
+//! Chooses the time range that a rule reads, so that the rule compares the same values as its chart shows.
 //!
-//! A chart has whole buckets, but a window begins and ends anywhere. So a rule that compares the value of each bucket
-//! reads from the start of one. Any other rule reads exactly its window.
+//! A chart has whole buckets, but a window begins and ends anywhere. A rule that compares the value of each bucket
+//! therefore reads from the start of a bucket. Any other rule reads exactly its window.
+//!
+//! For example, at 00:20:10, with a window of five minutes and buckets of one minute:
+//!
+//! | compared value | threshold | reads from | reads to |
+//! |---|---|---|---|
+//! | the count in each bucket | `> 10` | 00:15:00 | 00:20:10 |
+//! | the count in each bucket | `< 10` | 00:15:00 | 00:20:00, since the open bucket is still filling |
+//! | the total of the window | `< 1` | 00:15:10 | 00:20:10 |
 use super::instances::compared_column;
 use super::rule::{Comparison, Rule};
 use crate::bucket;
@@ -26,18 +34,20 @@ static CONDITION: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 impl Rule {
-    /// The rows to compare at `now`. `run` returns at least one batch, even without rows, if it can.
+    /// Returns the rows to compare at `now`. If possible, `run` should return at least one batch even for an empty
+    /// result, since the schema is needed.
     ///
     /// # Errors
-    /// Those of `run`.
+    /// Any error that `run` returns.
     pub async fn rows<E, F>(&self, now: Micros, run: impl Fn(Prepared) -> F) -> Result<Vec<RecordBatch>, E>
     where
         F: Future<Output = Result<Vec<RecordBatch>, E>>,
     {
-        // Only the result tells how the value is measured, and whether a bucket in the SQL is that of its rows.
+        // Only the result shows how the value is measured, and whether the rows really have a bucket length that the
+        // SQL names.
         for length in self.bucket_lengths() {
             let until = |end: Micros| run(self.prepare_between(bucket::start(end - self.window, length), end));
-            // Most values are counts, so that guess usually saves the second query.
+            // Guess that the value is a count, as most are. A right guess saves the second query.
             let guessed_end = if self.minds_low_values() { bucket::start(now, length) } else { now };
             let mut batches = until(guessed_end).await?;
             let measure = self.measure(&batches);
@@ -56,11 +66,12 @@ impl Rule {
 
     pub(super) fn prepare_between(&self, start: Micros, end: Micros) -> Prepared {
         let range = Range { from: String::new(), to: String::new(), start, end };
-        // A rule has no reader, so its days are those of UTC.
+        // A rule has no reader with a time zone, so days begin at midnight UTC.
         self.statement().with(&self.parameters).with(&[time_zone(Calendar::default())]).at_end_of(&range)
     }
 
-    /// True if it ignores the open bucket of such a value: a count that is still growing would be too low.
+    /// Returns true if the rule ignores the open bucket for this kind of value. A count that is still growing would
+    /// wrongly breach a lower threshold.
     pub fn waits_for_buckets(&self, measure: Measure) -> bool {
         self.minds_low_values() && measure.grows
     }
@@ -69,14 +80,14 @@ impl Rule {
         !matches!(self.comparison, Comparison::Above | Comparison::AtLeast | Comparison::Any)
     }
 
-    /// What the plan of its query says about the column that it compares in this result.
+    /// Returns how the compared column is measured, according to the query's plan.
     pub(super) fn measure(&self, batches: &[RecordBatch]) -> Measure {
         let Some(schema) = batches.first().map(RecordBatch::schema) else { return Measure::default() };
         compared_column(self, &schema).map(|at| Measure::of(schema.field(at))).unwrap_or_default()
     }
 
-    /// The same rule with the comparison that ends its PromQL as the threshold, so that a chart can show the values on
-    /// both sides of it; `None` if there is none, or more than that decides.
+    /// Turns a comparison at the end of the rule's PromQL into the threshold, so that a chart can show the values on
+    /// both sides. Returns `None` if there is no such comparison, or if that comparison is not the only condition.
     pub fn with_own_threshold(&self) -> Option<Rule> {
         let statement = self.statement().with(&self.parameters);
         let (expression, comparison, threshold) = split_condition(&statement.text)?;
@@ -84,14 +95,15 @@ impl Rule {
         is_plain.then(|| Rule { comparison, threshold, ..self.with_promql(expression) })
     }
 
-    /// The time range of a link to an alert, given when that began. In it, the report shows the value found at `now`.
+    /// Returns a function from an alert's start to the time range for the alert's link. With that range, the report
+    /// shows the value that was found at `now`.
     pub(super) fn time_in_question(&self, measure: Measure, now: Micros) -> impl Fn(Micros) -> [Micros; 2] {
         let is_by_bucket = !measure.is_total && !self.bucket_lengths().is_empty();
         let is_chart = self.statement().language == Language::Promql || is_by_bucket;
         move |since| [if is_chart { since - self.window - LEAD } else { now - self.window }, now]
     }
 
-    /// The lengths that its rows may be buckets of, the longest first.
+    /// Returns the bucket lengths that the rule's SQL names, with the longest first.
     fn bucket_lengths(&self) -> Vec<Micros> {
         if self.statement().language == Language::Promql {
             return Vec::new();
@@ -113,7 +125,8 @@ fn has_buckets(batch: &RecordBatch, length: Micros) -> bool {
     })
 }
 
-/// Only set operators bind less tightly than a comparison.
+/// Splits PromQL that ends in a comparison with a number into the expression, the comparison and the number. Gives up
+/// on set operators, which alone bind less tightly than a comparison, and on comments.
 fn split_condition(promql: &str) -> Option<(&str, Comparison, f64)> {
     let mut words = promql.split(|c: char| !c.is_alphanumeric() && c != '_');
     if promql.contains('#') || words.any(|word| ["and", "or", "unless"].iter().any(|it| word.eq_ignore_ascii_case(it)))
@@ -136,7 +149,7 @@ mod tests {
     const COUNTS: &str = "select time_bucket(:bucket, timestamp) as time, count(*) as n from messages \
                           where timestamp >= :from and timestamp < :to group by 1";
 
-    /// The minutes and seconds between which a rule reads at 00:20:10, and its `:bucket`.
+    /// Evaluates a rule at 00:20:10. Returns the `:bucket`, and the minutes and seconds between which the rule read.
     async fn read(top: &str, sql: &str, threshold: &str) -> String {
         let text = format!("{top}\nsql = \"{sql}\"\n[alert]\nthreshold = \"{threshold}\"\nwindow = \"5m\"");
         let rule = Rule::read("r", &text).unwrap().unwrap();

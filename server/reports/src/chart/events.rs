@@ -1,4 +1,5 @@
-//! The rows that a chart is made of: a table and a search.
+//! Selects the rows behind a chart, by a table and a search. Also has the helpers for buckets and searches that all
+//! kinds of chart share.
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::{interval, stride};
 use crate::range::Range;
@@ -15,40 +16,40 @@ use std::sync::LazyLock;
 pub(super) static WORD: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"(?:"(?:\\"|[^"])*"|[^\s()"])+"#).expect("a constant pattern is valid"));
 
-/// A window of metrics belongs to the bucket that contains its last instant.
+/// The last instant of a window of metrics, which decides the window's bucket. A row's `timestamp` is the window's end.
 pub(super) const LAST_INSTANT: &str = "timestamp - interval '1 microsecond'";
-/// A group that has had rows since then counts as 0 in an alert, rather than as gone.
+/// In an alert, an idle group that has had rows since this time counts as 0 instead of disappearing.
 pub(super) const SEEN_SINCE: &str = ":from - interval '7 days'";
 
 /// Maximum points per chart: the pixel width of a wide screen.
 pub const POINTS_MAX: usize = 4_000;
 
-/// The chosen seconds of a bucket, unless those make too many in a range.
+/// Returns the chosen bucket length, or `None` if that length would give more than [`POINTS_MAX`] buckets.
 pub(super) fn fitting(chosen: Option<i64>, range: &Range) -> Option<i64> {
     chosen.filter(|every| (range.end - range.start) / SECOND / every <= POINTS_MAX as i64)
 }
 
-/// What is counted.
+/// The kind of rows that a chart counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
-    /// Messages.
+    /// Log messages.
     Logs,
-    /// Spans.
+    /// The spans of traces.
     Spans,
     /// The increments of counters, and the samples of timers.
     Counters,
 }
 
 impl Source {
-    /// Reads the key `of`.
+    /// Reads the key `of`. The default is `logs`.
     ///
     /// # Errors
-    /// If it names none.
+    /// If the value is not the name of a source.
     pub fn from_keys(keys: &Keys) -> Result<Source, InvalidChart> {
         keys.one_of("of", &[Source::Logs, Source::Spans, Source::Counters].map(|source| (source.name(), source)))
     }
 
-    /// Its value of that key.
+    /// Returns the value of the key `of` that selects this source.
     pub fn name(self) -> &'static str {
         match self {
             Source::Logs => "logs",
@@ -57,7 +58,7 @@ impl Source {
         }
     }
 
-    /// Where its rows are.
+    /// Returns the table that holds the source's rows.
     pub fn table(self) -> Table {
         match self {
             Source::Logs => Table::Messages,
@@ -70,9 +71,9 @@ impl Source {
 /// The rows of a source that match a search.
 #[derive(Debug, Clone)]
 pub struct Events {
-    /// The key `of`.
+    /// The kind of rows, from the key `of`.
     pub source: Source,
-    /// The key `filter`.
+    /// The search that the rows must match, from the key `filter`.
     pub filter: Filter,
 }
 
@@ -82,12 +83,12 @@ impl Events {
         Ok(Events { source, filter: keys.filter("filter", source.table())? })
     }
 
-    /// The table and its `where`, for the rows from `start` until `:to`.
+    /// Returns the table name and the `where` clause for the rows from `start` until `:to`.
     pub(super) fn since(&self, start: &str) -> String {
         self.between(start, ":to")
     }
 
-    /// The table and its `where`, for the rows between two times.
+    /// Returns the table name and the `where` clause for the rows between two SQL times.
     pub(super) fn between(&self, start: &str, end: &str) -> String {
         let within = match self.source {
             Source::Counters => format!("timestamp > {start} and timestamp <= {end} and kind in ('counter', 'timer')"),
@@ -97,14 +98,14 @@ impl Events {
         format!("{}\n      where {within}{search}", self.source.table().name())
     }
 
-    /// The start of a row's bucket, given the SQL for its length.
+    /// Returns the SQL for the start of a row's bucket. `length` is the SQL for the bucket's length.
     pub(super) fn bucket(&self, length: &str) -> String {
         let time = if self.source == Source::Counters { LAST_INSTANT } else { "timestamp" };
         format!("calendar_bucket({length}, {time}, :time_zone)")
     }
 
-    /// The SQL for how many a row stands for, unless that is always one. `is_scaled` counts the spans that sampling
-    /// dropped.
+    /// Returns the SQL for the number of events that a row stands for, or `None` if that is always one. With
+    /// `is_scaled`, a span also counts for the spans that sampling dropped.
     pub(super) fn weight(&self, is_scaled: bool) -> Option<&'static str> {
         match self.source {
             Source::Logs => None,
@@ -113,7 +114,7 @@ impl Events {
         }
     }
 
-    /// A title with the search after it.
+    /// Appends the search, in words, to a title.
     pub(super) fn titled(&self, title: &str) -> String {
         if self.filter.is_all() { title.to_owned() } else { format!("{title}: {}", in_words(&self.filter)) }
     }
@@ -131,7 +132,7 @@ impl Buckets {
         Buckets { length: interval(seconds), stride: interval(stride(seconds)) }
     }
 
-    /// Buckets whose length depends on the time range.
+    /// Creates buckets from an SQL length, such as `:bucket`, which depends on the time range.
     pub(super) fn from_sql(length: &str) -> Buckets {
         Buckets { length: length.to_owned(), stride: length.to_owned() }
     }
@@ -149,7 +150,7 @@ impl Buckets {
     }
 }
 
-/// A search for a title, as someone would say it: `paid and status>=500` for `tokens=paid and fields.status>=500`.
+/// Rewords a search for a title: `tokens=paid and fields.status>=500` becomes `paid and status>=500`.
 pub fn in_words(filter: &Filter) -> String {
     let shorten = |word: &Captures<'_>| {
         if let Some(severity) = severity_in_words(&word[0]) {
@@ -161,7 +162,7 @@ pub fn in_words(filter: &Filter) -> String {
     WORD.replace_all(&filter.to_string(), shorten).into_owned()
 }
 
-/// A filter keeps a severity's number: `severity<=3` is `severity error or worse`.
+/// Replaces the number of a severity with its name: `severity<=3` becomes `severity error or worse`.
 fn severity_in_words(term: &str) -> Option<String> {
     let comparison = term.strip_prefix("severity")?;
     let (operator, number) = comparison.split_at(comparison.find(|c: char| c.is_ascii_digit())?);
@@ -169,7 +170,7 @@ fn severity_in_words(term: &str) -> Option<String> {
     Some(if operator == "<=" { format!("severity {name} or worse") } else { format!("severity{operator}{name}") })
 }
 
-/// The search for the rows that match all of these. Empty ones match every row.
+/// Returns the search for the rows that match all `searches`. An empty search matches every row.
 pub fn all_of(searches: impl IntoIterator<Item = String>) -> String {
     let searches = Vec::from_iter(searches.into_iter().filter(|search| !search.is_empty()));
     if let [one] = searches.as_slice() {
@@ -180,7 +181,7 @@ pub fn all_of(searches: impl IntoIterator<Item = String>) -> String {
         .join(" ")
 }
 
-/// The column, operator and value of a search that is one comparison of text.
+/// Splits a search that is a single text comparison into its column, operator and value.
 pub(super) fn single_term(text: &str) -> Option<(String, &'static str, String)> {
     let (column, rest) = text.split_at(text.find(['=', '!', '~'])?);
     let operator = ["!=", "!~", "=", "~"].into_iter().find(|operator| rest.starts_with(operator))?;
@@ -190,7 +191,8 @@ pub(super) fn single_term(text: &str) -> Option<(String, &'static str, String)> 
     is_single.then(|| (column.to_owned(), operator, value))
 }
 
-/// The start of a select list that labels an alert with its search's service, so that the service's page shows it.
+/// If the search selects one service, returns the start of a select list that adds the service as a column. The alert
+/// then has a `service` label, and appears on that service's page.
 pub(super) fn service_label(filter: &Filter) -> String {
     let mut terms = filter.parts().into_iter().filter_map(|part| single_term(&part.to_string()));
     let service = terms.find(|(column, sign, _)| column == "service" && *sign == "=");

@@ -1,14 +1,14 @@
-//! The exceptions that are new or regressed in the time range.
+//! The chart kind `exceptions`, which lists the exceptions that are new or regressed in the time range.
 use super::keys::Keys;
 use crate::exceptions::PARAMETER;
 use metlog_model::sql::string;
 
 pub(super) const KEYS: &[&str] = &["service"];
 
-/// The kind `exceptions`.
+/// A list of new and regressed exceptions.
 #[derive(Debug, Clone)]
 pub struct Exceptions {
-    /// `None` for all.
+    /// The service whose exceptions are listed, or `None` for all services.
     service: Option<String>,
 }
 

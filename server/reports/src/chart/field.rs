@@ -1,4 +1,4 @@
-//! A column or field that a chart measures or groups by, named as in a search box.
+//! Resolves the name of a column or field, as typed in a search box, to the SQL that a chart measures or groups by.
 use arrow::datatypes::DataType;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
@@ -6,10 +6,10 @@ use metlog_read::error::nearest::{called_elsewhere, nearest};
 use metlog_read::filter::{self, term, typed};
 use metlog_read::service::OF_MESSAGE;
 
-/// A column or a field.
+/// A value that a chart reads from each row: a column, a computed value, or an entry of a map such as `fields`.
 #[derive(Debug, Clone)]
 pub struct Field {
-    /// As it was typed.
+    /// The name as the user typed it.
     pub name: String,
     place: Place,
     /// True for a column of times, whose [number](Field::number) is in µs.
@@ -18,20 +18,20 @@ pub struct Field {
 
 #[derive(Debug, Clone)]
 enum Place {
-    /// A column of text, with its SQL.
+    /// A column of text, and the SQL that reads the column.
     Text(String),
     /// A column of numbers or times.
     Number,
     /// A span's duration in ms.
     Duration,
-    /// The items of a list, with its SQL. A row counts once for each.
+    /// A list, and the SQL that reads the list. A row counts once for each item.
     Items(&'static str),
-    /// The first of these that a row has, each a map and a key such as `fields.user`.
+    /// Map entries such as `fields.user`. The first entry that a row has supplies the value.
     Entries(Vec<String>),
 }
 
 impl Field {
-    /// A name that is no column's is taken for a field's.
+    /// Resolves `name` in `table`. A name that is not a column is taken to be the key of a field.
     pub fn new(table: Table, name: &str) -> Field {
         let name = name.trim();
         let columns = filter::names(table);
@@ -68,7 +68,7 @@ impl Field {
         synonym.or_else(|| nearest(&self.name, columns())).map(str::to_owned)
     }
 
-    /// The unit that its name tells; may be empty.
+    /// Returns the unit that the name implies, as in `duration_ms`, or the empty string.
     pub(super) fn unit(&self) -> &'static str {
         match self.name.rsplit(['_', '.']).next() {
             _ if matches!(self.place, Place::Duration) => "ms",
@@ -80,7 +80,7 @@ impl Field {
         }
     }
 
-    /// The SQL for its value, in a select list.
+    /// Returns the SQL for the value, for use in a select list.
     pub(super) fn value(&self) -> String {
         match &self.place {
             Place::Text(sql) => sql.clone(),
@@ -102,17 +102,18 @@ impl Field {
         }
     }
 
-    /// A number for each user that it names. An empty text names nobody.
+    /// Returns the SQL for a hash of the value, which identifies a user. An empty text gives null, and so no user.
     pub(super) fn user_hash(&self) -> String {
         format!("text_hash(nullif({}, ''))", self.text())
     }
 
-    /// Null for a value that is no number.
+    /// Returns the SQL for the value as a number, which is null if the value is not numeric.
     pub(super) fn number(&self) -> String {
         format!("try_cast({} as double)", self.value())
     }
 
-    /// Like [`Field::number`], and null for infinity and NaN too, of which one would spoil its whole group.
+    /// Like [`Field::number`], but also null for infinity and NaN. One such value would spoil the result of a whole
+    /// group.
     pub(super) fn finite_number(&self) -> String {
         // Infinity times 0 is NaN.
         format!("case when not isnan({0} * 0) then {0} end", self.number())
@@ -133,7 +134,7 @@ impl Field {
         }
     }
 
-    /// The search for the rows that have this value, or none at all.
+    /// Returns the search for the rows that have `value`. With `None`, the search finds the rows that lack the field.
     pub fn search(&self, value: Option<&str>) -> String {
         let lacks = |name: &String| term(name, "!~", "");
         match (&self.place, value) {
@@ -151,7 +152,7 @@ impl Field {
     }
 }
 
-/// Completion puts an unusual key in quotes.
+/// Removes the quotes that auto-completion puts around an unusual key.
 fn unquoted(key: &str) -> String {
     let inner = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     inner.map_or_else(|| key.to_owned(), |inner| inner.replace("\\\"", "\""))

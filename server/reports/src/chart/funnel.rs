@@ -1,5 +1,14 @@
-//! A funnel: how many users took each of several steps in order, within a time of the first. The time range selects
-//! who starts, so later steps are read beyond it.
+//! The chart kind `funnel`: how many users took each of several steps in order, within a time limit from the first
+//! step.
+//!
+//! The time range selects the users who start, so later steps are also read beyond the end of the range. For example,
+//! with the steps `cart` and `pay`, a limit of one hour, and a range that ends at 12:00:
+//!
+//! | user's events | steps taken |
+//! |---|---|
+//! | `cart` at 11:50, `pay` at 12:20 | 2 |
+//! | `cart` at 09:00, `pay` at 11:00 | 1, since `pay` came too late |
+//! | `cart` at 12:10, `pay` at 12:20 | 0, since the user started after the range |
 use super::events::{Events, in_words, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
@@ -10,29 +19,29 @@ use metlog_model::time::SECOND;
 use metlog_read::filter::Filter;
 
 pub(super) const KEYS: &[&str] = &["of", "filter", "user", "step", "within", "previous", "by", "left", "group"];
-/// As many as SQL's `funnel_steps` takes.
+/// The most steps in a funnel, which is the limit of the SQL function `funnel_steps`.
 pub const STEPS_MAX: usize = 8;
 /// The end of the time range in µs.
 const TO: &str = "cast(extract(epoch from :to) * 1e6 as bigint)";
 
-/// The kind `funnel`.
+/// The settings of a funnel chart.
 #[derive(Debug, Clone)]
 pub struct Funnel {
-    /// The rows that all steps are among.
+    /// The rows among which all steps are searched.
     pub events: Events,
-    /// What identifies a user.
+    /// The field that identifies a user.
     pub user: Field,
-    /// At least two.
+    /// The search for each step, in order. There are at least two steps.
     pub steps: Vec<Filter>,
-    /// The most seconds from the first step to any other.
+    /// The most seconds that may pass between the first step and any later step.
     pub within: i64,
     /// True if the previous period is shown too.
     pub has_previous: bool,
-    /// The field that tells groups apart. A user has its value at their first step.
+    /// The field to group users by. A user belongs to the value that the field has at the user's first step.
     pub by: Option<Field>,
-    /// The step, counted from 1, after which the listed users left. The chart then is that list.
+    /// If set, the chart lists the users who left after this step, counted from 1.
     pub left: Option<usize>,
-    /// The value of `by` that the list is narrowed to.
+    /// The value of `by` to which the list of users is limited.
     group: Option<String>,
 }
 
@@ -49,7 +58,8 @@ impl Funnel {
         }
         let user = Field::new(table, keys.get("user").unwrap_or("user"));
         let within = keys.seconds("within")?.unwrap_or(DAY_SECONDS);
-        // A user is in only one group, which a list of tokens cannot tell. Other charts leave such a key behind.
+        // A user must be in exactly one group, so a list such as `token` cannot group a funnel. Such a key may be left
+        // over from another kind of chart, and is ignored.
         let by = keys.get("by").map(|name| Field::new(table, name)).filter(|by| !by.is_list());
         Ok(Funnel {
             has_previous: keys.is_set("previous")?,
@@ -63,7 +73,7 @@ impl Funnel {
         })
     }
 
-    /// What it shows, in words.
+    /// Returns a title that describes the funnel.
     pub fn title(&self) -> String {
         let steps = Vec::from_iter(self.steps.iter().map(in_words));
         let narrowed =
@@ -75,8 +85,11 @@ impl Funnel {
         })
     }
 
-    /// The percentage who took all steps, of those whose time for it ran out in the alert's window. Later starters may
-    /// still finish, so there is no value while they are the only ones. If nobody took the first step, it is 0.
+    /// Returns the query for an alert: the percentage of users who took all steps, among the users whose time limit ran
+    /// out in the alert's window.
+    ///
+    /// Users who started later may still finish, so there is no value while only such users exist. If nobody took the
+    /// first step, the value is 0.
     pub(super) fn alert_sql(&self) -> String {
         let is_by_service = self.by.as_ref().is_some_and(|by| by.name == "service");
         format!(
@@ -95,19 +108,21 @@ impl Funnel {
         )
     }
 
-    /// A row for each group, the largest first: its value if there is a field, the users of each step, and the
-    /// percentage who took all. Or else a row for each user who [left](Funnel::left).
+    /// Returns the query for the chart. Each group has a row, with the largest group first. A row has the group's
+    /// value, the number of users at each step, and the percentage who took all steps. With [`Funnel::left`], the query
+    /// lists the users who left instead.
     pub(super) fn sql(&self) -> String {
         self.sql_beyond(self.within)
     }
 
-    /// The query for the period before a range that is read at `now`. Its users get no more time after its end than
-    /// those of the range have had, or every range that ends now would seem worse.
+    /// Returns the query for the period before `range`, when `range` is read at `now`. Users of the earlier period get
+    /// only as much time after its end as the current users have had. Otherwise every range that ends now would look
+    /// worse.
     pub fn previous_sql(&self, range: &Range, now: Micros) -> String {
         self.sql_beyond(((now - range.end) / SECOND).clamp(0, self.within))
     }
 
-    /// Later steps are read until so many seconds after the time range.
+    /// Returns the query that reads later steps until `seconds` after the end of the time range.
     fn sql_beyond(&self, seconds: i64) -> String {
         let users = format!(
             "{histories},\nusers as (\n  select *, funnel_steps(history, {within}, {TO}) as steps from histories)",
@@ -127,14 +142,15 @@ impl Funnel {
         format!("{users}\nselect {key}{}{} as percent\nfrom users{grouping}", String::from_iter(counts), self.percent())
     }
 
-    /// The start of a select list, with the group's value if there is a field.
+    /// Returns the start of a select list with the group's value, or the empty string if there are no groups.
     fn named_key(&self) -> String {
         let Some(by) = &self.by else { return String::new() };
         let is_taken = ["user", "percent", "last_seen"].contains(&by.name.as_str()) || by.name.starts_with("step_");
         format!("key as {}, ", identifier(&format!("{}{}", if is_taken { "by_" } else { "" }, by.name)))
     }
 
-    /// The start of a `with`, whose table `histories` has each user's events between two times.
+    /// Returns the start of a `with` clause whose table `histories` has each user's events between two times. An event
+    /// is one integer: the time, followed by 8 bits for the steps that the row matches.
     fn histories(&self, start: &str, end: &str) -> String {
         let conditions = Vec::from_iter(self.steps.iter().map(|step| format!("({})", step.to_sql())));
         let bits = conditions.iter().enumerate();

@@ -1,8 +1,16 @@
-//! Measures of some rows, or the ratio of two searches, by up to two fields.
+//! The chart kinds `measure` and `ratio`: measures of some rows, or the ratio of two searches, grouped by up to two
+//! fields.
 //!
-//! A page first asks for the [leading groups](Grouped::ranking_sql), and then [measures](Grouped::folded_sql) those and
-//! the rest. "Other" is so computed from its rows: no mean, percentile or distinct count follows from those of groups.
-//! Files and alerts have every group, and all take their values from the same expressions.
+//! A page first asks for the [leading groups](Grouped::ranking_sql), and then [measures](Grouped::folded_sql) these
+//! groups and the rest. With `by = service` and `top = 2`:
+//!
+//! ```text
+//! ranking_sql   web, api
+//! folded_sql    place 0: web   place 1: api   place 2: all other rows
+//! ```
+//!
+//! "Other" is computed from its own rows, because a mean, a percentile or a distinct count cannot be derived from the
+//! groups' values. Files and alerts have every group, and take their values from the same SQL expressions.
 use super::events::{Buckets, Events, SEEN_SINCE, Source, all_of, fitting, in_words, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
@@ -24,37 +32,37 @@ pub(super) const KEYS: &[&str] = &[
 const TOP_MAX: usize = 100;
 const ONLY_PART: &str = " filter (where is_part)";
 
-/// One of the values that each group of a chart has.
+/// A result column: one of the values that each group of a chart has.
 #[derive(Debug, Clone)]
 pub struct Column {
-    /// Its heading.
+    /// The column's heading.
     pub name: String,
-    /// May be empty.
+    /// The unit of the values, or the empty string.
     pub unit: String,
-    /// True if it is 0 without rows, rather than unknown.
+    /// True if the value is 0 without rows, rather than unknown.
     pub is_total: bool,
-    /// True if the values of several buckets or groups add up to that of all their rows.
+    /// True if the values of several buckets or groups can be added to get the value of all their rows.
     pub adds_up: bool,
-    /// True if its values are times, in µs.
+    /// True if the values are times, in µs.
     pub is_time: bool,
-    /// The search that narrows the chart's rows to its own; empty for all.
+    /// The search that narrows the chart's rows to this column's rows. Empty if the column uses all rows.
     pub search: String,
 }
 
 impl Column {
-    /// A column of means, ratios or the like, which say nothing without rows.
+    /// Creates a column for a value such as a mean or a ratio, which is unknown without rows and cannot be added up.
     pub fn new(name: String, unit: &str) -> Column {
         Column { name, unit: unit.to_owned(), is_total: false, adds_up: false, is_time: false, search: String::new() }
     }
 }
 
-/// A group's value for each field; `None` where its rows lack the field.
+/// A group's value for each field. `None` stands for the rows that lack the field.
 pub type Group = Vec<Option<String>>;
 
-/// How it is shown.
+/// How a grouped chart is displayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Show {
-    /// Over time.
+    /// As a series over time.
     Time,
     /// As a list of the leading groups.
     Top,
@@ -62,37 +70,37 @@ pub enum Show {
     Number,
 }
 
-/// Two searches among the chart's rows. The first need not be a subset of the second.
+/// The two searches of a ratio. The rows of `part` need not be a subset of the rows of `whole`.
 #[derive(Debug, Clone)]
 struct Ratio {
     part: Filter,
     whole: Filter,
 }
 
-/// The kinds `measure` and `ratio`.
+/// The settings of a chart of the kind `measure` or `ratio`.
 #[derive(Debug, Clone)]
 pub struct Grouped {
-    /// Its rows.
+    /// The rows that are measured.
     pub events: Events,
-    /// What is computed from them; at least one.
+    /// The values that are computed from the rows. There is at least one measure.
     pub measures: Vec<Measured>,
     quotient: Option<Quotient>,
     ratio: Option<Ratio>,
-    /// The fields that tell its groups apart.
+    /// The fields to group by. There are at most two.
     pub by: Vec<Field>,
-    /// How it is shown.
+    /// Whether the chart is a series, a ranking or plain numbers.
     pub show: Show,
-    /// The seconds of a bucket, unless they follow the time range.
+    /// The length of a bucket in seconds, or `None` if the length follows the time range.
     pub every: Option<i64>,
     /// How many groups are shown by name.
     pub top: usize,
     /// True if the previous period is shown too.
     pub has_previous: bool,
-    /// True if a span counts for those that sampling dropped.
+    /// True if a span also counts for the spans that sampling dropped.
     pub is_scaled: bool,
     /// The unit of the quotient if there is one, and otherwise of the first measure.
     pub unit: Option<String>,
-    /// The position of the column that orders the groups.
+    /// The index of the column that orders the groups.
     pub sort: usize,
     /// True if the lowest values lead.
     pub is_ascending: bool,
@@ -136,7 +144,7 @@ impl Grouped {
             by,
             show,
         };
-        // The form keeps the order even after its column has been removed.
+        // A number beyond the last column is ignored, since the form keeps `sort` even after that column is removed.
         if let Some(column) = keys.number("sort", TOP_MAX)?.filter(|column| *column <= grouped.columns().len()) {
             grouped.sort = column - 1;
             grouped.is_ascending = keys.one_of("order", &[("descending", false), ("ascending", true)])?;
@@ -144,7 +152,7 @@ impl Grouped {
         Ok(grouped)
     }
 
-    /// The values that each group has: those of the measures, and then their quotient.
+    /// Returns the result columns: the values of the measures, followed by the quotient if there is one.
     pub fn columns(&self) -> Vec<Column> {
         let mut columns = Vec::new();
         for measured in &self.measures {
@@ -177,22 +185,22 @@ impl Grouped {
         columns
     }
 
-    /// The name of each of its [columns](Grouped::columns).
+    /// Returns the names of the [columns](Grouped::columns).
     pub fn names(&self) -> Vec<String> {
         self.columns().into_iter().map(|column| column.name).collect()
     }
 
-    /// True if its last column is one measure divided by another.
+    /// Returns true if the last column is one measure divided by another.
     pub fn has_quotient(&self) -> bool {
         self.quotient.is_some()
     }
 
-    /// True if it is nothing but a count of rows.
+    /// Returns true if the chart shows nothing but a count of rows.
     pub fn is_count(&self) -> bool {
         self.ratio.is_none() && matches!(self.measures[..], [Measured { measure: Measure::Count, .. }])
     }
 
-    /// What it shows, in words.
+    /// Returns a title that describes the measures, the grouping and the search.
     pub fn title(&self) -> String {
         let rows = match self.events.source {
             Source::Logs => "Messages",
@@ -224,8 +232,8 @@ impl Grouped {
         self.events.titled(&title)
     }
 
-    /// True if the leading groups are those with the most rows. Over time, a rare group with an extreme mean or ratio
-    /// would be a few dots, and would push out the lines that matter.
+    /// Returns true if groups are ranked by their number of rows instead of their value. In a chart over time, a rare
+    /// group with an extreme mean or ratio would be a few dots, and would push out the lines that matter.
     pub fn ranks_by_rows(&self) -> bool {
         let is_size = |measured: &Measured| {
             matches!(measured.measure, Measure::Count | Measure::Rate | Measure::Sum(_) | Measure::Max(_))
@@ -234,22 +242,23 @@ impl Grouped {
         self.show == Show::Time && (self.ratio.is_some() || !is_one_size)
     }
 
-    /// The search for the rows behind it; of a ratio, those of the part.
+    /// Returns the search for the chart's rows. For a ratio, the search finds the rows of the part.
     pub fn search(&self) -> String {
         all_of([&self.events.filter].into_iter().chain(self.ratio.as_ref().map(|it| &it.part)).map(Filter::to_string))
     }
 
-    /// The search that narrows that to a group.
+    /// Returns the search that narrows the chart's rows to one group.
     pub fn group_search(&self, group: &Group) -> String {
         all_of(self.by.iter().zip(group).map(|(field, value)| field.search(value.as_deref())))
     }
 
-    /// The SQL for how many a row stands for. Sampling would bias a mean or a percentile, so those are always weighted.
+    /// Returns the SQL for a row's weight in `measure`. Sampling would bias a mean or a percentile, so such measures
+    /// are always weighted.
     fn weight(&self, measure: &Measure) -> Option<&'static str> {
         self.events.weight(self.is_scaled || !measure.is_total())
     }
 
-    /// A subquery with what is needed of each row.
+    /// Returns a subquery with the time, keys, inputs and weight of each row from `start` on.
     fn rows(&self, start: &str) -> String {
         let mut columns = vec!["timestamp".to_owned()];
         columns.extend(self.by.iter().zip(self.keys()).map(|(field, key)| format!("{} as {key}", field.text())));
@@ -267,7 +276,7 @@ impl Grouped {
         format!("(select {}\n      from {from})", columns.join(", "))
     }
 
-    /// The columns of that subquery that tell the groups apart.
+    /// Returns the names of the grouping columns in the subquery of `rows`.
     fn keys(&self) -> Vec<String> {
         (1..=self.by.len()).map(|number| format!("key_{number}")).collect()
     }
@@ -290,7 +299,7 @@ impl Grouped {
         vec![format!("({} / {seconds})", aggregates.concat())]
     }
 
-    /// The SQL for each of its [columns](Grouped::columns).
+    /// Returns the SQL for each of the [columns](Grouped::columns).
     fn values(&self, buckets: Option<&Buckets>) -> Vec<String> {
         if self.ratio.is_some() {
             let parts = self.aggregates(&self.measures[0], ONLY_PART).into_iter();
@@ -307,7 +316,7 @@ impl Grouped {
         values
     }
 
-    /// A row for each bucket, if there are any, and each combination of `groups`.
+    /// Returns a query with one row for each combination of `groups`, and for each bucket if there are buckets.
     fn select(&self, buckets: Option<&Buckets>, groups: &[String]) -> String {
         self.select_from(&self.rows(":from"), buckets, groups)
     }
@@ -317,7 +326,7 @@ impl Grouped {
         self.select_values(rows, time.into_iter().chain(groups.iter().cloned()).collect(), self.values(buckets))
     }
 
-    /// A row of `values` for each combination of `columns`.
+    /// Returns a query that computes `values` for each combination of `columns`.
     fn select_values(&self, rows: &str, mut columns: Vec<String>, values: Vec<String>) -> String {
         let grouping = group_by(columns.len());
         let values = values.into_iter().zip(self.names());
@@ -325,45 +334,47 @@ impl Grouped {
         format!("select {}\nfrom {rows}{grouping}", columns.join(",\n       "))
     }
 
-    /// The name of each field's column.
+    /// Returns the result's column name for each grouping field. A name that is already taken gets the prefix `by_`.
     pub fn key_names(&self) -> Vec<String> {
         let names = self.names();
         let prefix = |name: &String| if name == "time" || names.contains(name) { "by_" } else { "" };
         self.by.iter().map(|field| format!("{}{}", prefix(&field.name), field.name)).collect()
     }
 
-    /// The keys under the names of their fields.
+    /// Returns select items that rename the grouping columns after their fields.
     fn named_keys(&self) -> Vec<String> {
         self.keys().iter().zip(self.key_names()).map(|(key, name)| format!("{key} as {}", identifier(&name))).collect()
     }
 
-    /// The leading groups first.
+    /// Returns the `order by` clause that puts the leading groups first.
     fn order(&self) -> String {
         let direction = if self.is_ascending { "asc" } else { "desc" };
         let ties: String = (1..=self.by.len()).map(|column| format!(", {column}")).collect();
         format!("order by {} {direction} nulls last{ties}", self.by.len() + self.sort + 1)
     }
 
-    /// The seconds of its buckets in a range, if it is shown over time.
+    /// Returns the bucket length in seconds for `range`, or `None` if the chart is not over time.
     pub fn buckets(&self, range: &Range) -> Option<i64> {
         let least = if self.events.source == Source::Counters { EVERY_MIN } else { 1 };
         let seconds = fitting(self.every, range).unwrap_or_else(|| bucket_seconds(range).max(least));
         (self.show == Show::Time).then_some(seconds)
     }
 
-    /// The query for its table: the time if there are buckets, a column for each field, and the values.
+    /// Returns the query for the chart's table: the time if there are buckets, a column for each field, and the values.
     pub fn sql(&self, range: &Range, seconds: Option<i64>) -> String {
         let buckets = match seconds {
             None => return format!("{}\n{}", self.select(None, &self.named_keys()), self.order()),
-            // Whoever saves this query gets buckets that still follow the time range.
+            // Use the parameter, so that a saved copy of this query still adapts its buckets to the time range.
             Some(seconds) if self.every.is_none() && seconds == bucket_seconds(range) => Buckets::from_sql(":bucket"),
             Some(seconds) => Buckets::from_seconds(seconds),
         };
         format!("{}\norder by 1", self.select(Some(&buckets), &self.named_keys()))
     }
 
-    /// The leading groups: a column for each field, then the values, unless it [ranks by rows](Grouped::ranks_by_rows).
-    /// It then counts those without the measured field too, which is much faster, unless it `needs_field`.
+    /// Returns the query for the leading groups, with a column for each field followed by the values.
+    ///
+    /// If the chart [ranks by rows](Grouped::ranks_by_rows), the query has no values. It then also counts the rows that
+    /// lack the measured field, which is much faster, unless `needs_field` is true.
     pub fn ranking_sql(&self, limit: usize, needs_field: bool) -> String {
         if !self.ranks_by_rows() {
             return format!("{}\n{} limit {limit}", self.select(None, &self.keys()), self.order());
@@ -380,8 +391,9 @@ impl Grouped {
         format!("select {keys} from {rows}{measured} group by {keys} order by {size} desc, {keys} limit {limit}")
     }
 
-    /// The values of these groups and of all others together. The column `place` has a group's position among them, or
-    /// their number for the others. With the seconds of a bucket, there is a column `time` too.
+    /// Returns the query for the values of `groups`, and of all other rows together. The column `place` has a group's
+    /// index in `groups`, or `groups.len()` for the other rows. With a `bucket` length in seconds, there is a column
+    /// `time` too.
     pub fn folded_sql(&self, groups: &[Group], bucket: Option<i64>) -> String {
         let buckets = bucket.map(Buckets::from_seconds);
         if groups.is_empty() {
@@ -397,8 +409,8 @@ impl Grouped {
         self.select_from(&rows, buckets.as_ref(), &["place".to_owned()])
     }
 
-    /// An alert's value for each combination of `groups`. A ratio of totals has one even without a whole, or the alert
-    /// would be silent when the traffic stops, or when all of it fails.
+    /// Returns the query for an alert's value in each combination of `groups`. A ratio of totals has a value even if
+    /// the whole is 0. Otherwise the alert would stay quiet when the traffic stops, or when all requests fail.
     fn alert_select(&self, groups: &[String]) -> String {
         let mut values = self.values(None);
         if self.ratio.is_some() && self.measures[0].measure.is_total() {
@@ -436,8 +448,8 @@ impl Grouped {
     }
 }
 
-/// The SQL for the place of a row's group, given the values of some groups for `keys`. The engine looks up the branches
-/// of `case key when` in a table, but would try conditions one after the other.
+/// Returns the SQL that maps a row's `keys` to the place of its group, or to `otherwise`. The SQL uses nested
+/// `case key when` expressions, because the engine looks these up in a table but would try plain conditions one by one.
 fn place_sql(keys: &[String], places: &[(&[Option<String>], usize)], otherwise: usize) -> String {
     let Some((key, later_keys)) = keys.split_first() else {
         return places.first().map_or(otherwise, |(_, place)| *place).to_string();
@@ -463,7 +475,7 @@ fn place_sql(keys: &[String], places: &[(&[Option<String>], usize)], otherwise: 
     }
 }
 
-/// Groups by the first columns.
+/// Returns a `group by` clause for the first `count` columns, or the empty string for none.
 fn group_by(count: usize) -> String {
     let columns = Vec::from_iter((1..=count).map(|column| column.to_string())).join(", ");
     if count == 0 { columns } else { format!("\ngroup by {columns}") }

@@ -1,4 +1,4 @@
-//! A histogram: how many rows have a field's number in each of a series of equal bins.
+//! The chart kind `histogram`, which counts the values of a numeric field in bins of equal width.
 use super::events::Events;
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
@@ -6,21 +6,21 @@ use super::keys::{InvalidChart, Keys};
 pub(super) const KEYS: &[&str] = &["of", "filter", "field", "width", "scaled", "unit"];
 /// About how many bins there are, unless their width is chosen.
 const BINS: usize = 25;
-/// The most bins of a chosen width. One more at each end holds the other numbers.
+/// The most bins if the user chooses the width. One extra bin at each end holds the remaining numbers.
 pub const BINS_MAX: usize = 100;
 
-/// The kind `histogram`.
+/// The settings of a histogram.
 #[derive(Debug, Clone)]
 pub struct Histogram {
-    /// Its rows.
+    /// The rows that are counted.
     pub events: Events,
-    /// Where their numbers are.
+    /// The field that holds each row's number.
     pub field: Field,
-    /// The width of a bin, unless it follows the numbers.
+    /// The width of a bin, or `None` to derive a round width from the numbers.
     width: Option<f64>,
-    /// True if a span counts for those that sampling dropped.
+    /// True if a span also counts for the spans that sampling dropped.
     pub is_scaled: bool,
-    /// May be empty.
+    /// The unit of the numbers, or the empty string.
     pub unit: String,
 }
 
@@ -37,13 +37,13 @@ impl Histogram {
         Ok(Histogram { events, field, width, is_scaled: keys.is_set("scaled")?, unit })
     }
 
-    /// What it shows, in words.
+    /// Returns a title that names the field and the search.
     pub fn title(&self) -> String {
         self.events.titled(&format!("Distribution of {}", self.field.name))
     }
 
-    /// The `count` of the numbers that are `at_least` one bound and `below` another, for each bin that has any. A few
-    /// extreme numbers would squeeze the rest into one bin, so the first and the last bin may lack a bound.
+    /// Returns the query with the columns `at_least`, `below` and `count` for each bin that is not empty. The first and
+    /// the last bin may be open-ended, since a few extreme numbers would otherwise squeeze the rest into one bin.
     pub(super) fn sql(&self) -> String {
         let weight = self.events.weight(self.is_scaled).unwrap_or("1");
         let round_width = "power_of_ten * case when least_width <= power_of_ten then 1 \
@@ -53,7 +53,7 @@ impl Histogram {
             Some(width) => (format!("{width:?}"), format!("least(highest, lowest + {} * {width:?})", BINS_MAX - 1)),
             None => (round_width.to_owned(), "usual_end".to_owned()),
         };
-        // Without the addition, 0.3 would fall into the bin before its own, since 0.3 / 0.1 is less than 3.
+        // The small offset puts 0.3 into the right bin. In floating point, 0.3 / 0.1 is slightly less than 3.
         let bin = |number: &str| format!("floor({number} / width + 1e-9)");
         format!(
             "with numbers as (\n  select * from (select {number} as x, {weight} as weight\n      from {rows})\n  \

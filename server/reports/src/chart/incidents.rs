@@ -1,14 +1,14 @@
-//! The incidents that have not ended.
+//! The chart kind `incidents`, which lists the open incidents.
 use super::keys::Keys;
 use crate::incidents::RULE_SQL;
 use metlog_model::sql::string;
 
 pub(super) const KEYS: &[&str] = &["cause"];
 
-/// The kind `incidents`.
+/// A list of open incidents.
 #[derive(Debug, Clone)]
 pub struct Incidents {
-    /// `None` for all.
+    /// The cause whose incidents are listed, or `None` for all causes.
     cause: Option<String>,
 }
 

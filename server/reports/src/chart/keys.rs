@@ -1,4 +1,4 @@
-//! A chart as text: the keys and values in an address, a form or a file.
+//! The text form of a chart: keys and values, as they appear in a URL, a form or a report's file.
 use crate::number::{MONTH, MONTH_SECONDS};
 use metlog_model::duration::millis;
 use metlog_model::table::Table;
@@ -9,7 +9,7 @@ use toml::Value;
 
 const SECONDS_MAX: i64 = 366 * 86_400;
 
-/// For each measure of a chart, the keys of what it computes, of its field, and of the search that narrows its rows.
+/// The three keys of each measure in a chart: the function, the field, and the search that narrows the rows.
 pub const MEASURE_KEYS: [[&str; 3]; 6] = [
     ["measure", "field", "only"],
     ["measure2", "field2", "only2"],
@@ -23,11 +23,11 @@ pub const MEASURE_KEYS: [[&str; 3]; 6] = [
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{key}: {message}")]
 pub struct InvalidChart {
-    /// Its name.
+    /// The name of the key.
     pub key: String,
     /// The message for the user.
     pub message: String,
-    /// True if it has yet to be filled in.
+    /// True if the key is required and has not been filled in yet.
     pub is_missing: bool,
 }
 
@@ -41,7 +41,8 @@ impl InvalidChart {
     }
 }
 
-/// The key of a form's field. Further values of `step` are in `step.2`, `step.3` and so on.
+/// Returns the key that a form field belongs to. Further values of `step` are in the fields `step.2`, `step.3` and so
+/// on.
 fn without_number(name: &str) -> &str {
     name.rsplit_once('.').filter(|(_, number)| number.parse::<u8>().is_ok()).map_or(name, |(key, _)| key)
 }
@@ -53,12 +54,12 @@ pub fn is_search(name: &str) -> bool {
         || MEASURE_KEYS.iter().any(|[.., only]| *only == key)
 }
 
-/// The values of each key, none of them blank.
+/// The values of each key of a chart. No value is blank.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Keys(BTreeMap<String, Vec<String>>);
 
 impl Keys {
-    /// Keys with these values. A key may be repeated.
+    /// Collects keys from pairs of name and value. A key may be repeated, and blank values are dropped.
     pub fn new<'p>(pairs: impl IntoIterator<Item = (&'p str, &'p str)>) -> Keys {
         let mut keys = Keys::default();
         for (name, value) in pairs.into_iter().filter(|(_, value)| !value.trim().is_empty()) {
@@ -67,12 +68,12 @@ impl Keys {
         keys
     }
 
-    /// Those fields of a form or an address whose names have this prefix.
+    /// Collects the fields of a form or URL whose names begin with `prefix`, and removes the prefix.
     pub fn from_fields(fields: &[(String, String)], prefix: &str) -> Keys {
         Keys::new(fields.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?, value.as_str()))))
     }
 
-    /// The name of the form's field for one of a key's values, counted from 0.
+    /// Returns the name of the form field for the value of `key` with the index `at`.
     pub fn field_name(prefix: &str, key: &str, at: usize) -> String {
         if at == 0 { format!("{prefix}{key}") } else { format!("{prefix}{key}.{}", at + 1) }
     }
@@ -90,7 +91,7 @@ impl Keys {
         self.0.iter().flat_map(|(key, values)| values.iter().map(move |value| (key.as_str(), value.as_str())))
     }
 
-    /// As a report's file has them.
+    /// Converts the keys to the TOML table of a report's file.
     pub fn to_table(&self) -> toml::Table {
         let value = |values: &[String]| match values {
             [one] => Value::from(one.as_str()),
@@ -99,7 +100,7 @@ impl Keys {
         self.0.iter().map(|(key, values)| (key.clone(), value(values))).collect()
     }
 
-    /// The same with one value for a key, or without the key if the value is empty.
+    /// Sets `key` to a single value. An empty value removes the key.
     #[must_use]
     pub fn with(mut self, key: &str, value: &str) -> Keys {
         self.0.remove(key);
@@ -107,7 +108,7 @@ impl Keys {
         self
     }
 
-    /// Only these keys.
+    /// Returns a copy that has only the `wanted` keys.
     #[must_use]
     pub fn only(&self, wanted: &[&str]) -> Keys {
         let mut keys = self.clone();
@@ -120,7 +121,7 @@ impl Keys {
         self.0.get(key).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Its first value.
+    /// Returns the first value of a key.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.all(key).first().map(String::as_str)
     }
@@ -139,7 +140,7 @@ impl Keys {
         values.ok_or_else(|| InvalidChart::new(key, format!("takes at most {count} values")))
     }
 
-    /// What its value stands for. The first choice is the default.
+    /// Returns the choice that the key's value names. The first choice is the default.
     pub(super) fn one_of<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Result<T, InvalidChart> {
         let found = choices.iter().find(|(name, _)| self.get(key).is_none_or(|given| given == *name));
         let names = || Vec::from_iter(choices.iter().map(|(name, _)| *name)).join(", ");
@@ -150,22 +151,22 @@ impl Keys {
         self.one_of(key, &[("false", false), ("true", true)])
     }
 
-    /// A whole number from 1 to `most`.
+    /// Parses a key as a whole number from 1 to `most`.
     pub(super) fn number(&self, key: &str, most: usize) -> Result<Option<usize>, InvalidChart> {
         let Some(text) = self.get(key) else { return Ok(None) };
         let number = text.trim().parse().ok().filter(|number| (1..=most).contains(number));
         number.map(Some).ok_or_else(|| InvalidChart::new(key, format!("must be a number from 1 to {most}")))
     }
 
-    /// The seconds of a bucket, from the key `every`.
+    /// Parses the key `every` as a bucket length in seconds.
     ///
     /// # Errors
-    /// If that is neither a month nor a duration within bounds.
+    /// If the value is neither a month nor a duration within the limits.
     pub fn every(&self) -> Result<Option<i64>, InvalidChart> {
         if self.get("every") == Some(MONTH) { Ok(Some(MONTH_SECONDS)) } else { self.seconds("every") }
     }
 
-    /// A duration such as `1d`, or a number of seconds.
+    /// Parses a key as a duration such as `1d`, or as a number of seconds.
     pub(super) fn seconds(&self, key: &str) -> Result<Option<i64>, InvalidChart> {
         let Some(text) = self.get(key).map(str::trim) else { return Ok(None) };
         match text.parse::<i64>().ok().or_else(|| Some(millis(text)? / 1_000)) {

@@ -1,4 +1,4 @@
-//! The newest messages of a search, with chosen columns.
+//! The chart kind `list`, which shows the newest messages of a search with chosen columns.
 use super::events::{Events, Source};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
@@ -6,14 +6,14 @@ use metlog_model::sql::identifier;
 use metlog_model::table::Table;
 
 pub(super) const KEYS: &[&str] = &["filter", "columns"];
-/// The rows of a report or a panel.
+/// The number of rows that a report or a panel shows.
 pub(super) const ROWS_SHOWN: u64 = 100;
 
-/// The kind `list`.
+/// The search and the columns of a list of messages.
 #[derive(Debug, Clone)]
 pub struct List {
     events: Events,
-    /// Each once, and the time first.
+    /// The columns to show, without duplicates. `timestamp` comes first.
     columns: Vec<String>,
 }
 
@@ -21,7 +21,7 @@ impl List {
     /// The columns after the time, unless others are chosen.
     pub const USUAL_COLUMNS: &str = "severity,service,payload,details";
 
-    /// Reads `filter`, and `columns` as the address of Logs has it.
+    /// Reads the keys `filter` and `columns`. The columns are separated by commas, as in the URL of the Logs page.
     ///
     /// # Errors
     /// If the filter is invalid.
@@ -30,7 +30,7 @@ impl List {
         let chosen = if chosen.is_empty() { List::USUAL_COLUMNS } else { &chosen };
         let mut columns = vec!["timestamp".to_owned()];
         for name in chosen.split(',').map(str::trim) {
-            // On the page, the details are a selection of the fields.
+            // `details` is no real column. On the Logs page, it shows a selection of the fields.
             let name = if name == "details" { "fields" } else { name };
             if !name.is_empty() && columns.iter().all(|known| known != name) {
                 columns.push(name.to_owned());
@@ -43,7 +43,7 @@ impl List {
         self.events.titled("Newest messages")
     }
 
-    /// The newest rows.
+    /// Returns the query for the newest `limit` messages.
     pub fn sql(&self, limit: u64) -> String {
         let column = |name: &String| match Table::Messages.schema().index_of(name) {
             Ok(_) => name.clone(),

@@ -1,4 +1,4 @@
-//! What is computed from a group of rows.
+//! The measures of a grouped chart, such as a count, a mean or a percentile, and the SQL aggregates that compute them.
 use super::events::in_words;
 use super::field::Field;
 use super::keys::{InvalidChart, Keys, MEASURE_KEYS};
@@ -6,7 +6,7 @@ use super::statistic::Statistic;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 
-/// The values of the key `measure` that are offered, and their labels. Any other percentile works too.
+/// The values of the key `measure` that the form offers, each with its label. Any other percentile works too.
 pub const MEASURES: [(&str, &str); 14] = [
     ("count", "count"),
     ("distinct", "distinct values"),
@@ -25,22 +25,22 @@ pub const MEASURES: [(&str, &str); 14] = [
 ];
 const PERCENTILES_MAX: usize = 4;
 
-/// A measure.
+/// An aggregate over the rows of a group.
 #[derive(Debug, Clone)]
 pub enum Measure {
     /// The number of rows.
     Count,
-    /// The same per second.
+    /// The number of rows per second.
     Rate,
     /// The number of different values.
     Distinct(Field),
-    /// The sum of the numbers.
+    /// The sum of the field's numbers.
     Sum(Field),
-    /// Their mean.
+    /// The mean of the field's numbers.
     Mean(Field),
-    /// The least of them.
+    /// The smallest of the field's numbers.
     Min(Field),
-    /// The greatest.
+    /// The largest of the field's numbers.
     Max(Field),
     /// One or more percentiles, each from 0 to 100.
     Percentiles(Field, Vec<f64>),
@@ -68,7 +68,7 @@ impl Measure {
         })
     }
 
-    /// The field that it reads.
+    /// Returns the field that the measure reads, or `None` for a count or a rate.
     pub fn field(&self) -> Option<&Field> {
         match self {
             Measure::Count | Measure::Rate => None,
@@ -81,12 +81,12 @@ impl Measure {
         }
     }
 
-    /// True if it is 0 without rows, rather than unknown.
+    /// Returns true if the value is 0 without rows, rather than unknown.
     pub fn is_total(&self) -> bool {
         matches!(self, Measure::Count | Measure::Rate | Measure::Distinct(_) | Measure::Sum(_))
     }
 
-    /// The name of each of its values.
+    /// Returns the column name for each value. Only percentiles can have several values.
     pub(super) fn names(&self) -> Vec<String> {
         match self {
             Measure::Count => vec!["count".to_owned()],
@@ -100,7 +100,7 @@ impl Measure {
         }
     }
 
-    /// The unit of its values; may be empty.
+    /// Returns the unit of the values, or the empty string.
     pub(super) fn unit(&self) -> &'static str {
         match self {
             Measure::Rate => "/s",
@@ -109,7 +109,7 @@ impl Measure {
         }
     }
 
-    /// The SQL for what [`Measure::aggregates`] reads of a row.
+    /// Returns the SQL for the value that [`Measure::aggregates`] reads from each row.
     pub(super) fn input(&self) -> Option<String> {
         Some(match self {
             Measure::Distinct(field) => format!("text_hash({})", field.text()),
@@ -118,8 +118,8 @@ impl Measure {
         })
     }
 
-    /// The SQL for each of its values; a rate is still a count. `x` is the column of its [input](Measure::input), and
-    /// `only` an aggregate's `filter` clause, or empty.
+    /// Returns the SQL aggregate for each value. A rate is returned as a count, which the caller divides by the time.
+    /// `x` is the column with the [input](Measure::input), and `only` is an aggregate's `filter` clause or empty.
     pub(super) fn aggregates(&self, x: &str, is_weighted: bool, only: &str) -> Vec<String> {
         let weight = if is_weighted { "weight" } else { "1" };
         let one = match self {
@@ -143,18 +143,18 @@ impl Measure {
     }
 }
 
-/// A measure of those rows of a chart that match a search of its own.
+/// A measure, restricted to the rows of the chart that match the measure's own search.
 #[derive(Debug, Clone)]
 pub struct Measured {
-    /// What is computed.
+    /// The aggregate that is computed over the matching rows.
     pub measure: Measure,
     pub(super) only: Filter,
-    /// Its position among the [`MEASURE_KEYS`], counted from 1.
+    /// The measure's position among the [`MEASURE_KEYS`], counted from 1.
     pub(super) number: usize,
 }
 
 impl Measured {
-    /// Those that the keys have. The first is a count unless they name another.
+    /// Reads all measures from the keys. The first measure defaults to a count.
     pub(super) fn all_from_keys(keys: &Keys, table: Table) -> Result<Vec<Measured>, InvalidChart> {
         let mut all: Vec<Measured> = Vec::new();
         for (number, [key, field_key, only_key]) in (1..).zip(MEASURE_KEYS) {
@@ -172,18 +172,19 @@ impl Measured {
         Ok(all)
     }
 
-    /// The name of each of its values.
+    /// Returns the column name for each value, including the search in words.
     pub(super) fn names(&self) -> Vec<String> {
         let narrowed = if self.only.is_all() { String::new() } else { format!(" with {}", in_words(&self.only)) };
         self.measure.names().into_iter().map(|name| name + &narrowed).collect()
     }
 
-    /// The column of a chart's rows that holds its [input](Measure::input).
+    /// Returns the name of the subquery's column that holds the measure's [input](Measure::input).
     pub(super) fn input_column(&self) -> String {
         format!("x{}", self.number)
     }
 
-    /// The column of a chart's rows that is true for its own, unless those are all.
+    /// Returns the name of the subquery's column that is true for the measure's rows, or `None` if the measure uses all
+    /// rows.
     pub(super) fn condition_column(&self) -> Option<String> {
         (!self.only.is_all()).then(|| format!("is_of_{}", self.number))
     }
@@ -210,7 +211,8 @@ impl Quotient {
         }
     }
 
-    /// True if the measures differ only in their rows, as errors and requests do. The quotient is then in per cent.
+    /// Returns true if the measures differ only in their rows, as errors and requests do. The quotient is then a
+    /// percentage.
     pub(super) fn is_share(&self) -> bool {
         self.dividend.measure.names() == self.divisor.measure.names()
     }
@@ -220,7 +222,7 @@ impl Quotient {
         format!("{} {word} {}", self.dividend.names().concat(), self.divisor.names().concat())
     }
 
-    /// Its name as the title of a chart of `rows`, such as `Messages`.
+    /// Returns a chart title for the quotient. `rows` names the chart's rows, such as `Messages`.
     pub(super) fn title(&self, rows: &str) -> String {
         if self.is_share() && self.divisor.only.is_all() && matches!(self.divisor.measure, Measure::Count) {
             return format!("Share of {} with {}", rows.to_lowercase(), in_words(&self.dividend.only));

@@ -1,4 +1,4 @@
-//! Statistics of the metrics of statsd and OTLP, which are rows of the table `metrics`.
+//! The chart kind `metric`: statistics of the statsd and OTLP metrics in the table `metrics`.
 use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, fitting, service_label};
 use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
@@ -16,13 +16,13 @@ pub const ROWS_MAX: usize = 100_000;
 pub(super) const EVERY_MIN: i64 = 10;
 /// Buckets per chart, unless their length is chosen.
 const BUCKETS: i64 = 120;
-/// The ms in a line's unit. A line of several units has no value.
+/// The SQL for the number of ms in a line's unit. The result is null if the line mixes several units.
 const UNIT_MS: &str =
     "case when min(unit_ms(tags['unit'])) = max(unit_ms(tags['unit'])) then max(unit_ms(tags['unit'])) end";
-/// What tells one series from another.
+/// The SQL expressions that together identify a series.
 const SERIES: &str = "name, hostname, array_to_string(map_keys(tags), ','), array_to_string(map_values(tags), ',')";
 
-/// What tells the lines of one name apart.
+/// How the series with one name are split into the lines of a chart.
 #[derive(Debug, Clone)]
 pub(super) enum By {
     Nothing,
@@ -40,21 +40,21 @@ impl By {
     }
 }
 
-/// The kind `metric`: some names of one type.
+/// The settings of a chart of one or more metrics with the same type.
 #[derive(Debug, Clone)]
 pub struct Metric {
-    /// The key `type`, which is the table's column `kind`.
+    /// The metrics' type, such as `counter`. The key is called `type`, and the table's column `kind`.
     pub kind: String,
     names: Vec<String>,
-    /// At least one.
+    /// The statistics to show. There is at least one.
     pub statistics: Vec<Statistic>,
     filter: Filter,
     by: By,
-    /// The seconds of a bucket, unless they follow the time range.
+    /// The length of a bucket in seconds, or `None` if the length follows the time range.
     pub every: Option<i64>,
-    /// True if a bucket without a value is 0.
+    /// True if a bucket without a value is shown as 0 instead of as a gap.
     pub is_filled: bool,
-    /// True if a timer's values are converted from its own unit.
+    /// True if a timer's values are converted from the timer's own unit to milliseconds.
     pub is_in_ms: bool,
     /// True if each line is shown as one number for the whole time range.
     pub is_number: bool,
@@ -81,22 +81,22 @@ impl Metric {
         })
     }
 
-    /// The seconds of a bucket in a range, given those that were chosen.
+    /// Returns the bucket length in seconds for `range`. The `chosen` length is used unless it gives too many buckets.
     pub fn bucket_seconds(range: &Range, chosen: Option<i64>) -> i64 {
         fitting(chosen, range).unwrap_or_else(|| range.bucket_seconds(BUCKETS).max(EVERY_MIN))
     }
 
-    /// The seconds of its buckets in a range, unless it is shown as numbers.
+    /// Returns the bucket length in seconds for `range`, or `None` if the chart shows plain numbers.
     pub fn buckets(&self, range: &Range) -> Option<i64> {
         (!self.is_number).then(|| Metric::bucket_seconds(range, self.every))
     }
 
-    /// The names of its statistics, which are also those of their columns.
+    /// Returns the names of the statistics, which are also the names of the result's columns.
     pub fn columns(&self) -> Vec<String> {
         self.statistics.iter().map(Statistic::name).collect()
     }
 
-    /// What it shows, in words.
+    /// Returns a title that lists the metrics and the statistics.
     pub fn title(&self) -> String {
         format!("{}: {}", self.names.join(", "), self.columns().join(", "))
     }
@@ -107,7 +107,7 @@ impl Metric {
         !self.is_number && self.kind != "gauge" && self.statistics.iter().any(is_total)
     }
 
-    /// True if it adds up gauges, which it does by the mean of each series.
+    /// Returns true if the chart sums gauges. Such a sum adds up the mean of each series, not every sample.
     pub fn sums_gauges(&self) -> bool {
         self.kind == "gauge" && self.statistics.contains(&Statistic::Sum)
     }
@@ -124,7 +124,8 @@ impl Metric {
         Vec::from_iter(self.names.iter().map(|name| string(name))).join(", ")
     }
 
-    /// The condition for its rows at any time, or for those of one line.
+    /// Returns the SQL condition for the chart's rows, or for the rows of one `line`. The condition does not limit the
+    /// time.
     pub fn condition(&self, line: Option<&str>) -> String {
         let mut all = vec![format!("kind = {} and name in ({})", string(&self.kind), self.name_list())];
         all.extend((!self.filter.is_all()).then(|| format!("({})", self.filter.to_sql())));
@@ -132,7 +133,7 @@ impl Metric {
         all.join(" and ")
     }
 
-    /// A column for each statistic. A rate is still a count.
+    /// Returns a select list with a column for each statistic. A rate is still a count at this stage.
     fn values(&self) -> String {
         let value = |statistic: &Statistic| match statistic {
             Statistic::Rate | Statistic::Count => statistic.sql(),
@@ -143,7 +144,8 @@ impl Metric {
         Vec::from_iter(self.statistics.iter().map(|it| format!("{} as \"{}\"", value(it), it.name()))).join(", ")
     }
 
-    /// A row of `values` for each line, and for each bucket if there is the SQL for its start.
+    /// Returns a query that computes `values` for each line. `bucket` is the SQL for a bucket's start, and splits each
+    /// line by time.
     fn select(&self, within: &str, bucket: Option<&str>, values: &str) -> String {
         let mut rows = format!("metrics\n  where {within} and {}", self.condition(None));
         if self.sums_gauges() {
@@ -155,8 +157,8 @@ impl Metric {
         format!("select {time}{} as series,\n         {values}\n  from {rows}\n  group by {groups}", self.line_name())
     }
 
-    /// A row for each line, and for each bucket if their seconds are given. Neither a mean nor a percentile of the
-    /// range follows from those of its buckets.
+    /// Returns a query with a row for each line, and for each bucket if `bucket_seconds` is given. A value for the
+    /// whole range needs its own query, since a mean or a percentile cannot be derived from the buckets' values.
     fn table_sql(&self, windows: &Windows, bucket_seconds: Option<i64>) -> String {
         let buckets = bucket_seconds.map(Buckets::from_seconds);
         let start = buckets.as_ref().map(|it| format!("calendar_bucket({}, {LAST_INSTANT}, :time_zone)", it.length));
@@ -178,19 +180,21 @@ impl Metric {
         )
     }
 
-    /// The query for its table in a range that is read at `now`, with buckets of these seconds or without any.
+    /// Returns the query for the chart's table, for a range that is read at `now`. Without `bucket_seconds`, each line
+    /// has one row.
     pub fn sql(&self, range: &Range, now: Micros, bucket_seconds: Option<i64>) -> String {
         let order = if bucket_seconds.is_some() { "1, 2" } else { "1" };
         format!("{}\norder by {order}", self.table_sql(&Windows::new(range, now), bucket_seconds))
     }
 
-    /// Up to two units of its timers. One is in ms unless its tag `unit` names another, as OpenTelemetry's do.
+    /// Returns the query for up to two units of the chart's timers, which is enough to detect a mix. A timer is in ms
+    /// unless its tag `unit` names another unit, as in OpenTelemetry.
     pub fn units_sql(&self, within: &str) -> String {
         let unit = "coalesce(nullif(tags['unit'], ''), 'ms')";
         format!("select distinct {unit} as unit from metrics where {within} and {} limit 2", self.condition(None))
     }
 
-    /// A line that has counted nothing is 0.
+    /// Returns the query for an alert. A line that has counted nothing gets the value 0 instead of disappearing.
     pub(super) fn alert_sql(&self) -> String {
         let service = service_label(&self.filter);
         let measured = self.table_sql(&Windows::until_present(), None);

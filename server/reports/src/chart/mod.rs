@@ -1,9 +1,18 @@
-//! The description of a chart, and the one place where it becomes SQL or PromQL.
+//! The description of a chart, and the one place where a description becomes SQL or PromQL.
 //!
-//! An address, a form and a report's `[query]` all hold the same [`Keys`]. They are read into a [`Kind`], each of which
-//! has a file here. Nothing stores the query, so a saved chart opens in the controls that made it.
+//! A URL, a form and a report's `[query]` all hold the same [`Keys`]. For example, these keys describe the number of
+//! errors by service over time:
 //!
-//! **Invariant.** What a user typed reaches a query only as a literal or a quoted name.
+//! ```text
+//! kind = "measure"
+//! filter = "severity<=error"
+//! by = "service"
+//! ```
+//!
+//! The keys are parsed into a [`Kind`], and each kind has a file here. The generated query is never stored, so a saved
+//! chart opens in the controls that made the chart.
+//!
+//! **Invariant.** Text that a user typed reaches a query only as a literal or a quoted name.
 mod events;
 mod exceptions;
 mod field;
@@ -83,17 +92,17 @@ impl Kind {
     }
 }
 
-/// A valid description.
+/// A chart's keys, after they have been parsed and found valid.
 #[derive(Debug, Clone)]
 pub struct Description {
-    /// As it is saved: only the keys that its kind has.
+    /// The keys as they are saved, limited to the keys of the chart's kind.
     pub keys: Keys,
-    /// What they mean.
+    /// The parsed form of the keys.
     pub kind: Kind,
 }
 
 impl Description {
-    /// Reads the keys of its kind, and ignores the others, since an address has more.
+    /// Parses the keys of the chart's kind. Other keys are ignored, since a URL has further parameters.
     ///
     /// # Errors
     /// The first key that is wrong or missing.
@@ -125,10 +134,11 @@ impl Description {
         Description::from_keys(&self.keys.clone().with(key, value))
     }
 
-    /// The same chart of only those rows that also match what was typed into a search box; `None` if it has no rows.
+    /// Returns the same chart, limited to the rows that also match the text of a search box. Returns `None` if this
+    /// kind of chart has no search.
     ///
     /// # Errors
-    /// If the search is invalid for its table.
+    /// If the search is invalid for the chart's table.
     pub fn narrowed(&self, typed: &str) -> Result<Option<Description>, InvalidChart> {
         let Some(key) = ["filter", "find"].into_iter().find(|key| self.kind.keys().contains(key)) else {
             return Ok(None);
@@ -138,7 +148,7 @@ impl Description {
         self.with(key, &self.keys.filter(key, table)?.and(more).to_string()).map(Some)
     }
 
-    /// What it shows, in words.
+    /// Returns a title that describes the chart.
     pub fn title(&self) -> String {
         match &self.kind {
             Kind::Grouped(grouped) => grouped.title(),
@@ -153,8 +163,10 @@ impl Description {
         }
     }
 
-    /// The time range to read for the one that was chosen. "Last 7 days" begins within a day, whose users would seem
-    /// too few, so a chart of days or weeks has all of its first. A rate ends at the present.
+    /// Adjusts the `chosen` time range to the range that the chart reads.
+    ///
+    /// "Last 7 days" begins in the middle of a day, which would make that day's values look too low. A chart of days or
+    /// weeks therefore reads all of its first bucket. A chart with a rate stops at the present.
     pub fn range(&self, chosen: &Range, calendar: Calendar, now: Micros) -> Range {
         let mut range = chosen.clone();
         let every = match &self.kind {
@@ -175,8 +187,8 @@ impl Description {
         range
     }
 
-    /// The query for its table in the [range that it reads](Description::range) at `now`. The query has that range as
-    /// parameters, every group, and no "other".
+    /// Returns the query for the chart's table, for the [adjusted range](Description::range) at `now`. The query takes
+    /// the range as parameters, and returns every group instead of folding some into "other".
     pub fn statement(&self, range: &Range, now: Micros) -> Statement {
         let (language, text) = match &self.kind {
             Kind::Grouped(grouped) => (Language::Sql, grouped.sql(range, grouped.buckets(range))),
@@ -192,16 +204,17 @@ impl Description {
         Statement { language, text }
     }
 
-    /// Its [statement](Description::statement) for the last hour, which tells its language and parameters.
+    /// Returns the [statement](Description::statement) for a default range, which shows the query's language and
+    /// parameters.
     pub fn outline(&self) -> Statement {
         self.statement(&Range::usual(0), 0)
     }
 
-    /// The query of an alert: a row for each group, over the alert's whole window. Groups that have fallen silent are
-    /// costly to find, so they need only be there if `is_zero_a_breach`.
+    /// Returns the query for an alert, with one row for each group over the alert's whole window. Groups that have
+    /// fallen silent are costly to find, so they need only be included if `is_zero_a_breach`.
     ///
     /// # Errors
-    /// If its kind has no value to compare.
+    /// If this kind of chart has no single value to compare.
     pub fn alert_statement(&self, is_zero_a_breach: bool) -> Result<Statement, InvalidChart> {
         let (language, text) = match &self.kind {
             Kind::Grouped(grouped) => (Language::Sql, grouped.alert_sql(is_zero_a_breach)),
@@ -218,7 +231,7 @@ impl Description {
         Ok(Statement { language, text })
     }
 
-    /// The seconds that a new alert should look back, if the chart says so. Whoever chose to see counts per hour means
+    /// Returns the window in seconds that the chart suggests for a new alert. A user who views counts per hour expects
     /// a threshold per hour.
     pub fn alert_window(&self) -> Option<i64> {
         let seconds = match &self.kind {

@@ -1,5 +1,13 @@
-//! Retention: of the users who were first seen in a day, week or month, how many came back in that and each later one.
-//! The time range selects who starts, so returns are read beyond it.
+//! The chart kind `retention`: how many of the users who were first seen in a day, week or month came back in that
+//! period and in each later one.
+//!
+//! The time range selects the users who start, so returns are also read beyond the end of the range. For example, if
+//! ann and bob match `first` on Monday, and the only match of `again` is by ann on Wednesday:
+//!
+//! | cohort | period | returned | users |
+//! |---|---|---|---|
+//! | Monday | Monday | 0 | 2 |
+//! | Monday | Wednesday | 1 | 1 |
 use super::events::Events;
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
@@ -7,27 +15,27 @@ use crate::calendar::{DAY_SECONDS, MONTH_SECONDS, WEEK_SECONDS, interval, unit_n
 use metlog_read::filter::Filter;
 
 pub(super) const KEYS: &[&str] = &["of", "filter", "user", "first", "again", "every", "new"];
-/// The seconds of each period, and the days after the time range in which its returns are read.
+/// The length of each supported period in seconds, and for how many days after the time range returns are read.
 const PERIODS: [(i64, i64); 3] = [(DAY_SECONDS, 30), (WEEK_SECONDS, 84), (MONTH_SECONDS, 366)];
-/// The one period of all that happened before the time range.
+/// The period that is assigned to all events before the time range.
 const LONG_AGO: &str = "timestamp '1970-01-01T00:00:00Z'";
 
-/// The kind `retention`.
+/// The settings of a retention chart.
 #[derive(Debug, Clone)]
 pub struct Retention {
-    /// The rows that both searches are among.
+    /// The rows to which both searches apply.
     pub events: Events,
-    /// What identifies a user.
+    /// The field that identifies a user.
     pub user: Field,
-    /// A user belongs to the period of their first such row in the time range.
+    /// The search for a user's start. The user's cohort is the period of the first matching row in the time range.
     first: Filter,
-    /// What counts as coming back.
+    /// The search for the rows that count as coming back.
     again: Filter,
-    /// The seconds of a day, a week or a month.
+    /// The length of a period in seconds: a day, a week or a month.
     pub every: i64,
-    /// The seconds after the time range in which returns are read.
+    /// For how many seconds after the time range returns are read.
     pub beyond: i64,
-    /// True if users are left out who matched `first` at any time before the range.
+    /// True to leave out the users who matched `first` at any time before the range.
     pub is_only_new: bool,
 }
 
@@ -50,7 +58,7 @@ impl Retention {
         })
     }
 
-    /// What its period is called.
+    /// Returns the name of the period: `day`, `week` or `month`.
     pub fn period(&self) -> &'static str {
         unit_name(self.every).unwrap_or_default()
     }
@@ -60,8 +68,8 @@ impl Retention {
         self.events.titled(&format!("Retention{whose} by {}", self.period()))
     }
 
-    /// How many of each `cohort` `returned` in each `period`. `users` is the same, except in the cohort's own period,
-    /// where it is the size of the cohort.
+    /// Returns the query for how many users of each `cohort` `returned` in each `period`. The column `users` has the
+    /// same number, except in the cohort's own period, where it has the size of the cohort.
     pub fn sql(&self) -> String {
         format!(
             "with events as (\n  {}),\n\
@@ -75,7 +83,8 @@ impl Retention {
         )
     }
 
-    /// The same rows much sooner, but only if all users fit in memory, and there are at most 128 periods.
+    /// Returns a much faster query for the same rows. That query works only if all users fit in memory, and there are
+    /// at most 128 periods.
     pub fn in_memory_sql(&self) -> String {
         format!(
             "select * from (select cell['cohort'] as cohort, cell['period'] as period, \

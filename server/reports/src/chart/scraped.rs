@@ -1,4 +1,5 @@
-//! A metric that was scraped or sent by remote write. Its counters are running totals, so it becomes PromQL.
+//! The chart kind `scraped`, for a metric that was scraped or sent by remote write. The counters of such metrics are
+//! running totals, so the chart is translated to PromQL instead of SQL.
 use super::events::{WORD, single_term};
 use super::keys::{InvalidChart, Keys};
 use super::metric::By;
@@ -16,7 +17,7 @@ pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every"
 /// The seconds over which a counter's increase is taken, unless an interval is chosen.
 const INCREASE_SECONDS: i64 = 300;
 
-/// A text in quotes, or the column of a comparison.
+/// Matches a quoted text, so as to skip it, or a comparison, whose column is captured.
 static COLUMN: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*"|([\w.]*)[=!~<>]+"#).expect("a constant pattern is valid"));
 
@@ -24,13 +25,13 @@ static COLUMN: LazyLock<Regex> =
 #[derive(Debug, Clone)]
 struct Matcher {
     label: String,
-    /// As a filter has it, and SQL.
+    /// The operator in the spelling that filters and SQL share: `=`, `!=`, `~` or `!~`.
     operator: &'static str,
     value: String,
 }
 
 impl Matcher {
-    /// One comparison, or alternatives for one label.
+    /// Converts a search to a matcher. The search must be one comparison, or several alternatives for the same label.
     fn from_search(search: &str) -> Option<Matcher> {
         let mut terms = WORD.find_iter(search).map(|word| word.as_str()).filter(|word| *word != "or");
         let first = Matcher::from_term(terms.next()?)?;
@@ -40,11 +41,11 @@ impl Matcher {
         })
     }
 
-    /// The pattern for the values that it accepts, unless it is negated.
+    /// Returns a regular expression for the accepted values, or `None` if the matcher is negated.
     fn pattern(&self) -> Option<String> {
         match self.operator {
             "=" => Some(format!("^{}$", regex::escape(&self.value))),
-            // A flag must not reach the next alternative.
+            // The parentheses keep a flag such as `(?i)` from affecting the next alternative.
             "~" if self.value.contains("(?") => Some(format!("({})", self.value)),
             "~" => Some(self.value.clone()),
             _ => None,
@@ -66,7 +67,7 @@ impl Matcher {
     }
 
     fn promql(&self) -> String {
-        // A filter's pattern matches any part of a value, and PromQL's the whole.
+        // A filter's pattern matches any part of a value, while a PromQL pattern must match the whole value.
         let value = if self.operator.ends_with('~') { format!(".*(?:{}).*", self.value) } else { self.value.clone() };
         format!("{}{}{}", label(&self.label), if self.operator == "~" { "=~" } else { self.operator }, text(&value))
     }
@@ -81,7 +82,8 @@ fn label(name: &str) -> String {
     if is_plain { name.to_owned() } else { text(name) }
 }
 
-/// The parts of a search of Metrics that choose names, and those that choose among a name's series.
+/// Splits a search from the Metrics page into a filter that chooses names, and matchers that choose among a name's
+/// series.
 fn split(filter: &Filter) -> Result<(Filter, Vec<Matcher>), InvalidChart> {
     let mut of_names = Filter::all(Table::Metrics);
     let mut matchers = Vec::new();
@@ -98,11 +100,11 @@ fn split(filter: &Filter) -> Result<(Filter, Vec<Matcher>), InvalidChart> {
     Ok((of_names, matchers))
 }
 
-/// The SQL for the `name` and `kind` of the scraped metrics in the time range that match a search. A name's ending
-/// tells its kind, unless the reader `sees_metadata` and that does.
+/// Returns the SQL for the `name` and `kind` of the scraped metrics in the time range that match a search. The kind
+/// comes from the metadata if the reader `sees_metadata`, and otherwise from the ending of the name.
 ///
 /// # Errors
-/// If the search means nothing for such metrics.
+/// If the search has a condition that does not apply to scraped metrics.
 pub fn scraped_names(filter: &Filter, sees_metadata: bool) -> Result<String, InvalidChart> {
     let (of_names, matchers) = split(filter)?;
     let labelled = String::from_iter(matchers.iter().map(|matcher| format!(" and {}", matcher.sql())));
@@ -122,10 +124,11 @@ pub fn scraped_names(filter: &Filter, sees_metadata: bool) -> Result<String, Inv
     ))
 }
 
-/// The query for a series with the `__name__` of each of these metrics that has any matching a search.
+/// Returns a query that finds which of `names` have a series that matches `search`. The result has one series for each
+/// such name, with the label `__name__`.
 ///
 /// # Errors
-/// If the search is invalid, or means nothing for such metrics.
+/// If the search is invalid, or has a condition that does not apply to scraped metrics.
 pub fn scraped_among(names: &[&str], search: &str) -> Result<Statement, InvalidChart> {
     let (_, matchers) = split(&Keys::new([("find", search)]).filter("find", Table::Metrics)?)?;
     let names = Vec::from_iter(names.iter().copied().map(regex::escape)).join("|");
@@ -145,16 +148,16 @@ enum Type {
     Histogram,
 }
 
-/// The kind `scraped`: one statistic of one name.
+/// The settings of a chart of one statistic of one scraped metric.
 #[derive(Debug, Clone)]
 pub struct Scraped {
     kind: Type,
     name: String,
-    /// The metric that it is shown as a percentage of.
+    /// If set, the value is shown as a percentage of this other metric.
     per: Option<String>,
     statistic: Statistic,
     matchers: Vec<Matcher>,
-    /// The label that tells its lines apart.
+    /// The label that splits the chart into lines.
     pub by: Option<String>,
     pub(super) increase_seconds: i64,
     /// True if each line is shown as one number.
@@ -196,7 +199,7 @@ impl Scraped {
         })
     }
 
-    /// What it shows, in words.
+    /// Returns a title that names the metric and the statistic.
     pub fn title(&self) -> String {
         let statistic = self.statistic.name();
         let what = match (self.kind, &self.statistic) {
@@ -212,22 +215,24 @@ impl Scraped {
         format!("{}: {what}{per}", self.name)
     }
 
-    /// True unless its values are the samples themselves. PromQL extrapolates rates, and interpolates within buckets.
+    /// Returns true if the values are estimates rather than the samples themselves. PromQL extrapolates rates, and
+    /// interpolates within histogram buckets.
     pub fn is_estimate(&self) -> bool {
         self.statistic == Statistic::Rate || (self.kind != Type::Gauge && self.statistic != Statistic::Last)
     }
 
-    /// True if it is one number for the whole time range. That of a gauge is its latest value instead.
+    /// Returns true if the chart shows one number that covers the whole time range. A gauge shown as a number has its
+    /// latest value instead.
     pub fn is_of_range(&self) -> bool {
         self.is_number && self.is_estimate()
     }
 
-    /// True if it shows a rate.
+    /// Returns true if the chart shows a count per second.
     pub fn is_rate(&self) -> bool {
         self.statistic == Statistic::Rate && self.kind != Type::Gauge && self.per.is_none()
     }
 
-    /// May be empty.
+    /// Returns the unit that the statistic and the metric's name imply, or the empty string.
     pub fn unit(&self) -> &'static str {
         match self.name.trim_end_matches("_bucket").rsplit('_').next() {
             _ if self.per.is_some() => "%",
@@ -252,7 +257,8 @@ impl Scraped {
         }
     }
 
-    /// The statistic of one name, with rates over `window` and increases over `interval`.
+    /// Returns the PromQL for the statistic of the metric `name`, with rates over `window` and increases over
+    /// `interval`.
     fn measured(&self, name: &str, window: &str, interval: &str) -> String {
         let family = name.strip_suffix("_bucket").filter(|_| self.kind == Type::Histogram);
         let series = |ending: &str| self.selector(&family.map_or(name.to_owned(), |it| format!("{it}{ending}")));
@@ -295,7 +301,8 @@ impl Scraped {
         self.expression("$__rate_interval", &format!("{}s", self.increase_seconds))
     }
 
-    /// A counter whose series have ended is 0. Without a whole, a ratio is 100 % if there is a part, and otherwise 0.
+    /// Returns the PromQL for an alert. A counter whose series have ended counts as 0. A ratio without a whole is 100 %
+    /// if there is a part, and otherwise 0.
     pub(super) fn alert_promql(&self, is_zero_a_breach: bool) -> String {
         let mut value = self.expression("$__range", "$__range");
         let is_count = self.kind != Type::Gauge && self.statistic.is_total();

@@ -1,14 +1,14 @@
-//! The statistics that can be charted for a series, and the SQL that computes them over any bucket and any number of
-//! series.
+//! The statistics that can be charted for a series, and the SQL that computes a statistic over any bucket and any
+//! number of series.
 //!
-//! Percentiles come from merged sketches, so they are correct across hours and hosts, unlike percentiles of
-//! percentiles.
+//! Percentiles come from merged sketches. Unlike percentiles of percentiles, they are therefore correct across hours
+//! and hosts.
 use super::keys::{InvalidChart, Keys};
 
 /// Maximum length of a percentile's number, in characters.
 const DIGITS_MAX: usize = 8;
 
-/// A statistic.
+/// An aggregate over the rows of a metric in one bucket.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Statistic {
     /// Increments or samples per second.
@@ -17,22 +17,22 @@ pub enum Statistic {
     Count,
     /// The sum of the values.
     Sum,
-    /// Their mean.
+    /// The mean of the values.
     Mean,
-    /// The least of them.
+    /// The smallest value.
     Min,
-    /// The greatest.
+    /// The largest value.
     Max,
-    /// Their standard deviation.
+    /// The standard deviation of the values.
     Deviation,
     /// The last value of a gauge.
     Last,
-    /// As typed, from 0 to 100.
+    /// A percentile from 0 to 100, with the digits as they were typed.
     Percentile(String),
 }
 
 impl Statistic {
-    /// The statistics offered by name.
+    /// The statistics that the form offers, each with its name and label.
     pub const OFFERED: [(&str, &str); 11] = [
         ("rate", "per second"),
         ("count", "number of values"),
@@ -68,7 +68,7 @@ impl Statistic {
         })
     }
 
-    /// Those of the key `stat`, each once.
+    /// Parses the values of the key `stat`, and drops duplicates.
     pub(super) fn from_keys(keys: &Keys) -> Result<Vec<Statistic>, InvalidChart> {
         let mut all = Vec::new();
         for name in keys.all("stat") {
@@ -81,7 +81,7 @@ impl Statistic {
         Ok(all)
     }
 
-    /// The number of a percentile.
+    /// Returns the rank of a percentile, from 0 to 100, or `None` for another statistic.
     pub fn percent(&self) -> Option<f64> {
         let Statistic::Percentile(digits) = self else { return None };
         digits.parse().ok()
@@ -102,7 +102,7 @@ impl Statistic {
         }
     }
 
-    /// True if it adds up the values of its bucket.
+    /// Returns true if the statistic adds up the values in a bucket.
     pub fn is_total(&self) -> bool {
         matches!(self, Statistic::Rate | Statistic::Count | Statistic::Sum)
     }
@@ -117,14 +117,15 @@ impl Statistic {
         }
     }
 
-    /// The aggregate over a bucket's rows; null if undefined. A rate is still a count here.
+    /// Returns the SQL aggregate over a bucket's rows, which is null where the statistic is undefined. A rate is
+    /// returned as a count, which the caller divides by the time.
     pub(super) fn sql(&self) -> String {
         let mean = "sum(sum) / nullif(sum(samples), 0)";
         match self {
             Statistic::Rate | Statistic::Count => "sum(count)".to_owned(),
             Statistic::Sum => "sum(sum)".to_owned(),
             Statistic::Mean => format!("coalesce({mean}, avg(value))"),
-            // A set has only a count of its values.
+            // A set has only the count of its members, so that count serves as the value.
             Statistic::Min => "min(coalesce(min, value, case kind when 'set' then count end))".to_owned(),
             Statistic::Max => "max(coalesce(max, value, case kind when 'set' then count end))".to_owned(),
             Statistic::Deviation => {

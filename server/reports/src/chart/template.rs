@@ -1,5 +1,15 @@
-//! A report's description, in which variables may stand for values: `service=${name}` in a search, or all of `by` or
-//! `every`. Without braces, only a declared name is a variable, because tokens such as `$pageview` are common.
+//! A chart description in which variables stand for values, so that a report's parameters can change the chart.
+//!
+//! A variable can be the value of a comparison in a search, or the whole value of `by` or `every`:
+//!
+//! | search | values of `name` | meaning after filling |
+//! |---|---|---|
+//! | `service=${name}` | `web` | `service=web` |
+//! | `service=${name}` | `web`, `api` | `service=web or service=api` |
+//! | `service!=${name}` | `web`, `api` | `service!=web and service!=api` |
+//! | `service=${name}` | empty | the condition is dropped |
+//!
+//! Without braces, only a declared name is a variable, because tokens such as `$pageview` are common.
 use super::Description;
 use super::events::{Source, WORD, all_of};
 use super::keys::{InvalidChart, Keys, is_search};
@@ -21,7 +31,7 @@ static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
 
 /// A word that ends with what may be a variable.
 struct Reference<'r> {
-    /// The column and the operator; empty if the variable is all.
+    /// The column and the operator before the variable. Empty if the variable is the whole word.
     comparison: &'r str,
     name: &'r str,
     has_braces: bool,
@@ -42,7 +52,7 @@ impl<'r> Reference<'r> {
         Reference::from_word(value.trim()).filter(|it| it.comparison.is_empty() && WHOLE_KEYS.contains(&key))
     }
 
-    /// Its comparison with any of some values, or if that is negated, with none of them.
+    /// Returns the search that compares the column with any of `values`. A negated comparison must hold for all values.
     fn search(&self, values: &[String]) -> String {
         let is_negated = self.comparison.ends_with("!=") || self.comparison.ends_with("!~");
         let terms = Vec::from_iter(values.iter().map(|value| format!("{}{}", self.comparison, quoted(value))));
@@ -51,7 +61,7 @@ impl<'r> Reference<'r> {
 }
 
 impl Keys {
-    /// The table that its searches are of.
+    /// Returns the table that the chart's searches apply to.
     pub fn table(&self) -> Table {
         match self.kind() {
             "metric" | "scraped" => Table::Metrics,
@@ -59,7 +69,7 @@ impl Keys {
         }
     }
 
-    /// The names of its variables, each once.
+    /// Returns the names of the variables in the keys, sorted and without duplicates.
     pub fn variables(&self, is_declared: impl Fn(&str) -> bool) -> Vec<String> {
         let mut names = Vec::new();
         for (key, value) in self.pairs() {
@@ -74,7 +84,7 @@ impl Keys {
     }
 }
 
-/// The filter for what was typed into a search box, with its variables kept out of quotes.
+/// Expands the text of a search box to a full filter. Variables are protected, so that they do not end up in quotes.
 pub fn write_out(table: Table, text: &str) -> String {
     let mut hidden = Vec::new();
     let masked = WORD.replace_all(text, |word: &Captures<'_>| {
@@ -87,19 +97,19 @@ pub fn write_out(table: Table, text: &str) -> String {
     hidden.iter().fold(written, |written, (stand_in, variable)| written.replace(stand_in, variable))
 }
 
-/// A description that is valid apart from the values of its variables.
+/// A chart description that is valid apart from the values of its variables.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template {
-    /// As it is saved.
+    /// The keys as they are saved, with the variables still in place.
     pub keys: Keys,
-    /// The names of its variables.
+    /// The names of the variables that the keys use.
     pub variables: Vec<String>,
-    /// Its query with stand-ins for those.
+    /// The chart's query with placeholders for the variables, which shows the language and the parameters.
     pub outline: Statement,
 }
 
 impl Template {
-    /// Reads the keys of its kind, and ignores the others.
+    /// Parses the keys of the chart's kind, and ignores any other keys.
     ///
     /// # Errors
     /// The first key that is wrong or missing.
@@ -110,10 +120,11 @@ impl Template {
         Ok(Template { variables: keys.variables(is_declared), keys, outline: example.outline() })
     }
 
-    /// The description for these values. A search loses its conditions on a variable that is empty.
+    /// Fills in the variables, and returns the resulting description. A condition on an empty variable is dropped from
+    /// its search.
     ///
     /// # Errors
-    /// The first key that the values do not suit.
+    /// The first key that the values make invalid.
     pub fn fill(
         &self,
         single: &[(String, Value)],
@@ -151,7 +162,7 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// The keys and their values, with those of variables filled in. A term becomes [`STAND_IN`] if its variable has none.
+/// Returns the keys and values with the variables filled in. A term whose variable has no value becomes [`STAND_IN`].
 fn substitute(keys: &Keys, values: &[(String, Vec<String>)]) -> Vec<(String, String)> {
     let look_up = |wanted: &str| values.iter().find(|(name, _)| name == wanted).map(|(_, texts)| texts.as_slice());
     let fill_term = |word: &Captures<'_>| {

@@ -1,4 +1,12 @@
-//! Reads exceptions from messages and spans, and joins those that both report.
+//! Reads exceptions from messages and spans, and merges the reports of the same exception.
+//!
+//! One exception is often logged once and also recorded on a span and on the span's parent. The messages are therefore
+//! counted, unless there are too many spans for the messages to explain:
+//!
+//! | messages | spans | reported count |
+//! |---|---|---|
+//! | 5 | 10 | 5, from the messages |
+//! | 1 | 10 | 10, from the spans |
 use super::marks::Mark;
 use super::rows::{self, IS_ERROR, Source};
 use crate::range::{Micros, Range};
@@ -14,58 +22,60 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The type of a span's first exception, in SQL.
 pub const OF_SPAN: &str = "coalesce(attribute_values(events, 'exception.type')[1], '')";
-/// What a message says about its exception, in SQL.
+/// The SQL for the exception's text in a log message.
 pub const MESSAGE_TEXT: &str = "coalesce(fields['exception.message'], fields['err.message'], fields['error.message'], \
      case when contains(payload, 'Traceback (most') then split_part(payload, '\n', -1) else payload end)";
 /// Maximum length of an exception's text.
 const TEXT_CHARS_MAX: usize = 200;
-/// An exception that is logged once often fails a span and its parent.
+/// The most spans that one message can explain. An exception that is logged once often fails a span and the span's
+/// parent.
 const SPANS_PER_MESSAGE_MAX: i64 = 2;
 
 /// Runs SQL with a user's permissions.
 pub type Run<'r> = &'r (dyn Fn(String) -> BoxFuture<'static, Result<Vec<RecordBatch>, Error>> + Send + Sync);
 
-/// One exception of one service.
+/// One group of exceptions in one service, with the counts and times of its occurrences.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Exception {
-    /// Its service.
+    /// The service that raised the exception.
     pub service: String,
-    /// The ID of its [`Group`].
+    /// The ID of the exception's [`Group`].
     pub id: String,
-    /// Its type, and the place where it was last raised if it has a stack trace.
+    /// The exception's type and, if there is a stack trace, the place where the exception was last raised.
     pub name: String,
-    /// Its name at its first occurrence, which a deploy does not change.
+    /// The name at the first occurrence. Unlike `name`, this does not change when a deploy moves the code.
     pub first_name: String,
-    /// Every name that it was read under, also those of earlier releases.
+    /// Every name under which the exception was read, including the names that earlier releases of metlog used.
     pub names: BTreeSet<String>,
-    /// The IDs that earlier releases gave its occurrences, with the first and last time of each.
+    /// The IDs that earlier releases of metlog gave these occurrences, with the first and last time for each ID.
     pub(super) former_ids: BTreeMap<String, [Micros; 2]>,
-    /// False if its spans are counted, because too few messages report it or none.
+    /// True if the count comes from messages. False if spans are counted, because too few messages report the
+    /// exception.
     pub is_logged: bool,
-    /// The text of its last occurrence.
+    /// The exception's text at the last occurrence.
     pub text: String,
-    /// Its occurrences in the time range.
+    /// The number of occurrences in the time range.
     pub count: i64,
-    /// The number of its occurrences in each bucket, by the start of the bucket.
+    /// The number of occurrences in each bucket, by the start of the bucket.
     pub trend: BTreeMap<Micros, i64>,
-    /// Its first occurrence that was read.
+    /// The time of the earliest occurrence that was read.
     pub first: Micros,
-    /// The version of the service at that time; empty if it named none.
+    /// The service's version at the first occurrence, or the empty string if the service named none.
     pub version: String,
-    /// Its last occurrence in the time range.
+    /// The time of the last occurrence in the time range.
     pub last: Micros,
-    /// When the first of the occurrences that were read reached a listener.
+    /// The earliest time at which any occurrence that was read reached a listener.
     pub(super) first_arrival: Micros,
-    /// When the last of those in the time range did.
+    /// The latest time at which an occurrence in the time range reached a listener.
     pub(super) last_arrival: Micros,
-    /// What an editor decided.
+    /// The editors' latest decision about the exception, if there is one.
     pub mark: Option<Mark>,
-    /// See [`Group::parts`].
+    /// The exception's type and calls in a form that can be compared by prefix. See [`Group::parts`].
     parts: String,
 }
 
 impl Exception {
-    /// The rows that are counted.
+    /// Returns whether the count comes from messages or from spans.
     pub fn source(&self) -> Source {
         if self.is_logged { Source::Messages } else { Source::Spans }
     }
@@ -81,7 +91,7 @@ impl Exception {
         }
     }
 
-    /// Takes on the names and former IDs of other occurrences.
+    /// Adds the names and former IDs of other occurrences.
     fn add_names(&mut self, other: &Exception) {
         self.names.extend(other.names.iter().cloned());
         for (id, [first, last]) in &other.former_ids {
@@ -119,10 +129,11 @@ struct Counted {
 struct Groups(BTreeMap<(String, String), Exception>);
 
 impl Groups {
-    /// Those of messages, and those of spans.
+    /// Groups the rows, and returns the groups from messages followed by the groups from spans.
     fn by_source(rows: impl IntoIterator<Item = Counted>) -> [Groups; 2] {
         let mut both = [Groups::default(), Groups::default()];
-        // Of rows with the same time the first counts, and an alert's labels must not depend on chance.
+        // Sort for a stable result. Among rows with the same time the first one wins, and an alert's labels must not
+        // depend on the order in which the engine returns rows.
         let mut rows = Vec::from_iter(rows);
         rows.sort_by(|one, two| one.exception.name.cmp(&two.exception.name));
         for Counted { exception, .. } in rows {
@@ -139,13 +150,13 @@ impl Groups {
         self.0.get(&key(exception))
     }
 
-    /// The exception's own group, and the groups that may be the same bug with more of its stack trace.
+    /// Returns the exception's own group, and the groups that may be the same bug with a longer stack trace.
     fn extending<'g>(&'g self, exception: &'g Exception) -> impl Iterator<Item = &'g Exception> {
         let following = self.0.range(key(exception)..).map(|(_, other)| other);
         following.take_while(|other| other.service == exception.service && other.parts.starts_with(&exception.parts))
     }
 
-    /// The version at the first occurrence of the same group, or of one without a stack trace that may be the same.
+    /// Returns the version at the first occurrence of the same group, or else of the same type without a stack trace.
     fn version_of(&self, exception: &Exception) -> String {
         let only_type = exception.parts.chars().take(Group::PART_DIGITS).collect();
         let found = self.same(exception).or_else(|| self.0.get(&(exception.service.clone(), only_type)));
@@ -157,10 +168,11 @@ fn key(exception: &Exception) -> (String, String) {
     (exception.service.clone(), exception.parts.clone())
 }
 
-/// The exceptions in a range, the most frequent first. They have a trend if the SQL for its buckets is given.
+/// Reads the exceptions in a range, with the most frequent first. `bucket` is the SQL for a row's bucket, and is needed
+/// for a trend.
 ///
 /// # Errors
-/// Those of `run`.
+/// Any error that `run` returns.
 #[boxed]
 pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> Result<Vec<Exception>, Error> {
     let text = format!("arg_max(left(exception_message(payload, fields), {TEXT_CHARS_MAX}), timestamp)");
@@ -169,7 +181,8 @@ pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> R
     let both = [Source::Messages, Source::Spans].map(|source| counting(source, &time));
     let found = read(&run(both.join(" union all ")).await?)?;
     let (mut failures, warnings): (Vec<Counted>, Vec<Counted>) = found.into_iter().partition(|it| it.is_error);
-    // A join is not served by cached aggregates, so it is limited to the time in which warnings have exceptions.
+    // A warning counts only if its request failed, which takes a join. Cached aggregates cannot serve a join, so the
+    // join is limited to the time in which warnings have exceptions.
     let periods = warnings.iter().map(|it| it.exception.first..it.exception.last + 1);
     if let Some(period) = periods.reduce(|one, two| one.start.min(two.start)..one.end.max(two.end)) {
         let condition = format!("{} and not {IS_ERROR} and {}", rows::within(&period), rows::failed_request(&period));
@@ -178,20 +191,21 @@ pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> R
     Ok(joined(Groups::by_source(failures)))
 }
 
-/// Where the rows of a period begin that arrived only after it, or its end if there are none.
+/// Returns the earliest time in `period` whose rows arrived only after the period. Returns the period's end if no rows
+/// were late.
 pub(super) async fn backlog_start(run: Run<'_>, period: std::ops::Range<Micros>) -> Result<Micros, Error> {
     let batches = run(rows::earliest_late(&period, period.end)).await?;
     let columns = batches.iter().filter_map(|batch| batch.column(0).as_primitive_opt::<TimestampMicrosecondType>());
     Ok(columns.flat_map(|times| times.iter().flatten()).min().unwrap_or(period.end))
 }
 
-/// Each exception once, although a message, a span and the span's parent may all report it.
+/// Lists each exception once, although a message, a span and the span's parent may all report the same exception.
 fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
     let mut all = BTreeMap::new();
     let mut by_name: BTreeMap<_, Vec<&Exception>> = BTreeMap::new();
     for message in logged.0.values() {
         by_name.entry((&message.service, &message.name)).or_default().push(message);
-        // A log file names no version.
+        // A log file names no version, so take the version from the spans.
         let version = if message.version.is_empty() { traced.version_of(message) } else { message.version.clone() };
         all.insert(key(message), Exception { version, ..message.clone() });
     }
@@ -215,10 +229,11 @@ fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
     all
 }
 
-/// Moves the first occurrences back to those in an earlier period. There, any warning counts.
+/// Reads an earlier period, and moves each exception's first occurrence back if the exception occurred then. In that
+/// period any warning counts, even if its request succeeded.
 ///
 /// # Errors
-/// Those of `run`.
+/// Any error that `run` returns.
 #[boxed]
 pub async fn add_history<'r>(
     run: Run<'r>,
@@ -248,8 +263,9 @@ pub async fn add_history<'r>(
     Ok(())
 }
 
-/// A row for each group and name, and for each `bucket` if there is one. `text` is an aggregate. Rows without an
-/// exception are not filtered out, since their stack traces would then be read twice.
+/// Returns a query with a row for each group and name, and for each `bucket` if there is one. `text` is the aggregate
+/// for the exception's text. Rows without an exception are not filtered out here, since a filter would parse every
+/// stack trace a second time.
 fn sql(source: Source, condition: &str, bucket: Option<&str>, text: &str) -> String {
     let at = bucket.unwrap_or("min(timestamp)");
     let keys = if bucket.is_some() { "1, 2, 3, 4" } else { "1, 2, 3" };
@@ -294,7 +310,7 @@ fn read(batches: &[RecordBatch]) -> Result<Vec<Counted>, Error> {
         for row in (0..batch.num_rows()).filter(|row| !groups.value(*row).is_empty()) {
             let group: Group = serde_json::from_str(groups.value(row)).map_err(|error| internal(&error))?;
             let is_logged = are_logged.value(row) == 1;
-            // Earlier releases called a span's exception by its type.
+            // Earlier releases named a span's exception by its type alone.
             let former_name = if is_logged { group.former_name } else { group.kind };
             let exception = Exception {
                 service: services.value(row).to_owned(),
@@ -325,7 +341,8 @@ fn read(batches: &[RecordBatch]) -> Result<Vec<Counted>, Error> {
 mod tests {
     use super::*;
 
-    /// The counts that are listed, given the parts and counts of the groups of messages and of spans.
+    /// Returns the listed counts for some groups of messages and of spans. Each group is given as its parts, one letter
+    /// for each, and its count.
     fn counts(messages: &[(&str, i64)], spans: &[(&str, i64)]) -> Vec<i64> {
         let counted = |is_logged, (parts, count): &(&str, i64)| {
             let parts = parts.chars().map(|part| part.to_string().repeat(Group::PART_DIGITS)).collect();

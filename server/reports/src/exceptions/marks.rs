@@ -1,10 +1,14 @@
-//! What editors decided about exceptions. A mark is a saved item, so all servers of a warehouse share it. It is named
-//! after its exception, so a page reads only the marks of what it shows.
+//! Stores the editors' decisions about exceptions, which are called marks.
 //!
-//! A mark belongs to an exception's ID. Earlier releases kept it under the exception's name, and such a mark applies to
-//! every exception that has had that name. When it is first read, it is copied to their IDs, and closed to exceptions
-//! that begin later: another bug may move to the same line. Of several marks, the latest counts.
-//! A mark under an ID from earlier rules of grouping is treated like one under a name.
+//! A mark is a saved item, so all servers of a warehouse share the marks. The item is named after the exception, so a
+//! page reads only the marks of the exceptions that it shows. Of several marks for one exception, the latest counts.
+//!
+//! A mark belongs to an exception's ID, but a warehouse may also have marks in two older forms:
+//!
+//! - A mark under an exception's name applies to every exception that has had that name. When first read, such a mark
+//!   is copied to these exceptions' IDs. The original is then closed to exceptions that begin later, since another bug
+//!   may move to the same line.
+//! - A mark under an ID from the earlier rules of grouping is treated like a mark under a name.
 use super::found::Exception;
 use crate::range::Micros;
 use crate::saved::{self, Kind, Library};
@@ -15,46 +19,48 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
-/// How many files one request writes to copy marks of names to IDs. Each takes a listing of the store.
+/// The most files that one request writes to copy marks from names to IDs. Each file takes a listing of the store.
 const COPIES_MAX: usize = 10;
-/// After this long, an alert on new exceptions has announced one.
+/// The time within which an alert on new exceptions is assumed to have announced an exception.
 const ANNOUNCED_WITHIN: Micros = 15 * MINUTE;
 
 /// What an editor can decide.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Decision {
-    /// It should not occur again.
+    /// The exception is fixed. Another occurrence is a regression.
     Resolved,
-    /// It may.
+    /// The exception may occur again without being reported as new or regressed.
     Ignored,
 }
 
 /// A decision about one exception.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Mark {
-    /// What was decided.
+    /// Whether the exception was resolved or ignored.
     pub decision: Decision,
-    /// When, µs since 1970 UTC.
+    /// The time of the decision, in µs since 1970 UTC.
     pub at: Micros,
-    /// By whom; `None` on a server without users.
+    /// The user who decided, or `None` on a server without users.
     pub author: Option<String>,
 }
 
 /// A mark's file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Saved {
-    /// `None` if it was reopened. Deleting the file would bring back an earlier mark of one of its names.
+    /// `None` if the exception was reopened. Deleting the file instead would bring back an earlier mark under a name.
     decision: Option<Decision>,
     at: Micros,
     author: Option<String>,
-    /// For those who read the file, whose name is a digest.
+    /// The service and the exception are spelled out for people who read the file, since the file's name is a digest.
     service: String,
     exception: String,
-    /// Set for a mark under a name once it has been copied to an ID. It does not apply to what first occurs after this.
+    /// Set once a mark under a name has been copied to an ID. The mark does not apply to exceptions that first occur
+    /// after this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     closed: Option<Micros>,
-    /// True if it was decided under the present rules of grouping, and so is not about what once had the same ID.
+    /// True if the decision was made under the current rules of grouping. The mark then does not apply to a group that
+    /// had the same ID under the earlier rules.
     #[serde(default)]
     is_regrouped: bool,
 }
@@ -62,10 +68,10 @@ struct Saved {
 /// Why marks were not read or set.
 #[derive(Debug, thiserror::Error)]
 pub enum MarkError {
-    /// The user may read only a part of the service, or nothing of it.
+    /// The user may read only a part of the service's rows, or none.
     #[error("Only editors with access to all of a service can decide about its exceptions.")]
     OtherService,
-    /// Holds the exception, and what is wrong.
+    /// A mark's file is damaged. Holds the exception's name and a description of the damage.
     #[error("The saved state of {0} {1}. Resolve, ignore or reopen it to replace that.")]
     Damaged(String, String),
     /// The user may not save, or the warehouse failed.
@@ -82,10 +88,10 @@ pub fn may_decide(user: &Permissions, service: &str) -> bool {
     user.can_edit() && user.sees_logger(service)
 }
 
-/// Gives exceptions their marks.
+/// Loads the mark of each exception in `all`.
 ///
 /// # Errors
-/// If any cannot be read. The others have theirs nevertheless.
+/// If any mark cannot be read. The other exceptions still get their marks.
 #[boxed]
 pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), MarkError> {
     if all.is_empty() {
@@ -115,15 +121,16 @@ pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), M
     outcome
 }
 
-/// The mark that counts for an exception, among those under its ID and its names. `files` has them by file name.
+/// Returns the mark that counts for an exception, among the marks under its ID, names and former IDs. `files` has the
+/// marks by file name.
 fn latest_mark<'f>(
     exception: &Exception,
     files: &'f BTreeMap<String, Result<Saved, Unreadable>>,
 ) -> Result<Option<&'f Saved>, MarkError> {
     let file = |key: &String| files.get(&name_of(&exception.service, key));
     let own = file(&exception.id);
-    // Where several groups have become one, resolving one of them did not resolve those that went on. Their known
-    // occurrences must not turn into a regression.
+    // Several former groups may have merged into one. Resolving one of them did not resolve the others, so the known
+    // occurrences of these others must not turn into a regression.
     let announced = chrono::Utc::now().timestamp_micros() - ANNOUNCED_WITHIN;
     let undecided = exception.former_ids.iter().filter(|(id, [first, _])| file(id).is_none() && *first < announced);
     let open_until = undecided.map(|(_, [_, last])| *last).max();
@@ -132,7 +139,7 @@ fn latest_mark<'f>(
     };
     let former = || exception.former_ids.keys().filter_map(file).filter(|file| !file.as_ref().is_ok_and(is_void));
     let found = || exception.names.iter().filter_map(file).chain(former()).chain(own);
-    // A new decision under a name replaces a damaged copy, as one under the ID does.
+    // A new decision under a name replaces a damaged copy under the ID, just as a new decision under the ID would.
     let is_replaced = own.is_some_and(Result::is_err) && found().flatten().any(|saved| saved.closed.is_none());
     if !is_replaced && let Some(Err(why)) = own.or_else(|| found().find(|file| file.is_err())) {
         return Err(MarkError::Damaged(format!("`{}`", exception.name), why.to_string()));
@@ -142,7 +149,8 @@ fn latest_mark<'f>(
     Ok(found().flatten().filter(applies).max_by_key(|saved| saved.at))
 }
 
-/// If a mark is under a name, adds the files that copy it to this ID, and close it to what begins after `newest`.
+/// If `mark` is stored under a name, plans two writes: a copy under `id`, and the original closed to exceptions that
+/// begin after `newest`.
 fn plan_copies(mark: &Saved, id: &str, newest: Option<Micros>, copies: &mut Vec<Saved>) {
     if mark.exception == id {
         return;
@@ -155,7 +163,7 @@ fn plan_copies(mark: &Saved, id: &str, newest: Option<Micros>, copies: &mut Vec<
 
 async fn write_copies(library: &Library, copies: &[Saved]) {
     for copy in copies.iter().take(COPIES_MAX) {
-        // The mark applies without its copy too, and a server may have no right to write.
+        // A failure is harmless, since the mark applies without the copy too. A server may have no right to write.
         if let Err(error) = write(library, copy, &Permissions::everything()).await {
             tracing::debug!(%error, "cannot copy the decision about an exception to its ID");
             break;
@@ -167,7 +175,7 @@ fn is_same_file(one: &Saved, other: &Saved) -> bool {
     one.service == other.service && one.exception == other.exception
 }
 
-/// What is wrong with a mark's file. It completes the sentence of [`MarkError::Damaged`].
+/// What is wrong with a mark's file. The message completes the sentence of [`MarkError::Damaged`].
 #[derive(Debug, thiserror::Error)]
 enum Unreadable {
     #[error("{0}")]
@@ -186,10 +194,10 @@ async fn write(library: &Library, mark: &Saved, by: &Permissions) -> Result<(), 
     library.set(Kind::Exception, &name_of(&mark.service, &mark.exception), Some(&text), &mark.service, by).await
 }
 
-/// Records a decision about the exception with this ID or name, or reopens it if there is none.
+/// Records a decision about the exception with this ID or name. A `decision` of `None` reopens the exception.
 ///
 /// # Errors
-/// [`MarkError`].
+/// If the user may not decide about the service, or the warehouse fails.
 #[boxed]
 pub async fn set_mark(
     library: &Library,

@@ -1,7 +1,7 @@
-//! The exceptions of all services: how often and since when each occurs, and what editors have decided about it.
+//! The exceptions of all services: how often and since when each exception occurs, and what editors have decided.
 //!
-//! `found` reads them from the messages and spans that `rows` selects, and `marks` keeps the decisions. The web UI and
-//! alerts both use this, so they agree on what is new or regressed.
+//! `rows` selects the messages and spans that report exceptions, `found` groups and counts these rows, and `marks`
+//! stores the decisions. The web UI and alerts both use this module, so they agree on what is new or regressed.
 mod found;
 mod marks;
 mod rows;
@@ -23,26 +23,27 @@ pub const PARAMETER: &str = "new_exceptions";
 pub const PAGE: &str = "/exceptions/one";
 
 const HISTORY: Micros = 7 * DAY;
-/// Rows that arrive up to this late are a backlog, whose exceptions nobody has heard of. Older ones are an import.
+/// Rows that arrive up to this late are a backlog, and their exceptions can still be announced as new. Older rows are
+/// an import.
 const BACKLOG_MAX: Micros = DAY;
 
-/// What an exception needs.
+/// The state of an exception, which tells whether the exception needs attention.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Status {
-    /// It has occurred since it was resolved.
+    /// The exception has occurred again after an editor resolved it.
     Regressed,
-    /// It first occurred in the time range.
+    /// The exception first occurred in the time range.
     New,
-    /// It also occurred before.
+    /// The exception also occurred before the time range.
     Ongoing,
-    /// It has not occurred since an editor resolved it.
+    /// An editor resolved the exception, and there has been no occurrence since.
     Resolved,
-    /// An editor does not want to hear of it.
+    /// An editor chose to ignore the exception.
     Ignored,
 }
 
 impl Status {
-    /// Its name in SQL and on pages.
+    /// Returns the name that SQL and pages use for the status.
     pub const fn name(self) -> &'static str {
         match self {
             Status::Regressed => "regressed",
@@ -53,14 +54,15 @@ impl Status {
         }
     }
 
-    /// True if nobody has had the chance to know of it.
+    /// Returns true for the statuses that an alert announces: new and regressed.
     pub const fn is_news(self) -> bool {
         matches!(self, Status::Regressed | Status::New)
     }
 }
 
 impl Exception {
-    /// Its status in the range that it was found in, once it has its history and its mark.
+    /// Returns the status in the range in which the exception was found. The history and the mark must have been added
+    /// first.
     pub fn status(&self, range: &Range) -> Status {
         match &self.mark {
             Some(Mark { decision: Decision::Ignored, .. }) => Status::Ignored,
@@ -71,7 +73,8 @@ impl Exception {
         }
     }
 
-    /// Its status for an alert, which also goes by the rows that have arrived late since a time.
+    /// Returns the status for an alert. With `backlogs_since`, an exception also counts as new if its first rows are
+    /// older but arrived in `range`, after that time.
     fn status_on_arrival(&self, range: &Range, backlogs_since: Option<Micros>) -> Status {
         let Some(since) = backlogs_since else { return self.status(range) };
         let is_in_range = |at: Micros| (range.start.max(since)..range.end).contains(&at);
@@ -84,21 +87,23 @@ impl Exception {
         }
     }
 
-    /// True if this is its ID, or one of its names or former IDs.
+    /// Returns true if `text` is the exception's ID, one of its names, or a former ID.
     pub fn is_called(&self, text: &str) -> bool {
         self.id == text || self.names.contains(text) || self.former_ids.contains_key(text)
     }
 }
 
-/// How far back first occurrences are searched. It is a midnight, so that cached aggregates serve a range that moves.
+/// Returns the time back to which first occurrences are searched. The time is a midnight, so that cached aggregates
+/// keep working while the range moves.
 pub fn history_start(range: &Range) -> Micros {
     (range.start - HISTORY).div_euclid(DAY) * DAY
 }
 
-/// The new and regressed exceptions of a range, and of a backlog that arrived in it and after `backlogs_since`.
+/// Returns the new and regressed exceptions of a range. With `backlogs_since`, also covers late rows that arrived in
+/// the range and after that time.
 ///
 /// # Errors
-/// If rows or marks cannot be read: without them, any exception might be new.
+/// If rows or marks cannot be read. Without the history and the marks, any exception might look new.
 pub(crate) async fn news(
     run: Run<'_>,
     library: &Library,
@@ -116,10 +121,11 @@ pub(crate) async fn news(
     Ok(all)
 }
 
-/// The SQL that [`PARAMETER`] stands for. Its texts label alerts, so they must not change while one fires.
+/// Returns the SQL that [`PARAMETER`] stands for. The text columns become the labels of alerts, so their values must
+/// not change while an alert fires.
 ///
 /// # Errors
-/// Those of [`news`].
+/// Same as [`news`].
 pub(crate) async fn table(
     run: Run<'_>,
     library: &Library,
@@ -131,7 +137,7 @@ pub(crate) async fn table(
         let texts = [&*exception.service, &exception.first_name, status, &exception.version].map(string);
         format!(", ({}, {}, {})", texts.join(", "), exception.count, string(&exception.id))
     };
-    // A list of values cannot be empty.
+    // A `values` list cannot be empty, so a dummy row is added and filtered out again.
     Ok(format!(
         "(select * from (values ('', '', '', '', 0, ''){}) \
          as found (service, exception, status, version, occurrences, id) where occurrences > 0)",

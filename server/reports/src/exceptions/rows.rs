@@ -9,9 +9,10 @@ use std::ops::Range;
 
 /// The fields in which loggers put the ID of the current trace.
 pub const TRACE_KEYS: [&str; 5] = ["trace_id", "traceId", "traceid", "trace.id", "otel.trace_id"];
-/// How long before a warning its request may have begun.
+/// The longest time between the start of a request and a warning that the request logs.
 const REQUEST_MAX: Micros = HOUR;
-/// True for a message that is a failure by its own account. Some frameworks only warn of what nobody caught.
+/// The SQL condition for a message that reports a failure by itself. This includes warnings about uncaught exceptions,
+/// since some frameworks log these only as warnings.
 pub(super) const IS_ERROR: &str =
     "(severity <= 3 or (severity = 4 and regexp_like(payload, '(?i)(uncaught|unhandled) (exception|error)')))";
 
@@ -32,8 +33,8 @@ fn trace_of_message() -> String {
     format!("coalesce({}'')", TRACE_KEYS.map(|key| format!("fields['{key}'], ")).concat())
 }
 
-/// True for a message of this period whose trace has a failed request in the same service. A trace's ID may have
-/// only 16 digits there.
+/// Returns the SQL condition for a message in `period` whose trace has a failed request in the same service. A
+/// message's trace ID may have only 16 digits, and is padded to 32.
 pub(super) fn failed_request(period: &Range<Micros>) -> String {
     format!(
         "concat(right(concat('0000000000000000', lower({})), 32), {OF_MESSAGE}) in ( \
@@ -65,8 +66,9 @@ pub(super) fn select(source: Source, condition: &str) -> String {
     }
 }
 
-/// The `earliest` time in a period of the rows that may report an exception, and that arrived at `since` or later. It
-/// may be a few minutes early. The time of arrival is compared last, so that cached aggregates serve the rest.
+/// Returns the query for the `earliest` time in `period` of the rows that may report an exception and arrived at
+/// `since` or later. The result may be a few minutes early. The time of arrival is compared last, so that cached
+/// aggregates can serve the inner query.
 pub(super) fn earliest_late(period: &Range<Micros>, since: Micros) -> String {
     let both = [Source::Messages, Source::Spans].map(|source| {
         format!(
@@ -82,7 +84,7 @@ pub(super) fn earliest_late(period: &Range<Micros>, since: Micros) -> String {
     )
 }
 
-/// True for a row of [`select`], or a message, that reports the exception with this ID.
+/// Returns the SQL condition for a row of [`select`], or a message, that reports the exception with this ID.
 pub fn has_id(id: &str) -> String {
     format!("json_get_str(exception_group(payload, fields), 'id') = {}", string(id))
 }

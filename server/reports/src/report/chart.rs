@@ -1,9 +1,9 @@
-//! A report's `[chart]`: how its result is drawn.
+//! Parses a report's `[chart]` table, which says how the result is drawn.
 use metlog_document::Section;
 use metlog_document::value::{ValueError, any_text, choice, list, scalar};
 use toml::de::DeValue;
 
-/// How a result is drawn. A column that is left empty is found in the result.
+/// How a result is drawn. A column name that is left empty is inferred from the result.
 #[derive(Debug, Clone, PartialEq, Default)]
 #[allow(missing_docs, reason = "the manual describes the keys of the same names")]
 pub struct Chart {
@@ -20,7 +20,7 @@ pub struct Chart {
     pub summary: Summary,
 }
 
-/// The value of `type`.
+/// The form of the drawing, from the key `type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[allow(missing_docs, reason = "`CHART_KINDS` describes the variants")]
 pub enum ChartKind {
@@ -34,7 +34,7 @@ pub enum ChartKind {
     Heat,
 }
 
-/// Which number stands for values over time.
+/// How a series over time is reduced to one number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[allow(missing_docs, reason = "`SUMMARIES` describes the variants")]
 pub enum Summary {
@@ -46,7 +46,7 @@ pub enum Summary {
     Max,
 }
 
-/// Each kind's name in a file, and in the form.
+/// Each kind of drawing, as `(name in a file, kind, label in the form)`.
 pub const CHART_KINDS: [(&str, ChartKind, &str); 7] = [
     ("auto", ChartKind::Auto, "automatic"),
     ("line", ChartKind::Line, "lines"),
@@ -57,7 +57,7 @@ pub const CHART_KINDS: [(&str, ChartKind, &str); 7] = [
     ("none", ChartKind::None, "table only"),
 ];
 
-/// Each summary's name in a file, and in the form.
+/// Each summary, as `(name in a file, summary, label in the form)`.
 pub const SUMMARIES: [(&str, Summary, &str); 5] = [
     ("last", Summary::Last, "the latest value"),
     ("sum", Summary::Sum, "the total"),
@@ -89,7 +89,7 @@ impl Chart {
     }
 }
 
-/// A finite number, which may be in quotes.
+/// Parses a finite number, which may be in quotes.
 fn number(value: &DeValue<'_>) -> Result<f64, ValueError> {
     let number = scalar(value)?.trim().parse::<f64>().ok();
     number.filter(|number| number.is_finite()).ok_or_else(|| ValueError::unexpected("a number", value))

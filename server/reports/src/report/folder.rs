@@ -1,4 +1,4 @@
-//! The report files in the owner's folder.
+//! Lists and reads the report files in the reports folder.
 use metlog_document::Problem;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The name of the report in a file.
+/// Returns the name of the report in a file, which is the file's name without the extension.
 pub fn name_of(file: &Path) -> String {
     file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }

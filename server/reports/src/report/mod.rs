@@ -1,4 +1,4 @@
-//! A report, read from its TOML. The web UI shows it, and `alert` makes a rule from it.
+//! Parses and checks a report's TOML. The web UI shows the report, and `alert` makes a rule from the same text.
 mod chart;
 mod folder;
 mod parameter;
@@ -16,46 +16,46 @@ use crate::statement::{Language, Statement};
 use metlog_document::value::{any_text, boolean, list, scalar};
 use metlog_document::{Document, Section};
 
-/// A report.
+/// A query with a title, parameters, a default time range and a chart.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Report {
-    /// Its name in URLs: the file name without `.toml`.
+    /// The report's name in URLs: the file name without `.toml`.
     pub name: String,
-    /// Its path, if it is a file in the owner's folder.
+    /// The path of the file, if the report is in the reports folder.
     pub file: Option<String>,
-    /// True if it comes with metlog.
+    /// True if the report comes with metlog.
     pub is_built_in: bool,
-    /// Set if it was saved in the web UI.
+    /// The stored item, if the report was saved in the web UI.
     pub saved: Option<Item>,
-    /// Its TOML.
+    /// The TOML from which the report was parsed.
     pub text: String,
-    /// Its heading.
+    /// The heading of the report's page.
     pub title: String,
-    /// The question that it answers.
+    /// The question that the report answers, which also serves as an alert's description.
     pub answers: String,
-    /// The start of its time range, unless the URL gives one.
+    /// The default start of the time range, which the URL can override.
     pub from: Option<String>,
-    /// The end of that range; otherwise the present.
+    /// The default end of the time range. `None` means the present.
     pub to: Option<String>,
-    /// True if its panels show that range, whatever their dashboard's is.
+    /// True if the report keeps its own time range on a dashboard, instead of following the dashboard's range.
     pub keeps_range: bool,
-    /// Its query, or the outline of `description`.
+    /// The SQL or PromQL. If the report has a `description`, this is only the outline of the generated query.
     pub query: Statement,
-    /// What the query is made from, unless the file has the query's text.
+    /// The chart description from `[query]`, or `None` if the file has the query's text.
     pub description: Option<Template>,
-    /// In the order of the file.
+    /// The declared parameters, in the order of the file.
     pub parameters: Vec<Parameter>,
-    /// `None` if the chart should be inferred.
+    /// How the result is drawn, or `None` if the chart should be inferred.
     pub chart: Option<Chart>,
 }
 
-/// True for a parameter that the time range fills in.
+/// Returns true for a parameter that metlog fills in itself, and that a report therefore need not declare.
 pub fn is_built_in(name: &str) -> bool {
     ["from", "to", "bucket", TIME_ZONE, crate::exceptions::PARAMETER, crate::incidents::PARAMETER].contains(&name)
         || OF_GRAFANA.contains(&name)
 }
 
-/// The key and the reason, if an end of a saved time range is no time.
+/// Checks the ends of a saved time range. Returns the key and the reason if an end is not a valid time.
 pub fn range_problem(from: Option<&str>, to: Option<&str>) -> Option<(&'static str, String)> {
     for (key, typed) in [("from", from), ("to", to)] {
         if let Some(Err(why)) = typed.map(|typed| moment(typed, 0)) {
@@ -66,7 +66,7 @@ pub fn range_problem(from: Option<&str>, to: Option<&str>) -> Option<(&'static s
 }
 
 impl Report {
-    /// Reads the text of a file, except for its `[alert]`.
+    /// Parses the text of a report, and ignores the `[alert]` table.
     ///
     /// # Errors
     /// All problems found.
@@ -77,7 +77,8 @@ impl Report {
         report.filter(|_| problems.is_empty()).ok_or(problems)
     }
 
-    /// Reads as much as is valid, and records the rest in the document. `None` if the report has no usable query.
+    /// Parses as much as is valid, and records the problems in `document`. Returns `None` if the report has no usable
+    /// query.
     pub(crate) fn from_document(name: &str, text: &str, document: &Document<'_>) -> Option<Report> {
         let mut root = document.root();
         root.require("title");
@@ -136,7 +137,7 @@ fn is_declared(parameters: &[Parameter], name: &str) -> bool {
     parameters.iter().any(|parameter| parameter.name == name)
 }
 
-/// The query in `sql`, `promql` or `[query]`. A blank text counts as absent if there is another.
+/// Reads the query from `sql`, `promql` or `[query]`. A blank text is ignored if one of the others is present.
 fn read_query(root: &mut Section<'_>, parameters: &[Parameter]) -> Option<(Statement, Option<Template>)> {
     let mut given = Vec::new();
     for language in [Language::Sql, Language::Promql] {
@@ -145,7 +146,7 @@ fn read_query(root: &mut Section<'_>, parameters: &[Parameter]) -> Option<(State
     }
     let is_table = root.take(TABLE).map(|value| value.get_ref().is_table());
     let table = root.section(TABLE);
-    // Without keys, the section would describe the default chart.
+    // `query` is not a table. Stop here, since a section without keys would describe the default chart.
     if is_table == Some(false) {
         return None;
     }

@@ -1,14 +1,14 @@
-//! A report's `[[parameters]]`: what each declares, and the values that its default or a reader's input stands for.
+//! Parses a report's `[[parameters]]`, and converts a default or a reader's input to typed values.
 use crate::parameter::Value;
 use crate::range::moment;
 use metlog_document::Section;
 use metlog_document::value::{ValueError, any_text, boolean, choice, list, scalar};
 use toml::de::DeValue;
 
-/// Names that a report's address uses for other things.
+/// The names that a report's URL uses for other purposes.
 const RESERVED: [&str; 5] = ["from", "to", "bucket", "zone", "sql"];
 
-/// The values of `type`. That of `choice` follows from its choices.
+/// The values of the key `type`. For `choice`, the type is inferred from the choices.
 const TYPES: [(&str, Option<ParameterType>); 5] = [
     ("text", Some(ParameterType::Text)),
     ("number", Some(ParameterType::Number)),
@@ -17,26 +17,26 @@ const TYPES: [(&str, Option<ParameterType>); 5] = [
     ("choice", None),
 ];
 
-/// A report's parameter.
+/// An input that a report declares, and that the reader can change.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Parameter {
-    /// Its name in the query and in URLs.
+    /// The parameter's name in the query and in URLs.
     pub name: String,
-    /// The label of its field.
+    /// The label of the parameter's form field.
     pub title: String,
-    /// The type of its values.
+    /// The type that the input must have.
     pub kind: ParameterType,
-    /// As it would be typed; several values are lines.
+    /// The default, as a reader would type it. Several values are on separate lines.
     pub default: String,
-    /// The values that an alert runs with. Empty if the default is invalid, or left to `query`.
+    /// The values that an alert runs with. Empty if the default is invalid, or has to come from `query`.
     pub alert_values: Vec<Value>,
-    /// The available choices, as they would be typed; empty allows any value.
+    /// The available choices, as a reader would type them. An empty list allows any value.
     pub choices: Vec<String>,
     /// The query that lists the choices. Other values are then allowed too, since choices depend on the time range.
     pub query: Option<String>,
-    /// Why `query` did not list all choices.
+    /// The reason why `query` did not list all choices, if it did not.
     pub unlisted: Option<String>,
-    /// True if the parameter takes several values; none means all of its choices.
+    /// True if the parameter takes several values. Selecting no value then means all choices.
     pub is_multiple: bool,
 }
 
@@ -54,7 +54,7 @@ pub enum ParameterType {
     Interval,
 }
 
-/// Why an input is no value of its parameter.
+/// Why an input is not a valid value for a parameter.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum InvalidInput {
@@ -66,7 +66,7 @@ pub enum InvalidInput {
     WrongType { typed: String, expected: &'static str },
 }
 
-/// The values in the input of a parameter that takes several.
+/// Splits the input of a multi-valued parameter into the values, which are on separate lines.
 pub fn chosen(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter(|line| !line.is_empty())
 }
@@ -93,11 +93,11 @@ impl ParameterType {
     }
 }
 
-/// A default or a choice, as the file has it.
+/// A default or a choice, as written in the file.
 #[derive(Clone, Default)]
 struct Written {
     text: String,
-    /// The type of a number or a boolean without quotes. An alert keeps that type, whatever `type` says.
+    /// The type of an unquoted number or boolean. An alert uses this type even if `type` says otherwise.
     unquoted: Option<ParameterType>,
 }
 
@@ -116,7 +116,7 @@ fn texts(values: &[Written]) -> Vec<String> {
     values.iter().map(|value| value.text.clone()).collect()
 }
 
-/// A parameter with one value falls back to its first choice, and then to the empty text.
+/// Reads the default values. A single-valued parameter falls back to the first choice, and then to the empty text.
 fn read_defaults(section: &mut Section<'_>, choices: &[Written], is_multiple: bool) -> Vec<Written> {
     if !is_multiple {
         return vec![
@@ -130,7 +130,7 @@ fn read_defaults(section: &mut Section<'_>, choices: &[Written], is_multiple: bo
 }
 
 impl Parameter {
-    /// `None` if the parameter has no name.
+    /// Parses one entry of `[[parameters]]`, and records any problems. Returns `None` if the entry has no name.
     pub(super) fn from_section(mut section: Section<'_>) -> Option<Parameter> {
         section.require("name");
         let name = section.read("name", any_text)?;
@@ -172,10 +172,10 @@ impl Parameter {
         Some(parameter)
     }
 
-    /// Parses input into its value, or into all values if the parameter takes several.
+    /// Parses a reader's input into one value, or into several if the parameter is multi-valued.
     ///
     /// # Errors
-    /// Why the input is invalid.
+    /// If the input has the wrong type, or is not among the choices.
     pub fn values(&self, typed: &str) -> Result<Vec<Value>, InvalidInput> {
         let is_left_open = chosen(typed).next().is_none();
         match &self.unlisted {

@@ -1,4 +1,11 @@
-//! A saved report or dashboard: TOML whose first line is a comment that records its origin and a checksum.
+//! The file format of a saved item, such as a report or a dashboard.
+//!
+//! The file is TOML. The first line is a comment with the item's origin and a checksum:
+//!
+//! ```text
+//! # saved by {"author":"ann","loggers":["shop"],"checksum":"…"}
+//! title = "Errors"
+//! ```
 use super::{Error, TEXT_BYTES_MAX};
 use crate::range::Micros;
 use metlog_engine::Permissions;
@@ -6,13 +13,13 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 
-/// Starts the first line. As a comment, it leaves the file valid in `web.reports`.
+/// The start of the first line. The line is a TOML comment, so the file also works in the folder `web.reports`.
 const HEADER: &str = "# saved by ";
 
-/// What an item is.
+/// The kinds of item that can be saved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// A query and how to show its result.
+    /// A query, and how to show the result.
     Report,
     /// A page of reports.
     Dashboard,
@@ -23,7 +30,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Its directory in the warehouse, and its path in URLs.
+    /// Returns the name of the kind's directory in the warehouse, which is also the path in URLs.
     pub fn plural(self) -> &'static str {
         match self {
             Kind::Report => "reports",
@@ -34,12 +41,12 @@ impl Kind {
     }
 }
 
-/// Who an item belongs to. The server sets it, never a form.
+/// The owner of an item. The server sets these fields, and never takes them from a form.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Origin {
-    /// Who saved it last; `None` on a server without users.
+    /// The user who saved the item last, or `None` on a server without users.
     pub author: Option<String>,
-    /// The loggers of the user who created it; `None` means all.
+    /// The loggers that the item's creator could read. `None` means all loggers.
     pub loggers: Option<BTreeSet<String>>,
 }
 
@@ -48,7 +55,7 @@ pub struct Origin {
 struct Header {
     #[serde(flatten)]
     origin: Origin,
-    /// Earlier releases write none.
+    /// Absent in files from earlier releases.
     checksum: Option<String>,
 }
 
@@ -57,7 +64,7 @@ impl Origin {
         hex::encode(&Sha256::digest(serde_json::json!([self.author, self.loggers, text]).to_string())[..8])
     }
 
-    /// The file that holds this text.
+    /// Returns the content of the file for `text`, with the header in front.
     pub(super) fn file(&self, text: &str) -> Result<String, Error> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(Error::TooLarge(text.len()));
@@ -66,7 +73,7 @@ impl Origin {
         Ok(format!("{HEADER}{}\n{text}", serde_json::json!(header)))
     }
 
-    /// The origin and the text of a file.
+    /// Splits a file into the origin and the text, and verifies the checksum.
     pub(super) fn split(file: &[u8]) -> Result<(Origin, String), Damage> {
         let file = std::str::from_utf8(file).map_err(|_| Damage::NotText)?;
         let (header, text) = file.strip_prefix(HEADER).and_then(|rest| rest.split_once('\n')).ok_or(Damage::Header)?;
@@ -78,19 +85,19 @@ impl Origin {
     }
 }
 
-/// Why an item has no text.
+/// Why an item's text cannot be used.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Damage {
-    /// Its bytes are not text.
+    /// The file is not valid UTF-8.
     #[error("is not UTF-8 text")]
     NotText,
-    /// It lacks the header.
+    /// The file's first line is missing or malformed.
     #[error("its first line does not say who saved it")]
     Header,
-    /// Something other than metlog has changed it.
+    /// Something other than metlog has changed the file.
     #[error("does not match its checksum; if it was edited by hand, remove `checksum` from its first line")]
     Checksum,
-    /// It exceeds the size limit.
+    /// The file exceeds the size limit.
     #[error("is too large")]
     TooLarge,
     /// The store failed, for this reason.
@@ -98,23 +105,24 @@ pub enum Damage {
     Unreadable(String),
 }
 
-/// The current version of a report or dashboard.
+/// One version of a saved item, such as a report or a dashboard.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Item {
-    /// Its name in URLs, which stays the same when its title changes.
+    /// The item's name in URLs, which stays the same when the title changes.
     pub name: String,
-    /// Counts its changes, from 1.
+    /// The version number, which starts at 1 and grows with each change.
     pub version: u64,
     /// When this version was stored.
     pub saved_at: Micros,
-    /// That of a damaged item has all loggers, so only unrestricted users can change it or see its alert.
+    /// The item's owner. A damaged item's origin covers all loggers, so only unrestricted users can change the item or
+    /// see its alert.
     pub origin: Origin,
-    /// Its TOML, without the header.
+    /// The TOML without the header, or the reason why the text cannot be used.
     pub text: Result<String, Damage>,
 }
 
 impl Item {
-    /// True for editors with access to all of its loggers.
+    /// Returns true if the user is an editor with access to all of the item's loggers.
     pub fn can_be_changed_by(&self, user: &Permissions) -> bool {
         user.can_edit() && user.covers(self.origin.loggers.as_ref())
     }

@@ -1,10 +1,13 @@
-//! Reports and dashboards that users save, kept in the warehouse so that all of its servers share them.
+//! The reports, dashboards and other items that users save. They are kept in the warehouse, so all servers share them.
 //!
-//! `item` is what is saved and who may change it, and `versions` the objects in the store.
+//! `item` defines the file format and who may change an item, and `versions` manages the objects in the store.
 //!
-//! **Invariants.** A change creates the version after the one that its author saw, and the store lets only one writer
-//! create it, so no update is lost. A title's name is never used twice, and an item's loggers never become fewer, so an alert's
-//! history never reaches someone who may not read its data.
+//! # Invariants
+//!
+//! - No update is lost. A change creates the version after the one that the author saw, and the store lets only one
+//!   writer create that version.
+//! - An alert's history never reaches someone who may not read the data. A name that was made from a title is never
+//!   used twice, and an item's set of loggers never shrinks.
 mod item;
 #[cfg(test)]
 mod tests;
@@ -30,11 +33,11 @@ use versions::Versions;
 
 /// Maximum number of reports, and of dashboards.
 pub const ITEMS_MAX: usize = 500;
-/// Maximum number of the items of [`Library::set`].
+/// The most items of one kind that [`Library::set`] keeps.
 const NAMED_MAX: usize = 5_000;
-/// The days for which each item of [`Library::set`] is kept at least.
+/// An item of [`Library::set`] is kept for at least this many days, even if the library is full.
 const NAMED_DAYS: i64 = 90;
-/// How often [`Library::set`] tries while others write the same version.
+/// How many attempts [`Library::set`] makes when other writers keep taking the next version.
 const ATTEMPTS: usize = 3;
 /// Maximum size of a report or dashboard.
 pub const TEXT_BYTES_MAX: usize = 64 * 1024;
@@ -50,28 +53,29 @@ pub enum Error {
     /// The item covers loggers that the user may not read.
     #[error("Only editors with access to all of its author's loggers can change it. You can save a copy.")]
     OtherLoggers,
-    /// Holds the current version.
+    /// Someone else changed the item in the meantime. Holds the current version.
     #[error("Someone else changed it while you were editing.")]
     Changed(Box<Item>),
     /// The item no longer exists.
     #[error("Someone deleted it while you were editing. You can save it again under a new address.")]
     Deleted,
-    /// Holds the size in bytes.
+    /// The text exceeds [`TEXT_BYTES_MAX`]. Holds the size in bytes.
     #[error("It has {0} bytes, and the limit is {TEXT_BYTES_MAX}.")]
     TooLarge(usize),
     /// The library is full.
     #[error("There are already {ITEMS_MAX}, which is the limit. Delete some first.")]
     TooMany,
-    /// Holds the store's error.
+    /// Reading from the store failed, with this error.
     #[error("The warehouse cannot be read: {0}")]
     Read(String),
-    /// Holds the store's error.
+    /// Writing to the store failed, with this error.
     #[error("The warehouse cannot be written to: {0}")]
     Write(String),
 }
 
-/// The saved reports and dashboards of a warehouse. Views find it among a request's extensions; without one, nothing is
-/// saved. Clones share a cache.
+/// The saved items of a warehouse. Clones share a cache.
+///
+/// Views find the library among a request's extensions. If there is none, they get an empty library that cannot save.
 #[derive(Debug, Clone, Default)]
 pub struct Library(Option<Arc<Versions>>);
 
@@ -84,42 +88,43 @@ impl<S: Sync> FromRequestParts<S> for Library {
 }
 
 impl Library {
-    /// The library of the warehouse at `prefix`. `directory` is the root of a store that is a local directory.
+    /// Opens the library of the warehouse at `prefix`. If the store is a local directory, `directory` is its root.
     pub fn new(store: Arc<dyn ObjectStore>, prefix: Path, directory: Option<PathBuf>) -> Library {
         Library(Some(Arc::new(Versions::new(store, prefix, directory))))
     }
 
-    /// True if listing it sends requests to another host.
+    /// Returns true if listing the library sends requests to another host.
     pub fn is_remote(&self) -> bool {
         self.0.as_ref().is_some_and(|versions| versions.is_remote())
     }
 
-    /// How many changes this server has made.
+    /// Returns the number of changes that this server has made, by which callers notice that a listing is stale.
     pub fn changes(&self) -> u64 {
         self.0.as_ref().map_or(0, |versions| versions.changes())
     }
 
-    /// All items of a kind, by name.
+    /// Returns all items of a kind, sorted by name.
     #[boxed]
     pub async fn list(&self, kind: Kind) -> Result<Vec<Item>, Error> {
         let Some(versions) = &self.0 else { return Ok(Vec::new()) };
         versions.current(kind, None).await
     }
 
-    /// The current version of an item, unless it was deleted.
+    /// Returns the current version of an item, or `None` if the item does not exist or was deleted.
     #[boxed]
     pub async fn get(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
         Ok(self.select(kind, &[name.to_owned()].into()).await?.pop())
     }
 
-    /// The current versions of the items with these names, except those that were deleted. No other item is read.
+    /// Returns the current versions of the items with these names, except for deleted items. No other item is read.
     pub(crate) async fn select(&self, kind: Kind, names: &BTreeSet<String>) -> Result<Vec<Item>, Error> {
         let Some(versions) = &self.0 else { return Ok(Vec::new()) };
         versions.current(kind, Some(names)).await
     }
 
-    /// Replaces or deletes the item of a name that says what it is about, and belongs to one logger. The last change
-    /// counts. At [`NAMED_MAX`], it takes the place of the oldest item, if that is old enough.
+    /// Writes an item under a name that the caller chooses, or deletes the item if `text` is `None`. The item belongs
+    /// to one logger, and the last write wins. At [`NAMED_MAX`] items, a new item replaces the oldest one if that is
+    /// old enough.
     pub(crate) async fn set(
         &self,
         kind: Kind,
@@ -152,21 +157,21 @@ impl Library {
         Err(Error::Write("others are changing it at the same time; try again".to_owned()))
     }
 
-    /// The number and time of each version of an item that is kept, oldest first.
+    /// Returns the number and time of each version of an item that is still kept, with the oldest first.
     #[boxed]
     pub async fn history(&self, kind: Kind, name: &str) -> Result<Vec<(u64, Micros)>, Error> {
         let Some(versions) = &self.0 else { return Ok(Vec::new()) };
         versions.history(kind, name).await
     }
 
-    /// One of those versions.
+    /// Returns one version of an item, or `None` if that version is no longer kept.
     #[boxed]
     pub async fn version(&self, kind: Kind, name: &str, version: u64) -> Result<Option<Item>, Error> {
         let Some(versions) = &self.0 else { return Ok(None) };
         versions.get(kind, name, version).await
     }
 
-    /// The last version of an item that was deleted, while that is kept.
+    /// Returns the last version of a deleted item, for as long as that version is kept.
     #[boxed]
     pub async fn deleted(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
         match (self.history(kind, name).await?.pop(), self.get(kind, name).await?) {
@@ -188,7 +193,7 @@ impl Library {
             return Err(Error::TooMany);
         }
         let origin = Origin { author: by.user().map(str::to_owned), loggers: item.origin.loggers.clone() };
-        // The version between is the deletion.
+        // Add 2, because the deletion itself took the next version.
         versions.create(kind, name, item.version.saturating_add(2), Some(origin.file(text)?)).await
     }
 
@@ -207,7 +212,8 @@ impl Library {
         }
     }
 
-    /// Replaces the text of the version `base`, or deletes the item if there is no text.
+    /// Replaces the text of version `base`, or deletes the item if `text` is `None`. Fails if `base` is no longer
+    /// current.
     #[boxed]
     pub async fn change(
         &self,
@@ -219,7 +225,7 @@ impl Library {
     ) -> Result<(), Error> {
         let versions = self.writable(by)?;
         let mut current = self.get(kind, name).await?;
-        // Its loggers are unknown for now, and a new version would lose them.
+        // The item's loggers are unknown while the file cannot be read, and a new version would lose them.
         if let Some(Item { text: Err(item::Damage::Unreadable(why)), .. }) = &current {
             return Err(Error::Read(why.clone()));
         }

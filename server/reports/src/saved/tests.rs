@@ -1,4 +1,4 @@
-//! The library in a directory, as two servers see it.
+//! Tests of the library: versions, concurrent edits from several servers, permissions, damaged files and limits.
 use super::item::Damage;
 use super::versions::VERSIONS_KEPT;
 use super::*;

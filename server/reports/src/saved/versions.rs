@@ -1,5 +1,13 @@
-//! The objects of saved items: `saved/<kind>/<name>.<version>.toml`. Each is written once, and the highest version of a
-//! name is the current one. Deleting an item writes a version too, so that it conflicts with a concurrent edit.
+//! Stores the versions of saved items as objects called `saved/<kind>/<name>.<version>.toml`.
+//!
+//! Each object is written once, and the highest version of a name is the current one. Deleting an item writes a version
+//! too, so that a deletion conflicts with a concurrent edit:
+//!
+//! ```text
+//! saved/reports/errors-1a2b3c4d.1.toml   the first text
+//! saved/reports/errors-1a2b3c4d.2.toml   an edit
+//! saved/reports/errors-1a2b3c4d.3.toml   "# deleted", which hides the item
+//! ```
 use super::item::{Damage, Item, Kind, Origin};
 use super::{Error, TEXT_BYTES_MAX};
 use crate::range::Micros;
@@ -16,21 +24,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The content of a version that deletes its item.
+/// The content of a version that marks the item as deleted.
 const DELETED: &str = "# deleted\n";
-/// A writer could recreate a pruned version unnoticed only if this many were written between its two requests.
+/// The number of versions that are kept of each item. A slow writer could recreate a pruned version unnoticed, but only
+/// if this many versions were written between the writer's read and write.
 pub(super) const VERSIONS_KEPT: usize = 10;
 /// How long the versions of a deleted item stay.
 const DELETED_KEPT: TimeDelta = TimeDelta::days(1);
-/// Leaves room for the first line.
+/// The largest file that is read. The limit exceeds that of the text to leave room for the header line.
 const FILE_BYTES_MAX: u64 = 4 * TEXT_BYTES_MAX as u64;
 const CONCURRENT_READS: usize = 16;
-/// The longest that a page waits for one step.
+/// The longest that a page waits for one operation on the store.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The objects of each name, by version.
 type Listing = BTreeMap<String, BTreeMap<u64, ObjectMeta>>;
-/// The object of each name that was read last, and its item unless it is deleted.
+/// For each name, the object that was read last and the parsed item. The item is `None` for a deletion.
 type Cache = HashMap<(Kind, String), (ObjectMeta, Option<Item>)>;
 
 /// What is wrong with the file of a version, if anything.
@@ -64,7 +73,7 @@ impl Versions {
         self.prefix.clone().join("saved").join(kind.plural())
     }
 
-    /// Other files in the directory are ignored.
+    /// Lists the versions of all items of a kind. Other files in the directory are ignored.
     async fn list(&self, kind: Kind) -> Result<Listing, Error> {
         let root = self.root(kind);
         let objects: Vec<ObjectMeta> = in_time(self.store.list(Some(&root)).try_collect())
@@ -83,7 +92,7 @@ impl Versions {
         Ok(listing)
     }
 
-    /// The items that are not deleted: all, or those with these names.
+    /// Returns the items that are not deleted. `only` limits the result to some names.
     pub(super) async fn current(&self, kind: Kind, only: Option<&BTreeSet<String>>) -> Result<Vec<Item>, Error> {
         let listing =
             self.list(kind).await?.into_iter().filter(|(name, _)| only.is_none_or(|only| only.contains(name)));
@@ -93,7 +102,8 @@ impl Versions {
         in_time(async { Ok(items.await) }).await.map_err(|error| Error::Read(with_causes(&error)))
     }
 
-    /// The highest version of each name, and its time unless it is a deletion. This reads no object.
+    /// Returns the highest version of each name, with its time, or with `None` for a deletion. Only the listing is
+    /// read.
     pub(super) async fn latest(&self, kind: Kind) -> Result<BTreeMap<String, (u64, Option<Micros>)>, Error> {
         let latest = self.list(kind).await?.into_iter().filter_map(|(name, mut versions)| {
             let (version, object) = versions.pop_last()?;
@@ -103,14 +113,14 @@ impl Versions {
         Ok(latest.collect())
     }
 
-    /// The number and time of each version of a name that is kept, oldest first. Deletions are left out.
+    /// Returns the number and time of each kept version of a name, with the oldest first. Deletions are left out.
     pub(super) async fn history(&self, kind: Kind, name: &str) -> Result<Vec<(u64, Micros)>, Error> {
         let versions = self.list(kind).await?.remove(name).unwrap_or_default().into_iter();
         let kept = versions.filter(|(_, object)| object.size != DELETED.len() as u64);
         Ok(kept.map(|(version, object)| (version, object.last_modified.timestamp_micros())).collect())
     }
 
-    /// One version, if it is kept and no deletion.
+    /// Returns one version, or `None` if that version is a deletion or is no longer kept.
     pub(super) async fn get(&self, kind: Kind, name: &str, version: u64) -> Result<Option<Item>, Error> {
         let object = self.list(kind).await?.remove(name).and_then(|mut versions| versions.remove(&version));
         let Some(object) = object else { return Ok(None) };
@@ -139,7 +149,7 @@ impl Versions {
         found
     }
 
-    /// Writes a version, which deletes the item if there is no file. False if that version already exists.
+    /// Writes a version, which deletes the item if `file` is `None`. Returns false if that version already exists.
     pub(super) async fn create(
         &self,
         kind: Kind,
@@ -159,7 +169,7 @@ impl Versions {
         Ok(true)
     }
 
-    /// Stores an object unless it exists. Returns true if it did.
+    /// Stores an object unless the object exists. Returns true if the object was stored.
     async fn put_new(&self, path: Path, file: String) -> object_store::Result<bool> {
         use object_store::Error::Generic;
         let Some(root) = &self.directory else {

@@ -1,7 +1,12 @@
-//! Runs one rule's query for all the windows that it has not seen yet.
+//! Runs one rule's query for all the windows that the rule has not seen yet.
 //!
-//! The *present* window ends now, or as much earlier as forwarded rows are behind. *Missed* windows lie between the
-//! last evaluation and that one. *Early* windows come after it, and lack the rows that are still on their way.
+//! There are three kinds of window:
+//!
+//! | kind | ends | purpose |
+//! |---|---|---|
+//! | missed | between the last evaluation and the present window | finds breaches that are already over |
+//! | present | now, or earlier if forwarded rows are behind | decides which alerts fire and resolve |
+//! | early | after the present window | fires sooner, although some rows are still on their way |
 use super::reach::Reach;
 use crate::alert::instances::{compared_column, instances};
 use crate::alert::rule::{Comparison, Rule};
@@ -23,20 +28,21 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How far back a rule catches up, beyond its own interval. Older news would only confuse whoever is notified.
+/// How far back a rule catches up, beyond its own interval. Older alerts would only confuse the recipients.
 const CATCH_UP_MAX: Micros = HOUR;
-/// How long one evaluation may spend on that.
+/// The most time that one evaluation may spend on catching up.
 const CATCH_UP_TIME: Duration = Duration::from_secs(30);
 /// Missed evaluations of PromQL are spaced out to about this many.
 const PROMQL_STEPS_MAX: i64 = 60;
 const EARLY_WINDOWS_MAX: i64 = 4;
-/// A query without an end may see later rows for up to this fraction of its window, since hiding them is slower.
+/// A query without an upper time bound may see rows after the window's end, for up to one part in this many of the
+/// window. Hiding the later rows would make the query slower.
 const OVERSHOOT_FRACTION: i64 = 100;
 
-/// What the rules that are due together have in common.
+/// The time and the shared query round of the rules that are due together.
 pub(super) struct Occasion {
     pub now: Micros,
-    /// The same moment, by the monotonic clock.
+    /// The same moment as `now`, by the monotonic clock.
     pub began: Instant,
     /// Rows from after this time may still be on their way.
     pub stored_until: Micros,
@@ -56,18 +62,20 @@ pub(super) struct Examination<'e> {
 
 /// What an [`Examination`] found.
 pub(super) struct Outcome {
-    /// Oldest first.
+    /// The result of each window, with the oldest window first.
     pub findings: Vec<Finding>,
-    /// Why the present window lacks rows.
+    /// The reason why the present window lacks rows, if it does.
     pub gap: Option<String>,
     pub examined: Examined,
-    /// How much time it had to leave out for good.
+    /// The length of time that could not be examined, and never will be.
     pub skipped: Micros,
-    /// The exceptions that its alerts may be about.
+    /// The new exceptions that the rule's alerts may refer to.
     pub exceptions: Vec<Exception>,
 }
 
 impl Examination<'_> {
+    /// Evaluates the missed, present and early windows. `before` says how far the previous evaluation got.
+    ///
     /// # Errors
     /// If the present window cannot be evaluated.
     pub(super) async fn run(&self, before: Option<Examined>) -> Result<Outcome, Error> {
@@ -79,7 +87,7 @@ impl Examination<'_> {
             Reach::Since(_) => self.alerts.can_rewind,
             Reach::Timeless => false,
         };
-        // A clock that was set back starts the rule anew.
+        // If the clock was set back, the rule forgets its progress and starts again from the present.
         let before = before.filter(|before| before.partly <= now && can_look_back);
         let end = if can_look_back { stored_until } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
@@ -91,17 +99,17 @@ impl Examination<'_> {
         let examined = Examined { wholly: if gap.is_none() { end } else { before.wholly }, partly: end };
         let (mut findings, skipped) = match present.certainty {
             Certainty::Complete => self.catch_up(before.wholly, end).await,
-            // What is left out here gets its turn once the results are complete again.
+            // The windows that were read only partly are read again once the results are complete.
             Certainty::Breaches => (self.catch_up(before.partly, end).await.0, 0),
             Certainty::Nothing => (Vec::new(), 0),
         };
-        // With `for`, a window that merely lacks its rows would interrupt the breach.
+        // A rule with `for` skips the early windows, since a window that merely lacks rows would interrupt the breach.
         let looks_ahead = rule.hold == 0 && present.withstands_gaps && !reads_incidents(rule);
         findings.push(present);
         let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| now.saturating_sub(window.saturating_mul(back)));
         let early: Vec<Micros> = early.filter(|early| looks_ahead && *early > end).collect();
         for end in early {
-            // If it fails, it will do so again as the present window, and be reported then.
+            // An error is ignored here. It will recur when this window becomes the present one, and be reported then.
             findings.extend(self.read(end, false).await.ok());
         }
         let first_breach = findings.iter().find(|it| !it.evaluation.breaches.is_empty()).map(|it| it.end);
@@ -112,22 +120,25 @@ impl Examination<'_> {
         Ok(Outcome { findings, gap, examined, skipped, exceptions })
     }
 
-    /// The missed windows that end between two times, and how much of that time could not be examined.
+    /// Evaluates the missed windows that end between `after` and `before`. Also returns how much of that time could not
+    /// be examined.
     async fn catch_up(&self, after: Micros, before: Micros) -> (Vec<Finding>, Micros) {
         let rule = self.rule;
         let window = self.window();
         let first = after.max(before - rule.every - CATCH_UP_MAX);
         let (step, last) = match rule.statement().language {
-            // Windows overlap by half, so that a burst is whole in one of them, unless the rule itself asks for less.
+            // Windows overlap by half, so that a burst lies wholly within one window. A rule with a longer interval
+            // gets less overlap.
             Language::Sql => (rule.every.clamp(window / 2, window).max(SECOND), before - 1),
-            // An expression has its own ranges, so only evaluations that were left out altogether are made up for.
+            // A PromQL expression chooses its own ranges, so only the evaluations that were skipped entirely are
+            // repeated.
             Language::Promql => (rule.every.max((before - first) / PROMQL_STEPS_MAX), before - rule.every),
         };
         let deadline = Instant::now() + CATCH_UP_TIME;
         let mut findings = Vec::new();
         let mut skipped = (first + step - window - after).clamp(0, first - after);
         for end in (first + step..=last).step_by(step as usize) {
-            // While this process was down, it received nothing. That is no silence of the senders.
+            // This process received nothing while it was down, which must not be mistaken for silent senders.
             let is_settled = end - window >= self.started;
             let found = if Instant::now() < deadline { self.read(end, is_settled).await.ok() } else { None };
             if found.as_ref().is_none_or(|found| found.gap.is_some()) {
@@ -138,7 +149,8 @@ impl Examination<'_> {
         (findings, skipped)
     }
 
-    /// Evaluates one window. Unless it `is_settled`, rows may be missing although the result does not say so.
+    /// Evaluates the window that ends at `end`. If `is_settled` is false, rows may be missing even though the result is
+    /// not marked as partial.
     async fn read(&self, end: Micros, is_settled: bool) -> Result<Finding, Error> {
         let rule = self.rule;
         let gap = Arc::default();
@@ -169,7 +181,8 @@ impl Examination<'_> {
         if let Reach::Since(length) = self.reach { length } else { self.rule.window }
     }
 
-    /// When the query for a window seems to run. That is never after the round began, since it may lack later rows.
+    /// Returns the time at which the query for a window appears to run. That time is never after the start of the
+    /// round, since the round may not see rows that were stored later.
     fn moment(&self, end: Micros) -> Option<AsOf> {
         let Occasion { now, began, .. } = *self.occasion;
         let lateness = now - end + began.elapsed().as_micros() as Micros;
@@ -193,7 +206,8 @@ impl Examination<'_> {
         self.alerts.state.lock().backlogs_since
     }
 
-    /// If they cannot be read, the alerts go without their texts.
+    /// Reads the exceptions that are new since `start`. After an error, the alerts are sent without the exceptions'
+    /// texts.
     async fn new_exceptions(&self, start: Micros) -> Vec<Exception> {
         let query = self.rule.prepare(self.occasion.now);
         let range = Range { from: String::new(), to: String::new(), start, end: self.occasion.now };
@@ -201,7 +215,7 @@ impl Examination<'_> {
         exceptions::news(&run, self.alerts.library(), &range, self.backlogs_since()).await.unwrap_or_default()
     }
 
-    /// Runs a query with its tables of exceptions and incidents, and leaves the latter in `incidents`.
+    /// Runs a query after filling in its `:exceptions` and `:incidents` tables. Stores the incidents in `incidents`.
     async fn rows_with_tables(
         &self,
         query: Prepared,
@@ -224,7 +238,7 @@ impl Examination<'_> {
 }
 
 impl Alerts {
-    /// Runs a query, and notes in `gap` why its result is partial.
+    /// Runs a query. If the result is partial, stores the reason in `gap`.
     pub(super) fn rows(
         &self,
         query: Prepared,
@@ -248,7 +262,7 @@ fn reads_exceptions(rule: &Rule) -> bool {
     parameter::names(&rule.sql).contains(&exceptions::PARAMETER)
 }
 
-/// True if a breach in these rows would still be one with any rows that are missing.
+/// Returns true if a breach in `rows` would remain a breach whatever rows are missing.
 fn withstands_gaps(rule: &Rule, rows: &[RecordBatch]) -> bool {
     let Some(schema) = rows.last().map(RecordBatch::schema) else { return false };
     let Ok(column) = compared_column(rule, &schema) else { return false };
@@ -257,7 +271,7 @@ fn withstands_gaps(rule: &Rule, rows: &[RecordBatch]) -> bool {
         Comparison::Any => bound != Bound::Doubtful,
         Comparison::Above | Comparison::AtLeast => bound.cannot_fall(),
         Comparison::Below | Comparison::AtMost => bound.reversed().cannot_fall(),
-        // A count that is not 0 stays so.
+        // A count that is not 0 cannot become 0 through more rows.
         Comparison::Other if rule.threshold == 0.0 => bound.cannot_fall(),
         Comparison::Equal | Comparison::Other => bound == Bound::Exact,
     }

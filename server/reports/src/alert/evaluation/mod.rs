@@ -1,4 +1,4 @@
-//! Reads the rules, evaluates those that are due side by side, and records what they find.
+//! Reads the rules, evaluates the due rules concurrently, and records the results in the state.
 mod examine;
 mod reach;
 mod rounds;
@@ -25,7 +25,7 @@ use tokio::time::Instant;
 /// A rule whose result was partial is evaluated at least this often, to notice the end of the outage.
 const RETRY_INTERVAL: Micros = MINUTE;
 
-/// A rule that is due.
+/// A rule that is due, with everything needed to evaluate the rule and route its alerts.
 pub(super) struct Job {
     rule: Rule,
     details: Details,
@@ -33,7 +33,7 @@ pub(super) struct Job {
     route: Route,
 }
 
-/// Ends a rule's evaluation in the schedule, even one that panics or is cancelled.
+/// A guard that ends a rule's evaluation in the schedule, even if the evaluation panics or is cancelled.
 struct Running<'r>(&'r Schedule, &'r str);
 
 impl Drop for Running<'_> {
@@ -43,19 +43,19 @@ impl Drop for Running<'_> {
 }
 
 impl Alerts {
-    /// Reads the rules, evaluates those that are due, and writes the state if it changed.
+    /// Reads the rules, evaluates the ones that are due, and writes the state file if the state changed.
     #[boxed]
     pub async fn evaluate_due(&self, now: Micros) {
         let jobs = self.due_jobs(now).await;
         self.evaluate(jobs, now, None).await;
     }
 
-    /// How late each rule is, in Prometheus's text format.
+    /// Returns metrics about how late each rule is, in Prometheus's text format.
     pub fn metrics_text(&self) -> String {
         self.schedule.metrics_text()
     }
 
-    /// `known` are the rules that have a state.
+    /// Reads the rules from files, the built-in rule and the saved rules. `known` names the rules that have a state.
     async fn read_rules(&self, known: &[String]) -> Option<Rules> {
         let folder = self.config.rules.clone();
         let read = tokio::task::spawn_blocking(move || read_folder(&folder)).await.ok()?;
@@ -77,7 +77,7 @@ impl Alerts {
         Some(found)
     }
 
-    /// Reads the rules, and returns those that are due and not being evaluated already.
+    /// Reads the rules, and returns the ones that are due and not already being evaluated.
     pub(super) async fn due_jobs(&self, now: Micros) -> Vec<Job> {
         let known: Vec<String> = self.state.lock().rules.keys().filter(|name| *name != OUTAGE).cloned().collect();
         let Some(found) = self.read_rules(&known).await else { return Vec::new() };
@@ -100,17 +100,18 @@ impl Alerts {
         for rule in &found.valid {
             let Some(user) = self.saved_rules.permissions(&rule.name) else { continue };
             let previous = before.iter().find(|previous| previous.name == rule.name);
-            // An edited rule does not apply to the past.
+            // An edited rule must not catch up on windows from before the edit.
             if let Some(own) = state.rules.get_mut(&rule.name).filter(|_| previous.is_some_and(|it| it != rule)) {
                 own.examined = None;
             }
-            // Whoever saves a rule expects to see its effect.
+            // Evaluate a newly saved or edited rule at once, since the author expects to see the effect.
             if self.saved_rules.contains(&rule.name) && previous != Some(rule) {
                 self.schedule.request(&rule.name);
             }
             let named = found.receivers.get(&rule.name).map_or(&[][..], Vec::as_slice);
             let route = Route::new(named, |name| self.receiver(name).is_some());
-            // A round lists the store once, so rules that were added at different times fall into step.
+            // Rules in one round share a single listing of the store. A rule therefore runs up to half an interval
+            // early to join other rules with the same interval.
             let interval = if due_intervals.contains(&rule.every) { rule.every / 2 } else { rule.every };
             let own = state.rules.get(&rule.name);
             let is_due = own.is_none_or(|own| is_due(interval, own, now) || own.route != route);
@@ -133,11 +134,11 @@ impl Alerts {
         rules.iter().filter(begins).map(|rule| rule.every).collect()
     }
 
-    /// Rows from after `stored_until` may still be on their way.
+    /// Evaluates `jobs` as one round. Rows from after `stored_until` may still be on their way.
     pub(super) async fn evaluate(&self, jobs: Vec<Job>, now: Micros, stored_until: Option<Micros>) {
         let stored_until = stored_until.map_or(now, |until| until.min(now));
         let occasion = Occasion { now, began: Instant::now(), stored_until, round: Arc::default() };
-        // The first rule lists the store for all of them.
+        // The first rule lists the store for the whole round, so the schedule gives that rule more time.
         let served = std::iter::once(jobs.len()).chain(std::iter::repeat(1));
         let evaluations: Vec<_> =
             jobs.iter().zip(served).map(|(job, served)| self.evaluate_one(job, &occasion, served)).collect();
@@ -156,7 +157,8 @@ impl Alerts {
         let started = self.schedule.started.get().copied().unwrap_or(now);
         let examination = Examination { alerts: self, rule, reach: Reach::from_rule(rule), user, occasion, started };
         let outcome = self.schedule.in_turn(served, examination.run(before)).await;
-        // The rule may have been edited, or replaced by one that others may see, while its query ran.
+        // Discard the result if the rule was edited while the query ran, or was replaced by a rule that other users may
+        // see.
         let has_same_access = self.saved_rules.permissions(&rule.name).is_some_and(|it| it.loggers() == user.loggers());
         if has_same_access && self.rules.lock().contains(rule) {
             self.record(job, outcome, now);
@@ -200,6 +202,6 @@ impl Alerts {
 
 fn is_due(interval: Micros, known: &RuleState, now: Micros) -> bool {
     let interval = if known.gap.is_some() { interval.min(RETRY_INTERVAL) } else { interval };
-    // A clock that was set back does not stop a rule.
+    // A last evaluation in the future means that the clock was set back, which must not stop the rule.
     known.evaluated.is_none_or(|at| !(0..interval).contains(&(now - at)))
 }

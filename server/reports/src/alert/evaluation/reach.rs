@@ -1,4 +1,10 @@
-//! Which time a rule's query reads, and so how it can be evaluated for a moment that has passed.
+//! Works out which time range a rule's query reads, which decides how the rule can be evaluated for a past moment.
+//!
+//! | condition in the SQL | reach |
+//! |---|---|
+//! | `t >= :from and t < :to` | `Window` |
+//! | `t > now() - interval '30 seconds'` | `Since` 30 seconds ago |
+//! | none | `Timeless` |
 use crate::alert::rule::Rule;
 use crate::range::Micros;
 use crate::statement::Language;
@@ -6,22 +12,22 @@ use crate::{bucket, exceptions, incidents, parameter};
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// The present, with the count and the unit of an interval that is subtracted from it.
+/// Matches the current time in SQL, and captures the count and unit of any interval that is subtracted.
 static NOW: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\b(?:now\s*\(\s*\)|current_timestamp(?:\(\))?)(?:\s*-\s*interval[\s']*([0-9]+)[\s']*([a-z]+))?")
         .expect("a constant pattern is valid")
 });
-/// The tables that have no past.
+/// Matches the status tables, which have no history.
 static STATUS: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\b(?:from|join)\s+(?:senders|listeners)\b").expect("a constant pattern is valid"));
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
-    /// The window that it is given.
+    /// The query reads exactly the window from `:from` to `:to`.
     Window,
-    /// From so long ago on, without an end. It must be run as of the window's end.
+    /// The query starts this long ago and has no upper bound, so it must run as of the window's end.
     Since(Micros),
-    /// The same, whatever the time.
+    /// The query does not depend on the time, so past windows cannot be evaluated.
     Timeless,
 }
 
@@ -44,7 +50,7 @@ impl Reach {
         Reach::Since(match lengths[..] {
             [] => rule.window,
             [only] => only,
-            // A very short one among several is usually an allowance for late rows.
+            // Among several intervals, a very short one is usually an allowance for late rows.
             [shortest, .., longest] => rule.every.clamp(shortest, longest),
         })
     }

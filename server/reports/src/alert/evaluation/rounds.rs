@@ -1,5 +1,7 @@
-//! Judges the services while no page or rule does, so that an incident's baseline is kept before its good past is out
-//! of sight. This notifies nobody.
+//! Looks for incidents in the background whenever no page or rule has done so for a while. This notifies nobody.
+//!
+//! An incident's baseline comes from the healthy hours before the incident. Without these rounds, a long incident might
+//! first be seen when the healthy hours are no longer read, and would then look usual.
 use crate::alert::runner::Alerts;
 use crate::incidents::{Baselines, Reader};
 use crate::range::{Micros, Range};
@@ -11,9 +13,9 @@ use metlog_model::time::{HOUR, MINUTE};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// A quarter of the past that a judgement reads.
+/// The time between rounds, which is a quarter of the shortest history that a judgement reads.
 const INTERVAL: Micros = 30 * MINUTE;
-/// How often the time is checked. Unlike a timer, it also advances while the host is suspended.
+/// How often the wall clock is checked. Unlike a timer, the wall clock also advances while the host is suspended.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Alerts {
@@ -22,17 +24,18 @@ impl Alerts {
         &self.baselines
     }
 
-    /// Looks for incidents until the last reference is dropped. Needs a runtime.
+    /// Looks for incidents periodically, until the last reference to `self` is dropped. Needs a Tokio runtime.
     ///
-    /// Requests to a bucket cost money, so after one round to notice that no rows arrive any more, there are no others.
-    /// In a fleet, `peers` count the rows of all listeners. Otherwise `received` counts this server's.
+    /// Requests to an object store cost money, so the rounds pause when no rows arrive. One more round runs first, to
+    /// notice the silence. In a fleet, `peers` supplies the number of rows that all listeners received. Otherwise
+    /// `received` supplies this server's number.
     pub fn watch_incidents(
         self: &Arc<Alerts>,
         peers: Option<Arc<dyn Peers>>,
         received: impl Fn() -> Option<u64> + Send + 'static,
     ) {
         let alerts = Arc::downgrade(self);
-        // The counts of the last two rounds, the older first.
+        // The numbers of received rows at the last two rounds, with the older first.
         let mut counts = [Some(0); 2];
         let mut last_round = chrono::Utc::now().timestamp_micros();
         tokio::spawn(async move {
@@ -73,7 +76,7 @@ impl Alerts {
     }
 }
 
-/// The rows that have arrived at all listeners; `None` if some may not have been counted.
+/// Returns the number of rows that all listeners have received, or `None` if some rows may not have been counted.
 fn received_by_all(status: &FleetStatus) -> Option<u64> {
     let are_known = status.listeners.iter().all(|row| matches!(row.state, State::Up | State::Stopped | State::Gone));
     (are_known && !status.listeners.is_empty() && status.error.is_none()).then_some(status.total.received)

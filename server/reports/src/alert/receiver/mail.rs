@@ -1,4 +1,14 @@
-//! Mails a notification so that each recipient gets it once, however slow the server is and whomever it refuses.
+//! Mails a notification so that each recipient gets one copy, even if the server is slow or refuses some recipients.
+//!
+//! The mailer remembers which recipients are still waiting, and a retry goes only to them:
+//!
+//! | recipient | answer of the server | included in the retry |
+//! |---|---|---|
+//! | ann | 250, accepted | no |
+//! | bob | 450, try later | yes |
+//! | eve | 550, no such user | no |
+//!
+//! A slow session keeps running in the background, and a retry collects its result instead of sending again.
 use super::smtp::{Answers, Refusal, Server};
 use crate::alert::payload::{Mail, for_mail, news};
 use crate::alert::state::Group;
@@ -16,7 +26,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// How long a session may hold up the receiver's other notifications. The session itself goes on after that.
+/// How long a session may delay the receiver's other notifications. The session continues in the background afterwards.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The most characters that fit into one encoded word of a header, at four bytes each.
 const WORD_CHARACTERS_MAX: usize = 4;
@@ -35,17 +45,17 @@ pub enum MailError {
     Unanswered,
     #[error("the mail to {recipient} was refused: {refusal}")]
     Refused { recipient: Address, refusal: Refusal },
-    /// Some recipients have the mail, and the others were refused for good.
+    /// Some recipients have the mail, and the others were refused permanently.
     #[error("only some recipients were reached: {0}")]
     Partly(Box<MailError>),
 }
 
 /// A notification that has yet to reach some of its recipients.
 struct Progress {
-    /// See [`news`].
+    /// Identifies the notification across retries. See [`news`].
     news: String,
     message_id: String,
-    /// The recipients who have neither accepted the mail nor been refused for good.
+    /// The recipients for whom the server has neither accepted nor permanently refused the mail.
     waiting: Vec<Address>,
     has_reached_anyone: bool,
     permanent_error: Option<MailError>,
@@ -78,7 +88,7 @@ pub(super) struct Mailer {
     server: Arc<Server>,
     from: Mailbox,
     to: Vec<Mailbox>,
-    /// By the name of the rule.
+    /// The partly delivered notification of each rule, by the rule's name.
     unfinished: Mutex<BTreeMap<String, Progress>>,
 }
 
@@ -94,7 +104,7 @@ impl Mailer {
         Ok(Mailer { server, from, to, unfinished: Mutex::default() })
     }
 
-    /// Sends a notification to the recipients who are still waiting for it.
+    /// Sends a notification to the recipients who do not have it yet.
     pub(super) async fn send(&self, external_url: &str, group: &Group) -> Result<(), MailError> {
         let mut progress = self.resume(group);
         if let Err(error) = self.advance(&mut progress, for_mail(external_url, group)).await {
@@ -108,10 +118,11 @@ impl Mailer {
         }
     }
 
-    /// The progress of this notification, which is new unless the rule's last mail had the same news.
+    /// Returns the progress of an earlier attempt at the same notification, or else starts a new mail.
     ///
-    /// Mail programs hide a second mail with the same ID. The ID is a digest, so that a repetition keeps it even after
-    /// a restart. It also depends on an unfinished mail that is replaced, which some recipients may have seen.
+    /// Mail programs hide a second mail with the same `Message-ID`. The ID is a digest of the notification, so a repeat
+    /// has the same ID even after a restart. If the mail replaces an unfinished one, the ID also depends on that mail,
+    /// which some recipients may have seen.
     fn resume(&self, group: &Group) -> Progress {
         let news = news(group);
         let replaced_id = match self.unfinished.lock().remove(&group.rule) {
@@ -130,7 +141,7 @@ impl Mailer {
         Progress { news, message_id, waiting, has_reached_anyone: false, permanent_error: None, session: None }
     }
 
-    /// Starts a session and waits for it, or else looks whether the slow session has ended.
+    /// Starts a session and waits for the result. If a slow session is still running, only checks whether it has ended.
     async fn advance(&self, progress: &mut Progress, mail: Mail) -> Result<(), MailError> {
         let (mut session, patience) = match progress.session.take() {
             Some(session) => (session, Duration::ZERO),
@@ -149,7 +160,8 @@ impl Mailer {
         let from = self.from.email.clone();
         let to = progress.waiting.clone();
         let (sender, session) = oneshot::channel();
-        // The runtime waits for its own blocking tasks when it stops, so a silent server would delay that.
+        // A plain thread is used because the runtime waits for its blocking tasks at shutdown. An unresponsive mail
+        // server would delay the shutdown.
         let thread = std::thread::Builder::new().name("mail".to_owned());
         let run = move || server.send(&from, &to, &message, |answers| drop(sender.send(answers)));
         thread.spawn(run).map_err(local_failure)?;
@@ -171,7 +183,8 @@ fn local_failure(error: impl ToString) -> Refusal {
     Refusal { why: error.to_string(), is_permanent: false }
 }
 
-/// A label such as `=?utf-8?q?RESOLVED?=` would be decoded by mail programs, so such a subject is encoded whole.
+/// Builds the `Subject` header. Mail programs would decode a label value such as `=?utf-8?q?RESOLVED?=`, so a subject
+/// that contains `=?` is encoded in full.
 fn subject_header(subject: String) -> HeaderValue {
     let name = HeaderName::new_from_ascii_str("Subject");
     if !subject.contains("=?") {

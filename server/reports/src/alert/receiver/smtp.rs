@@ -1,4 +1,4 @@
-//! One SMTP session, which blocks: one login and one mail, with a result for each recipient.
+//! Runs one blocking SMTP session: one login and one mail, with a result for each recipient.
 use lettre::Address;
 use lettre::transport::smtp;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The longest wait for a reply, from section 4.5.3.2 of RFC 5321. A client that gives up earlier sends duplicates.
 const REPLY_TIMEOUT: Duration = Duration::from_mins(10);
-/// The replies that are about the server or the login, whoever the mail is for.
+/// The reply codes that concern the server or the login, and not a particular recipient.
 const SESSION_CODES: [u16; 6] = [421, 454, 530, 534, 535, 538];
 
 /// Why a mail was not accepted.
@@ -29,10 +29,10 @@ impl From<smtp::Error> for Refusal {
     }
 }
 
-/// Each recipient with the server's answer; an error if the session itself failed.
+/// The server's answer for each recipient, or an error if the session itself failed.
 pub type Answers = Result<Vec<(Address, Result<(), Refusal>)>, Refusal>;
 
-/// A mail server, and how to log in to it.
+/// A mail server's address, TLS settings and credentials.
 pub struct Server {
     host: String,
     port: u16,
@@ -60,7 +60,7 @@ impl Server {
         })
     }
 
-    /// Sends a message, and passes the answers to `report` before it says goodbye, which may be slow too.
+    /// Sends a message. The answers go to `report` before the connection is closed, since closing may be slow too.
     pub fn send(&self, from: &Address, to: &[Address], message: &[u8], report: impl FnOnce(Answers)) {
         let address = (self.host.as_str(), self.port);
         let tls = self.implicit_tls.as_ref();
@@ -104,7 +104,7 @@ fn transact(connection: &mut SmtpConnection, from: &Address, to: &[Address], mes
     Ok(answers)
 }
 
-/// The inner error is about one recipient or one mail, and the outer one about the session.
+/// Separates two kinds of failure. The inner error concerns one recipient or one mail, and the outer one the session.
 fn unless_session_failed<T>(reply: Result<T, smtp::Error>) -> Result<Result<(), Refusal>, Refusal> {
     match reply {
         Err(error) if error.status().is_none_or(|code| SESSION_CODES.contains(&code.into())) => Err(error.into()),

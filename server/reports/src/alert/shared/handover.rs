@@ -1,7 +1,9 @@
-//! Each server's list of unresolved alerts in the warehouse, from which a successor without its disk resolves them.
+//! Keeps a list of each server's unresolved alerts in the warehouse, so that a successor can resolve the alerts without
+//! the old server's disk.
 //!
-//! A server that starts takes over the alerts of the rules that it has. Those of other rules may belong to a server
-//! that still runs, so they are taken over, and thus resolved, only from a list that nobody renews any more.
+//! A starting server takes over the listed alerts of the rules that it has. The alerts of other rules may belong to a
+//! server that is still running. Such alerts are taken over, and thereby resolved, only from a list that nobody renews
+//! any more.
 use super::{DIRECTORY, MEMORY, NotificationLog, PAUSE, bounded, digest};
 use crate::alert::runner::Alerts;
 use crate::alert::state::{Inherited, OUTAGE};
@@ -17,7 +19,7 @@ use std::io;
 
 const LISTS: &str = "unresolved";
 const RENEWAL_INTERVAL: Micros = MINUTE;
-/// A list of this age is abandoned. Servers look for such lists as often.
+/// A list that has not been renewed for this long is abandoned. Servers look for such lists at the same interval.
 const ABANDONED_AFTER: Micros = 5 * MINUTE;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -27,13 +29,14 @@ struct List {
     alerts: Vec<Inherited>,
 }
 
-/// What this server has read and written of the lists.
+/// This server's progress in reading the lists and writing its own.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Until it has, it must not write: its predecessor may have had the same name.
+    /// True once the lists have been read. Writing earlier could overwrite the list of a predecessor with the same
+    /// name.
     has_read: bool,
     next_read: Micros,
-    /// The alerts in its own list.
+    /// The IDs of the alerts in this server's own list.
     listed: Vec<[String; 3]>,
     next_renewal: Micros,
     paused_until: Micros,
@@ -59,7 +62,7 @@ impl NotificationLog {
         Ok(lists)
     }
 
-    /// An empty list is deleted, if this server may do that.
+    /// Writes a list. An empty list is deleted instead, if this server has permission to delete.
     async fn write_list(&self, path: &Path, list: &List) -> io::Result<()> {
         if !list.alerts.is_empty() || self.store.delete(path).await.is_err() {
             self.store.put(path, encode_json(list).into()).await?;
@@ -69,12 +72,13 @@ impl NotificationLog {
 }
 
 impl Alerts {
-    /// An Alertmanager has none, since it resolves the alerts that nobody repeats.
+    /// Returns a digest of a receiver's address. An Alertmanager gets `None` and needs no handover, since it resolves
+    /// the alerts that nobody repeats.
     fn destination(&self, receiver: &str) -> Option<String> {
         self.receiver(receiver).filter(|it| !it.is_alertmanager()).map(|it| digest(&it.identity))
     }
 
-    /// Takes over the alerts of predecessors, when it is time to look for them.
+    /// Takes over the alerts of predecessors. Does nothing until the next reading of the lists is due.
     pub(in crate::alert) async fn take_over(&self, now: Micros) {
         let Some(log) = self.shared_log().filter(|_| self.schedule.started.get().is_some()) else { return };
         if now < log.handover.lock().await.next_read {
@@ -113,7 +117,7 @@ impl Alerts {
         drop(progress);
         self.hand_over(now).await;
         for path in emptied {
-            // If the list stays, the rule's record keeps its alerts from being resolved twice.
+            // A failure is harmless: if the list stays, the rule's record keeps the alerts from being resolved twice.
             let _ = bounded(log.write_list(path, &List::default())).await;
         }
     }

@@ -1,4 +1,10 @@
-//! What the result of one window does to a rule's alerts.
+//! Applies the result of one window to a rule's alerts. A partial result changes only what it can prove:
+//!
+//! | result | starts alerts | resolves alerts |
+//! |---|---|---|
+//! | complete | yes | yes |
+//! | partial, for a count `> 5` | yes, since more rows only raise the count | no |
+//! | partial, for a count `< 5` | no, since the missing rows may be the reason | no |
 use super::incidents::named;
 use super::{BROKEN, Context, Phase, RuleState, Tracked};
 use crate::alert::details::Details;
@@ -11,18 +17,19 @@ use metlog_incidents::Incident;
 use metlog_model::time::MINUTE;
 use std::collections::BTreeSet;
 
-/// How long an alert that was over when it was found keeps firing, unless its receiver accepts it sooner.
+/// How long an alert keeps firing if the breach was already over when found. The alert resolves sooner if the receiver
+/// accepts it.
 const LATE_ALERT_TIME: Micros = MINUTE;
 
-/// What a result proves.
+/// How much a result proves, given that rows may be missing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Certainty {
-    /// Its breaches, and that there are no others.
+    /// The result proves its breaches, and that there are no others.
     #[default]
     Complete,
-    /// Only its breaches: rows are missing, but they could not undo those.
+    /// The result proves only its breaches. Rows are missing, but more rows could not undo a breach.
     Breaches,
-    /// Nothing: the missing rows could be the very cause of a breach.
+    /// The result proves nothing, since the missing rows could be the very cause of a breach.
     Nothing,
 }
 
@@ -40,13 +47,13 @@ pub struct Finding {
     /// Why the result is partial.
     pub gap: Option<String>,
     pub measure: Measure,
-    /// Those in the table that the rule read, if it did.
+    /// The incidents in the `:incidents` table, if the rule read that table.
     pub incidents: Vec<Incident>,
     pub notes: Vec<String>,
 }
 
 impl RuleState {
-    /// Starts, continues and ends alerts, as far as the finding proves that.
+    /// Starts, continues and ends alerts, as far as the finding's certainty allows.
     pub(in crate::alert) fn record(&mut self, rule: &Rule, details: &Details, finding: Finding, now: Micros) {
         let Finding { end, evaluation, certainty, was_missed, gap, measure, notes, incidents, .. } = finding;
         self.title.clone_from(&rule.title);
@@ -72,7 +79,8 @@ impl RuleState {
             kept.insert(new.key());
             let course = new.course.take();
             let tracked = self.alerts.entry(new.key()).or_insert(new);
-            // The resolved alert of an earlier fault may still be waiting for its receiver.
+            // Replace the course, since the entry may be the resolved alert of an earlier fault that still waits for
+            // its receiver.
             tracked.course = course;
             if tracked.is_newer_than(end, now) {
                 continue;
@@ -91,7 +99,8 @@ impl RuleState {
                 exception: None,
                 is_incident: incident.is_some(),
             });
-            // If it is resolved, the webhook has not accepted that yet, so to receivers it may still be firing.
+            // A resolved alert fires again at once. The receiver has not accepted the resolution yet, and may still see
+            // the alert as firing.
             if alert.phase == Phase::Resolved || (alert.phase == Phase::Pending && end - alert.since >= rule.hold) {
                 tracked.found_late = Some(now);
                 tracked.fired.get_or_insert(end);
@@ -115,25 +124,26 @@ fn is_of_failure(key: &str, tracked: &Tracked) -> bool {
 }
 
 impl Tracked {
-    /// A time in the future comes from a clock that has since been set back.
+    /// Returns true if the alert was seen in a later window than `end`. A time in the future is ignored, since it comes
+    /// from a clock that has since been set back.
     fn is_newer_than(&self, end: Micros, now: Micros) -> bool {
         end < self.seen_until && self.seen_until <= now
     }
 
-    /// True if it goes on although a window does not show it.
+    /// Returns true if the alert stays open although the window that ends at `end` shows no breach.
     fn outlasts(&self, certainty: Certainty, end: Micros, now: Micros) -> bool {
         let is_untold = self.alert.told.is_none();
         let awaits_receiver = is_untold && self.found_late.is_some_and(|at| (0..LATE_ALERT_TIME).contains(&(now - at)));
         match certainty {
             _ if self.is_newer_than(end, now) => true,
             Certainty::Complete => awaits_receiver,
-            // Otherwise two short breaches during an outage would count as one long one.
+            // A pending alert is dropped, or two short breaches during an outage would count as one long breach.
             Certainty::Breaches => self.alert.phase != Phase::Pending,
             Certainty::Nothing => true,
         }
     }
 
-    /// True if it was found late, and had ended by the time at which another server resolved the same alert.
+    /// Returns true if the breach was found late, and had already ended when another server resolved the same alert.
     pub(in crate::alert) fn is_old_news(&self, resolved_at: Micros) -> bool {
         self.found_late.is_some() && self.alert.told.is_none() && self.seen_until <= resolved_at
     }

@@ -1,7 +1,16 @@
-//! The alerts of the rule for incidents: one for each fault that wakes somebody, however its description changes.
+//! Manages the alerts of the rule for incidents: one alert for each fault that pages, even if the fault's description
+//! changes.
 //!
-//! A fault that gets clearly worse is told again. If its severity rises, that takes a new alert, since receivers tell
-//! alerts apart by their labels. The milder alert goes on beside it, because resolving it would be good news.
+//! A fault that gets clearly worse is notified again. A higher severity takes a new alert, since receivers tell alerts
+//! apart by their labels. The milder alert stays open too, because its resolution would look like good news.
+//!
+//! | minute | fault | notification |
+//! |---|---|---|
+//! | 5 | requests are slow | a warning fires |
+//! | 7 | requests are ten times slower still | the warning is sent again |
+//! | 10 | all requests fail | a critical alert fires |
+//! | 11 | the last harm is seen | none |
+//! | 26 | no harm for 15 minutes | both alerts resolve |
 use super::{Phase, RuleState, Tracked};
 use crate::alert::instances::Labels;
 use crate::alert::rule::{DEFAULT_SEVERITY, Rule};
@@ -12,27 +21,27 @@ use metlog_model::time::{MINUTE, SECOND};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// An alert resolves once nothing has suffered for this long, so that a crash loop is told once.
+/// An alert resolves only after this long without harm, so that a crash loop is notified once.
 const CALM: Micros = 15 * MINUTE;
-/// A fault may be given another cause once more traces have arrived. Its beginning then moves by less than this.
+/// More traces may change a fault's cause. Two incidents can be the same fault if they begin within this time.
 const SAME_ONSET: Micros = 5 * MINUTE;
 
-/// What an alert remembers of its fault.
+/// The history of the fault behind an alert.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Course {
-    /// When the fault first began, and when its latest bout did.
+    /// When the fault first began. `relapsed` is when its latest recurrence began.
     began: Micros,
     relapsed: Micros,
-    /// When it ended, if that has been seen.
+    /// When the fault ended, if the end has been seen.
     ended: Option<Micros>,
-    /// The services and dependencies that had a part in it.
+    /// All services and dependencies that the fault has involved.
     members: BTreeSet<String>,
-    /// The harm that the receiver was last told of, and when the fault was last about as bad.
+    /// The harm in the last notification. `as_bad_until` is when the fault was last about that bad.
     told: Harm,
     as_bad_until: Micros,
     /// When the receiver accepted the last notification from before the fault got worse.
     outdated: Option<Micros>,
-    /// The highest severity that it has been told with.
+    /// The highest severity that has been notified for the fault.
     peak: Severity,
     in_past_tense: String,
     /// The key of the alert that has taken over with a higher severity.
@@ -55,8 +64,8 @@ impl Course {
         }
     }
 
-    /// Returns true if the receiver must be told of this harm. Once a fault has long been milder than what was told,
-    /// it is news if it gets as bad again.
+    /// Returns true if the receiver must be notified of `harm`. If a fault has long been milder than notified, the
+    /// milder harm becomes the reference, so that a relapse is notified again.
     fn weigh(&mut self, harm: Harm, now: Micros) -> bool {
         let is_news = harm.pages && harm.is_clearly_worse_than(&self.told);
         let is_milder = self.told.is_clearly_worse_than(&harm);
@@ -76,13 +85,13 @@ impl Course {
         self.in_past_tense.clone_from(&incident.in_past_tense);
     }
 
-    /// True if an incident is this fault, whatever cause it is given now.
+    /// Returns true if `incident` is this fault, even if the incident now names another cause.
     fn is_same_fault(&self, incident: &Incident) -> bool {
         let shares_member = incident.members.iter().any(|member| self.members.contains(&member.name));
         shares_member && (incident.began - self.relapsed).abs() <= SAME_ONSET
     }
 
-    /// `last_seen` is when something last suffered.
+    /// Writes the summary for the resolved alert. `last_seen` is when harm was last seen.
     fn resolution(&self, last_seen: Micros) -> String {
         let ended = self.ended.unwrap_or(last_seen);
         let length = span(((ended - self.began) / SECOND) as f64);
@@ -95,19 +104,19 @@ fn is_named(incident: &Incident, labels: &Labels) -> bool {
     is_there && labels.get("cause") == Some(&incident.cause)
 }
 
-/// The incident that an alert's labels name. Of several with one cause, it is the one that lasts and is most urgent.
+/// Returns the incident that an alert's labels name. Among several with the same cause, the most urgent open one wins.
 pub(super) fn named<'i>(incidents: &'i [Incident], labels: &Labels) -> Option<&'i Incident> {
     let own = incidents.iter().filter(|incident| is_named(incident, labels));
     own.rev().max_by_key(|it| (it.until.is_none(), it.severity(), it.harm.map(|harm| harm.severity), it.until))
 }
 
 impl Tracked {
-    /// When the receiver accepted the last notification that did not say how bad its fault has become.
+    /// Returns when the receiver accepted the last notification from before the fault got worse.
     pub(in crate::alert) fn outdated(&self) -> Option<Micros> {
         self.course.as_ref()?.outdated
     }
 
-    /// True if it is open, and speaks for an incident.
+    /// Returns true if this is an open alert about an incident, and no alert with a higher severity has taken over.
     fn is_leading(&self) -> bool {
         let is_incident = self.context.as_ref().is_some_and(|context| context.is_incident);
         self.alert.phase != Phase::Resolved
@@ -115,7 +124,8 @@ impl Tracked {
             && self.course.as_ref().is_none_or(|it| it.successor.is_none())
     }
 
-    /// True if one of the `incidents`, which its labels no longer name, is its fault.
+    /// Returns true if `incident` is this alert's fault under another cause. The alert's own labels must no longer name
+    /// a harmful incident in `incidents`.
     fn has_become(&self, incident: &Incident, incidents: &[Incident]) -> bool {
         let is_orphan = named(incidents, &self.alert.labels).is_none_or(|own| own.harm.is_none());
         let is_there =
@@ -125,7 +135,8 @@ impl Tracked {
 }
 
 impl RuleState {
-    /// The alert that one of the `incidents` continues, or else `new` with its severity; `None` if it wakes nobody.
+    /// Returns the open alert that `incident` continues, or else `new` with the incident's severity. Returns `None` if
+    /// the incident should not page.
     pub(super) fn alert_for(
         &mut self,
         mut new: Tracked,
@@ -139,7 +150,8 @@ impl RuleState {
         });
         let open = candidates.max_by_key(|it| it.alert.labels == new.alert.labels);
         let Some(harm) = incident.harm else {
-            // An earlier release raised an alert for any incident. Such an alert lasts as long as its incident.
+            // An earlier release raised an alert for any incident, even a harmless one. Such an alert lasts as long as
+            // the incident.
             return open.filter(|open| open.course.is_none()).cloned();
         };
         if rule.severity == DEFAULT_SEVERITY {
@@ -166,8 +178,8 @@ impl RuleState {
         Some(open.clone())
     }
 
-    /// Adds to `kept` the alerts whose fault has not been calm for long enough at the time `end`, and tells their fault
-    /// in the past tense.
+    /// Adds to `kept` the alerts whose fault has not been calm for long enough at the time `end`. Also rewrites the
+    /// summary of an ended fault in the past tense.
     pub(super) fn await_calm(&mut self, kept: &mut BTreeSet<String>, incidents: &[Incident], end: Micros) {
         let receivers = Vec::from_iter(self.route.receivers().cloned());
         for (key, tracked) in &mut self.alerts {
@@ -186,7 +198,8 @@ impl RuleState {
         }
     }
 
-    /// Adds to `kept` the milder alerts of the faults in it, and has each say what its successor says.
+    /// Keeps a milder alert open for as long as its successor is in `kept`, and copies the successor's summary and
+    /// context.
     pub(super) fn keep_predecessors(&mut self, kept: &mut BTreeSet<String>) {
         let successor = |tracked: &Tracked| self.alerts.get_key_value(tracked.course.as_ref()?.successor.as_ref()?);
         let mut updates = Vec::new();
@@ -205,7 +218,8 @@ impl RuleState {
 }
 
 impl Tracked {
-    /// Describes its fault as over. Returns true while the fault may still come back.
+    /// Rewrites the summary to say that the fault is over. Returns true while the alert must wait for a possible
+    /// relapse.
     fn calm_down(&mut self, incidents: &[Incident], end: Micros) -> bool {
         let over = named(incidents, &self.alert.labels).and_then(|incident| Some((incident, incident.until?)));
         let Some(course) = &mut self.course else {
@@ -218,7 +232,7 @@ impl Tracked {
             course.ended = Some(until);
             course.in_past_tense.clone_from(&incident.in_past_tense);
             if let Some(context) = &mut self.context {
-                // The page of incidents shows only what ended in its time range.
+                // The incidents page shows an ended incident only if the end lies in the page's time range.
                 context.range[0] = context.range[0].min(until - MINUTE);
             }
         }

@@ -1,32 +1,32 @@
-//! Alerts as they pass from one server's state to another's.
+//! The form in which an unresolved alert is handed from one server's state to another's.
 use super::{Phase, RuleState, State, Tracked};
 use serde::{Deserialize, Serialize};
 
-/// An alert whose receiver may believe that it fires.
+/// An alert that the receiver may still consider to be firing.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Inherited {
     pub rule: String,
     pub key: String,
-    /// A digest of its receiver's address.
+    /// A digest of the receiver's address.
     pub destination: String,
     is_of_saved_rule: bool,
     tracked: Tracked,
 }
 
 impl Inherited {
-    /// The name of its receiver.
+    /// Returns the name of the alert's receiver.
     pub fn receiver(&self) -> &str {
         self.tracked.receiver()
     }
 
-    /// What tells it from all other alerts.
+    /// Returns the rule, key and destination, which together identify the alert.
     pub fn id(&self) -> [String; 3] {
         [self.rule.clone(), self.key.clone(), self.destination.clone()]
     }
 }
 
 impl State {
-    /// The alerts that a successor would have to resolve, for the receivers that have a `destination`.
+    /// Returns the alerts that a successor would have to resolve. Receivers without a `destination` are left out.
     pub fn unresolved(&self, destination: impl Fn(&str) -> Option<String>) -> Vec<Inherited> {
         let mut all = Vec::new();
         for (rule, known) in &self.rules {
@@ -50,7 +50,7 @@ impl State {
         match known.alerts.get_mut(&key).filter(|own| own.alert.phase != Phase::Pending) {
             Some(own) => own.was_posted = true,
             None => {
-                // The alerts of a file's rule are not for the restricted readers of a saved one.
+                // Restricted readers of a saved rule must not see the alerts of a rule from a file.
                 known.is_of_saved_rule &= is_of_saved_rule;
                 known.alerts.insert(key, tracked);
             }

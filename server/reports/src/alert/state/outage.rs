@@ -1,4 +1,4 @@
-//! The one alert that says that rules get partial results, however many do.
+//! The alert that reports partial results. There is one such alert, however many rules are affected.
 use super::{OUTAGE, Phase, RuleState, State, Tracked};
 use crate::alert::instances::Labels;
 use crate::alert::rule::DEFAULT_SEVERITY;
@@ -8,11 +8,13 @@ use std::collections::BTreeSet;
 const TITLE: &str = "Alert rules lack rows";
 
 impl State {
-    /// Raises or resolves it, given the valid rules. Without a default receiver, it goes to those of the affected ones.
+    /// Raises or resolves the alert about partial results. `rules` names the valid rules. Without a default receiver,
+    /// the alert goes to the receivers of the affected rules.
     pub fn report_outage(&mut self, rules: &[String], has_default_receiver: bool, now: Micros) {
         let affected: Vec<&RuleState> = self.rules.values().filter(|known| known.gap.is_some()).collect();
         let Some(why) = affected.iter().max_by_key(|known| known.evaluated).and_then(|known| known.gap.clone()) else {
-            // A server that has inherited the alert knows nothing until its rules have run.
+            // A server that has inherited the alert cannot tell whether the outage is over until all its rules have
+            // run.
             let is_over = rules.iter().all(|name| self.rules.get(name).is_some_and(|it| it.evaluated.is_some()));
             if let Some(outage) = self.rules.get_mut(OUTAGE).filter(|_| is_over) {
                 outage.resolve_all_but(&BTreeSet::new(), now);

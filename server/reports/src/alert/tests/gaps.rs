@@ -1,4 +1,4 @@
-//! Rules over a model of events that arrive late or are hidden by an outage, evaluated at irregular times.
+//! Tests of rules over events that arrive late or are hidden by an outage, with evaluations at irregular times.
 use super::*;
 use crate::alert::OUTAGE;
 use metlog_engine::Bound;
@@ -136,7 +136,7 @@ async fn time_that_is_too_long_ago_is_counted() {
     let server = Server::new("threshold = 0").await;
     server.step(100, 0, false).await;
     server.step(100 + 7_200, 0, false).await;
-    // It goes back by an hour and its interval, and the first window reaches 5 s further.
+    // Catching up covers an hour plus the interval of 2 s, and the first window reaches back another 5 s.
     assert!(server.alerts.metrics_text().contains("skipped_seconds_total{rule=\"errors\"} 3593\n"));
 }
 

@@ -1,4 +1,4 @@
-//! The alerts of the rule for incidents, from made-up incidents to what a receiver gets.
+//! Tests of the rule for incidents: which notifications a receiver gets for a sequence of made-up incidents.
 use crate::alert::details::Details;
 use crate::alert::instances::{Evaluation, Labels};
 use crate::alert::payload::news;
@@ -26,7 +26,7 @@ impl Pager {
         Pager { rule: incident_rule().unwrap().unwrap(), state: State::new() }
     }
 
-    /// Records the rows that the rule's query makes of some incidents.
+    /// Records the rows that the rule's query would return for `incidents`.
     fn record(&mut self, incidents: Vec<Incident>, now: Micros) {
         let row = |incident: &Incident| {
             let labels = [("cause", &incident.cause), ("environment", &incident.environment)];
@@ -40,7 +40,7 @@ impl Pager {
         self.state.silence(|_, _, _| false);
     }
 
-    /// The same, and returns the alerts that are news.
+    /// Records `incidents`, delivers any notification, and returns the alerts that the receiver did not know yet.
     pub(super) fn evaluate(&mut self, incidents: Vec<Incident>, now: Micros) -> Vec<Tracked> {
         self.record(incidents, now);
         if self.state.due(RECEIVER, now).is_empty() {
@@ -60,7 +60,7 @@ impl Pager {
         self.state = serde_json::from_str(&serde_json::to_string(&self.state).unwrap()).unwrap();
     }
 
-    /// The news at a minute, each as its phase, its severity and its summary.
+    /// Restarts, evaluates at `minute`, and returns each newly notified alert as `phase severity: summary`.
     fn news(&mut self, minute: i64, incidents: &[Incident]) -> Vec<String> {
         let line = |it: Tracked| format!("{:?} {}: {}", it.alert.phase, it.severity(), it.alert.summary);
         self.restart();
@@ -70,7 +70,7 @@ impl Pager {
 
 const NOTHING: [&str; 0] = [];
 
-/// The first of its `members` is the cause.
+/// Builds an open incident. The first of `members` is the cause.
 fn incident(members: &[&str], began: i64, harm: Option<(Severity, f64)>) -> Incident {
     let since = began * MINUTE;
     let symptom = Symptom::Failing;

@@ -1,4 +1,4 @@
-//! Rules over fake results, and a webhook that listens on a real socket.
+//! Tests of an alert's basic life cycle, and shared helpers: fake query results and a webhook on a loopback socket.
 mod gaps;
 mod incidents;
 mod notifications;
@@ -62,7 +62,7 @@ fn rows_beyond_the_threshold_are_instances() {
     );
 }
 
-/// Guarantees: nothing is sent before the duration has passed, and an alert that ends sooner is discarded.
+/// Nothing is sent before the rule's `for` has passed, and an alert that ends sooner is discarded.
 #[test]
 fn an_alert_holds_before_it_fires() {
     let of = rule("threshold = 5\nfor = \"5m\"");
@@ -133,7 +133,7 @@ impl Receiver {
     }
 }
 
-/// A body's status, then each alert's `logger` and status.
+/// Summarises a webhook body as its status, followed by each alert's `logger` and status.
 fn statuses(body: &Value) -> String {
     let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
     let one = |alert: &Value| format!("{} {}", text(&alert["labels"]["logger"]), text(&alert["status"]));
@@ -143,7 +143,7 @@ fn statuses(body: &Value) -> String {
 
 type QueryOutcome = Result<Vec<RecordBatch>, String>;
 
-/// Alerts over a result that a test changes.
+/// Creates alerts whose queries all return `outcome`, which the test can change.
 fn alerts(folder: &std::path::Path, webhook: &str, outcome: &Arc<Mutex<QueryOutcome>>) -> Alerts {
     let outcome = Arc::clone(outcome);
     let run_query: RunQuery = Arc::new(move |sql| {
@@ -169,7 +169,7 @@ fn write_rule(folder: &std::path::Path, text: &str) {
 const RULE: &str =
     "title = \"Error rate\"\nsql = \"select :from\"\n[alert]\nthreshold = 5\nevery = \"10s\"\nseverity = \"page\"\n";
 
-/// Guarantees: the webhook is notified of each start and end once, in Alertmanager's format, even if it or this process
+/// The webhook is notified once of each start and end, in Alertmanager's format, even if the webhook or this process
 /// was down.
 #[tokio::test]
 async fn the_webhook_hears_of_begin_and_end() {
@@ -211,7 +211,7 @@ async fn the_webhook_hears_of_begin_and_end() {
     assert!(second.tell(11 * SECOND).await && receiver.taken().is_empty());
 }
 
-/// Guarantees: a rule that cannot be read or evaluated raises an alert, and its other alerts stay unchanged until it
+/// A rule that cannot be read or evaluated raises an alert. The rule's other alerts stay unchanged until the rule
 /// recovers.
 #[tokio::test]
 async fn a_broken_rule_is_an_alert() {
@@ -272,7 +272,7 @@ async fn a_notification_has_description_threshold_labels_and_the_time_in_questio
     }
 }
 
-/// Guarantees: Alertmanager gets alerts in its own format, resent before they expire.
+/// Alertmanager gets alerts in its own format, and gets each alert again before the alert expires.
 #[tokio::test]
 async fn an_alertmanager_is_told_again() {
     let folder = tempfile::tempdir().unwrap();
@@ -291,7 +291,7 @@ async fn an_alertmanager_is_told_again() {
     );
 }
 
-/// Attack: a corrupt state file is set aside and does not prevent start-up.
+/// A corrupt state file is set aside and does not prevent start-up.
 #[tokio::test]
 async fn a_damaged_state_is_set_aside() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! What a receiver learns over an alert's life, through lost responses, edits of the rule, restarts and upgrades.
+//! Tests of what a receiver learns over an alert's life, through lost responses, edits of the rule, restarts and
+//! upgrades.
 use super::*;
 use std::collections::{BTreeMap, BTreeSet};
 use tempfile::TempDir;
@@ -43,7 +44,7 @@ impl Scenario {
     }
 }
 
-/// What receivers tell alerts apart by.
+/// Returns the fields by which receivers tell alerts apart.
 fn identity(alert: &Value) -> (&Value, &Value) {
     (&alert["fingerprint"], &alert["labels"])
 }
@@ -186,7 +187,8 @@ async fn receiver_converges_on_the_firing_alerts() {
     }
 }
 
-/// The fixtures are the state file of commit bb364fe with two firing alerts, and the notification that it had sent.
+/// The fixtures are a state file of a released version with two firing alerts, and the notification that this version
+/// sent.
 #[tokio::test]
 async fn released_state_file_keeps_its_alerts_and_fingerprints() {
     let sent: Value = serde_json::from_str(include_str!("released-notification.json")).unwrap();

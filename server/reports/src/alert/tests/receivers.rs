@@ -1,4 +1,4 @@
-//! Rules with receivers of their own, test notifications, and silences.
+//! Tests of named receivers, test notifications and silences.
 use super::*;
 use crate::alert::pacing::Pacing;
 use crate::alert::runner::RunQueryAs;
@@ -69,7 +69,7 @@ impl Server {
         self.alerts.tell(second * SECOND).await;
     }
 
-    /// What both webhooks got.
+    /// Evaluates with `loggers` in breach, and returns what both webhooks got.
     async fn step(&self, second: i64, loggers: &[&'static str]) -> Vec<String> {
         self.run(second, loggers).await;
         let of = |name: &str, bodies: Vec<Value>| {

@@ -1,4 +1,4 @@
-//! Rules that users saved: what reaches the webhook, and what their authors see.
+//! Tests of rules that users saved: what reaches the webhook, and what the rules' authors can see.
 use super::*;
 use crate::alert::SavedRules;
 use crate::alert::runner::RunQueryAs;
@@ -11,7 +11,7 @@ fn ann() -> Permissions {
     Permissions::editor("ann", Some(vec!["sync".to_owned()]))
 }
 
-/// Alerts over a result in which the loggers `sync` and `push` are in breach, for those who may read them.
+/// Creates alerts whose queries show the loggers `sync` and `push` in breach, as far as the rule's permissions allow.
 fn start(folder: &std::path::Path, receiver: &Receiver, library: &Library) -> Alerts {
     let run_query: RunQueryAs = Box::new(|_, user| {
         let visible: Vec<(&str, f64)> =
@@ -88,7 +88,8 @@ async fn saved_rule_runs_after_a_restart_while_the_folder_cannot_be_listed() {
     assert_eq!(for_ann, [(name, Some(10 * SECOND))]);
 }
 
-/// Guarantees: a file's rule reads all loggers, and nothing of it reaches the author of the saved rule that it overrode.
+/// A rule from a file reads all loggers. None of its results may reach the author of the saved rule that the file
+/// overrode.
 #[tokio::test]
 async fn author_sees_nothing_of_a_file_that_overrode_their_rule() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Several servers with the same rule and webhook.
+//! Tests that several servers with the same rule and webhook notify once, and take over from each other.
 use super::*;
 use crate::alert::NotificationLog;
 use object_store::ObjectStore;
@@ -27,7 +27,7 @@ impl Servers {
         Servers { all: (0..count).map(start).collect(), receiver, outcome }
     }
 
-    /// These servers evaluate and notify side by side, with these loggers in breach. Returns what the webhook got.
+    /// Has `servers` evaluate and notify concurrently, with `loggers` in breach. Returns what the webhook got.
     async fn step(&self, servers: &[usize], second: i64, loggers: &[&str]) -> Vec<String> {
         let breaches: Vec<(&str, f64)> = loggers.iter().map(|logger| (*logger, 9.0)).collect();
         *self.outcome.lock() = Ok(vec![rows(&breaches)]);
@@ -111,7 +111,7 @@ async fn server_that_cannot_record_notifications_says_so_before_any_is_due() {
     servers.all[0].0.check_sharing(0).await;
     assert!(servers.all[0].0.sharing_error().is_some());
     std::fs::remove_file(&warehouse).unwrap();
-    // The second finds what the first has written.
+    // The check also passes on the second server, which finds the first server's record already there.
     for (alerts, _) in &servers.all {
         alerts.check_sharing(60 * SECOND).await;
         assert_eq!(alerts.sharing_error(), None);
@@ -124,7 +124,7 @@ async fn server_that_cannot_record_notifications_says_so_before_any_is_due() {
 }
 
 impl Servers {
-    /// A first server fires and dies. The second has not seen the breach.
+    /// Returns three servers, of which the first has fired an alert and then died. The others have not seen the breach.
     async fn after_a_death() -> Servers {
         let servers = Servers::new(3, Arc::new(InMemory::new())).await;
         servers.start(0, 0).await;

@@ -1,6 +1,6 @@
-//! The 19 services of the week, in applications that do not call each other.
+//! Defines the 19 simulated services, grouped into applications that do not call each other.
 
-/// When requests come.
+/// The pattern in which requests arrive over a week.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Rhythm {
     /// Busy by day and quiet at night, and less so at weekends.
@@ -9,7 +9,7 @@ pub(super) enum Rhythm {
     Office,
     /// For about 100 minutes each night.
     Nightly,
-    /// For one minute in so many.
+    /// For one minute out of every so many minutes.
     Cron(i64),
     /// Busy or idle for up to an hour, at random.
     Batches,
@@ -17,7 +17,7 @@ pub(super) enum Rhythm {
     Probes,
 }
 
-/// How an application's requests become known.
+/// How an application reports its requests.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Telemetry {
     Spans,
@@ -29,22 +29,22 @@ pub(super) enum Telemetry {
     Histogram,
 }
 
-/// A service's part in a request, or a dependency's, which has no operation.
+/// One service's or dependency's part in a request. A dependency has no operation.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Hop {
     pub(super) node: &'static str,
     pub(super) operation: Option<&'static str>,
-    /// The median of its own work.
+    /// The median duration of the hop's own work.
     pub(super) ms: f64,
 }
 
-/// Requests of one kind, each of which passes all hops.
+/// Requests of one kind, each of which passes through all hops.
 #[derive(Debug, Clone)]
 pub(super) struct Path {
     pub(super) rhythm: Rhythm,
     pub(super) per_minute: f64,
     pub(super) hops: Vec<Hop>,
-    /// The standard deviation of the logarithm of its durations.
+    /// The standard deviation of the logarithm of the requests' durations.
     pub(super) spread: f64,
 }
 

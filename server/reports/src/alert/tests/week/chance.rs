@@ -1,4 +1,4 @@
-//! Seeded random numbers, and the counts that many requests add up to.
+//! Seeded random numbers. Poisson and binomial draws give the counts of a whole minute without simulating each request.
 use crate::range::Micros;
 use metlog_model::time::SECOND;
 use std::ops::Range;
@@ -7,7 +7,7 @@ use std::ops::Range;
 pub(super) struct Chance(pub(super) u64);
 
 impl Chance {
-    /// Above 0 and below 1.
+    /// Returns a uniform number above 0 and below 1.
     pub(super) fn next(&mut self) -> f64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -19,7 +19,7 @@ impl Chance {
         low + (high - low) * self.next()
     }
 
-    /// In whole seconds.
+    /// Returns a random time in the range, rounded down to whole seconds.
     pub(super) fn time(&mut self, within: Range<Micros>) -> Micros {
         self.between(within.start as f64, within.end as f64) as Micros / SECOND * SECOND
     }
@@ -32,7 +32,7 @@ impl Chance {
         (-2.0 * self.next().ln()).sqrt() * (std::f64::consts::TAU * self.next()).cos()
     }
 
-    /// A factor around 1, whose logarithm has this standard deviation.
+    /// Returns a random factor around 1, whose logarithm has the standard deviation `spread`.
     pub(super) fn factor(&mut self, spread: f64) -> f64 {
         (spread * self.normal()).exp()
     }
@@ -52,7 +52,7 @@ impl Chance {
         count
     }
 
-    /// How many of `count` are hit, if each is with the probability `share`.
+    /// Returns how many of `count` trials succeed, if each has the probability `share`.
     pub(super) fn binomial(&mut self, count: f64, share: f64) -> f64 {
         if count == 0.0 || share <= 0.0 {
             return 0.0;

@@ -1,7 +1,9 @@
-//! A week of healthy, untidy traffic with some faults in it: who is woken, how soon, and how often.
+//! Simulates a week of healthy but noisy traffic with some faults, and checks which alerts fire, how soon and how
+//! often.
 //!
-//! The `story` of each of the `applications` becomes `traffic`, which the `pager` judges. `METLOG_WEEK_SEEDS`, as in
-//! `100..110`, chooses other weeks. With `--nocapture`, the test prints its figures and each mistake.
+//! Each of the `applications` gets a `story` of events. `traffic` turns the story into figures, and `pager` judges the
+//! figures. `METLOG_WEEK_SEEDS`, as in `100..110`, chooses other weeks. With `--nocapture`, the test prints the score
+//! and each mistake.
 mod applications;
 mod chance;
 mod pager;
@@ -17,7 +19,7 @@ use story::{Fault, Kind, Story};
 use traffic::Traffic;
 
 const WEEK: Micros = 7 * DAY;
-/// Each kind of fault is planted so many times in a week.
+/// The number of faults of each kind in a week.
 const FAULTS_PER_KIND: usize = 3;
 const KINDS: [Kind; 8] = [
     Kind::Outage,
@@ -29,11 +31,11 @@ const KINDS: [Kind; 8] = [
     Kind::SlowThenOutage,
     Kind::Leak,
 ];
-/// A busy service has so many samples a minute.
+/// A service counts as busy from this many samples a minute.
 const BUSY: f64 = 30.0;
-/// How soon the outage of a busy service must be told, or its death if that has a witness.
+/// The deadline for notifying the outage of a busy service, or its death if other data confirms the death.
 const CLEAR_SECONDS_MAX: i64 = 180;
-/// Late rows are awaited for five minutes, and then comes the next evaluation.
+/// The deadline for a death that looks like late rows: five minutes of waiting, plus the time to the next evaluation.
 const UNWITNESSED_SECONDS_MAX: i64 = 365;
 
 #[derive(Debug, Default)]
@@ -42,19 +44,20 @@ struct Score {
     needless: usize,
     faults: usize,
     told: usize,
-    /// Of the faults that were told, those whose first alert had the right cause.
+    /// The notified faults whose first alert named the right cause.
     rightly_named: usize,
-    /// The faults that were told more often than once, or than twice if they got worse.
+    /// The faults that were notified more than once, or more than twice if the fault got worse.
     repeated: usize,
-    /// The faults that were told as slowness, and not again when all requests failed.
+    /// The faults that were notified as slowness, and not again when all requests failed.
     hidden: usize,
-    /// The crash loops of busy services whose alert resolved while they went on.
+    /// The crash loops of busy services whose alert resolved while the loop continued.
     resolved_early: usize,
-    /// For each time that all requests of a busy service failed, the seconds until that was told.
+    /// For each time that all requests of a busy service failed, the seconds until the notification.
     outage_seconds: Vec<i64>,
-    /// The same for a busy service that stopped. On the first day, that is told only if its callers suffer.
+    /// The seconds until the notification, for each busy service that stopped. On the first day, a death is notified
+    /// only if the callers suffer.
     death_seconds: Vec<i64>,
-    /// The same where nothing tells its death from rows that are four minutes late.
+    /// The seconds until the notification, for each death that looks the same as rows that are four minutes late.
     unwitnessed_death_seconds: Vec<i64>,
     /// The alerts that were still open at the end, hours after the last fault.
     left_open: usize,
@@ -75,7 +78,7 @@ impl Score {
         self.needless += pages.len();
     }
 
-    /// Returns false if anything about its pages is wrong.
+    /// Scores the pages for one fault. Returns false if they are missing, late, repeated or otherwise wrong.
     fn add_fault(&mut self, fault: &Fault, pages: &[Page]) -> bool {
         self.faults += 1;
         let seconds = pages.first().map_or(i64::MAX, |page| (page.at - fault.time.start) / SECOND);
@@ -94,7 +97,8 @@ impl Score {
         first.cause == fault.node && !is_repeated && !is_hidden && !is_resolved_early && !is_late
     }
 
-    /// Records after how many seconds a fault was told, if there is a limit for that. Returns true if it was too late.
+    /// Records the delay of a fault's notification, if that kind of fault has a deadline. Returns true if the deadline
+    /// was missed.
     fn add_delay(&mut self, fault: &Fault, seconds: i64, was_told: bool) -> bool {
         let (delays, limit) = match fault.kind {
             _ if fault.samples < BUSY => return false,
@@ -109,7 +113,8 @@ impl Score {
     }
 }
 
-/// With an even seed, metlog is installed as the week begins. With an odd one, it already has the week before.
+/// Simulates and scores one week. With an even seed, metlog is installed as the week begins. With an odd seed, the
+/// previous week is already stored.
 fn examine(seed: u64, score: &mut Score) {
     let mut chance = Chance(seed);
     let start = (20_000 + seed as Micros % 7) * DAY + chance.time(0..DAY) / HOUR * HOUR;
@@ -122,7 +127,7 @@ fn examine(seed: u64, score: &mut Score) {
     for kind in KINDS.repeat(FAULTS_PER_KIND) {
         while !stories[*chance.pick(&places)].plant(kind, start + 2 * HOUR..stored.end - 10 * HOUR, &mut chance) {}
     }
-    // The stored week has had its faults too, which nobody is told of now.
+    // The stored week has faults too. They shape the baseline, but are not scored.
     if stored.start < start {
         for kind in KINDS.repeat(FAULTS_PER_KIND) {
             while !stories[*chance.pick(&places)].plant(kind, stored.start..start - 10 * HOUR, &mut chance) {}

@@ -1,7 +1,7 @@
-//! Steps a clock through an application's week, with the real analysis and the real states of alerts.
+//! Steps a clock through an application's week, with the real incident analysis and the real alert state.
 //!
-//! Judging each minute would take too long. So the end of each hour is judged first, which shows the episodes of that
-//! hour. The minutes in which those begin and end are then judged in turn, as are those of faults and of late rows.
+//! Judging each minute would take too long. The end of each hour is therefore judged first, which reveals that hour's
+//! episodes. Only the minutes around these episodes, planted faults and late rows are then judged one by one.
 use super::story::{Change, Event, Story};
 use super::traffic::Traffic;
 use crate::alert::state::Phase;
@@ -14,22 +14,22 @@ use std::ops::Range;
 
 /// How long after a minute the rule is evaluated.
 const DELAY: Micros = 5 * SECOND;
-/// For how long each minute is judged after something has begun.
+/// After something has begun, every minute is judged for this long.
 const CLOSELY: Micros = 8 * MINUTE;
-/// The step while an episode is young or an alert is open. It is also the rule's window.
+/// The step while an episode is young or an alert is open. The rule's window has the same length.
 const STEP: Micros = 5 * MINUTE;
 
-/// An alert that began, or was told again.
+/// A notification of a new alert, or a repeated notification of an open one.
 #[derive(Debug)]
 pub(super) struct Page {
     pub(super) at: Micros,
     pub(super) cause: String,
     pub(super) summary: String,
-    /// When an alert with its cause next resolved.
+    /// When an alert with the same cause next resolved.
     pub(super) resolved: Option<Micros>,
 }
 
-/// The pages of a time, and how many alerts were still open at its end.
+/// Returns the pages during `time`, and the number of alerts that were still open at the end.
 pub(super) fn pages(story: &Story, traffic: &Traffic<'_>, time: Range<Micros>) -> (Vec<Page>, usize) {
     let judge = |length: Micros, now: Micros, memory: &Memory| {
         Report::from_figures(traffic.system(now - length, now), &|time| traffic.traces(time), memory)
@@ -82,7 +82,7 @@ pub(super) fn pages(story: &Story, traffic: &Traffic<'_>, time: Range<Micros>) -
     (pages, pager.open())
 }
 
-/// The ends of the minutes of a time, with a step between them.
+/// Returns the ends of the minutes in `time`, `step` apart.
 fn minutes(time: Range<Micros>, step: Micros) -> impl Iterator<Item = Micros> {
     (minute_of(time.start) + MINUTE..time.end + MINUTE).step_by(step as usize)
 }

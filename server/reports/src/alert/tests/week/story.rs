@@ -1,4 +1,5 @@
-//! What happens to an application in its week: its habits, the untidy things that need nobody, and its faults.
+//! Generates the events of an application's week: the daily rhythm, harmless noise that must page nobody, and real
+//! faults.
 use super::WEEK;
 use super::applications::{Application, Hop, Path, Rhythm, Telemetry};
 use super::chance::Chance;
@@ -9,22 +10,23 @@ use std::ops::Range;
 /// What is different about a node for a while.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Change {
-    /// This share of its requests fails at once.
+    /// This share of the node's requests fails immediately.
     Fails(f64),
-    /// All that it serves takes so many times as long.
+    /// Everything that the node serves takes longer by this factor.
     Slow(f64),
-    /// The same, but it gets there steadily by the end.
+    /// The node slows down steadily, and reaches this factor at the end of the event.
     Creeps(f64),
     Dead,
-    /// This share of the calls to it are errors, although no request fails: a 404, or an attempt that is repeated.
+    /// This share of the calls to the node are errors, although no request fails: a 404, or an attempt that is
+    /// repeated.
     CallsFail(f64),
-    /// The calls to it wait for work, as `BRPOP` does.
+    /// The calls to the node block while waiting for work, as `BRPOP` does.
     CallsWait,
-    /// It gets no work.
+    /// The node gets no work.
     Idle,
-    /// Its rows arrive four minutes late. Without a node, those of all services do.
+    /// The node's rows arrive four minutes late. An event without a node delays the rows of all services.
     Late,
-    /// Only this share of all traces is kept from now on. They may or may not say so.
+    /// Only this share of all traces is kept from now on. The flag says whether the spans state their sampling rate.
     Sampled(f64, bool),
     /// metlog restarts, and loses the datagrams of this time.
     Restart,
@@ -32,7 +34,7 @@ pub(super) enum Change {
 
 #[derive(Debug, Clone)]
 pub(super) struct Event {
-    /// Empty for the whole application.
+    /// The affected node, or the empty string for the whole application.
     pub(super) node: &'static str,
     pub(super) time: Range<Micros>,
     pub(super) change: Change,
@@ -51,25 +53,25 @@ pub(super) enum Kind {
     Leak,
 }
 
-/// Something that somebody must be told of.
+/// A planted fault, which must lead to a notification.
 #[derive(Debug, Clone)]
 pub(super) struct Fault {
     pub(super) kind: Kind,
     pub(super) node: &'static str,
     pub(super) time: Range<Micros>,
-    /// The samples of its requests in a minute, at its beginning.
+    /// The samples per minute of the affected requests, at the beginning of the fault.
     pub(super) samples: f64,
-    /// False if the death of its node would look exactly like rows that are late.
+    /// False if the node's death would look exactly like late rows.
     pub(super) has_witness: bool,
 }
 
 pub(super) struct Story {
     pub(super) application: Application,
-    /// From the first row to the last.
+    /// The simulated time, from the first row to the last.
     pub(super) time: Range<Micros>,
     /// How far local time is ahead of UTC.
     zone: Micros,
-    /// For each day, how much busier it is than others, and how much later its work begins and ends.
+    /// For each day, a factor on the traffic, and the offsets by which work begins and ends.
     days: Vec<(f64, [Micros; 2])>,
     pub(super) events: Vec<Event>,
     pub(super) faults: Vec<Fault>,
@@ -84,7 +86,7 @@ impl Story {
         story
     }
 
-    /// The requests of a path in a minute, on average.
+    /// Returns the mean number of requests per minute on a path.
     pub(super) fn rate(&self, path: &Path, at: Micros) -> f64 {
         let local = at + self.zone;
         let (size, [opens, closes]) = self.days[(local / DAY - (self.time.start + self.zone) / DAY) as usize];
@@ -102,13 +104,13 @@ impl Story {
             }
     }
 
-    /// From a twelfth at night to 1 in the afternoon.
+    /// Returns the relative load, from a twelfth at night to 1 in the afternoon.
     pub(super) fn load(&self, at: Micros) -> f64 {
         let phase = ((at + self.zone - 3 * HOUR) % DAY) as f64 / DAY as f64;
         0.54 - 0.46 * (std::f64::consts::TAU * phase).cos()
     }
 
-    /// Adds about so many events a day.
+    /// Adds events at random times, `daily` a day on average.
     fn scatter(&mut self, chance: &mut Chance, node: &'static str, daily: f64, length: Range<Micros>, change: Change) {
         let days = (self.time.end - self.time.start) as f64 / DAY as f64;
         for _ in 0..chance.poisson(daily * days) as usize {
@@ -122,14 +124,14 @@ impl Story {
         hops.sort_by_key(|hop| hop.node);
         hops.dedup_by_key(|hop| hop.node);
         for &Hop { node, .. } in &hops {
-            // The warm-up after a deploy, waiting for more instances, and a few seconds of failures.
+            // Harmless noise: the warm-up after a deploy, a wait for more instances, and a few seconds of failures.
             self.scatter(chance, node, 0.5, 20 * SECOND..90 * SECOND, Change::Slow(5.0));
             self.scatter(chance, node, 1.0, 3 * MINUTE..10 * MINUTE, Change::Slow(1.7));
             self.scatter(chance, node, 0.7, 2 * SECOND..40 * SECOND, Change::Fails(1.0));
             match node {
                 // Failures that come in clumps.
                 "search" | "mobile" => self.scatter(chance, node, 60.0, SECOND..4 * SECOND, Change::Fails(1.0)),
-                // A crawler.
+                // A crawler causes many 404s.
                 "catalog" => self.scatter(chance, node, 2.0, 10 * MINUTE..40 * MINUTE, Change::CallsFail(0.4)),
                 "psp" => self.scatter(chance, node, 1.0, 5 * MINUTE..30 * MINUTE, Change::CallsFail(0.2)),
                 "smtp" => self.scatter(chance, node, 1.0, 10 * MINUTE..HOUR, Change::CallsWait),
@@ -161,7 +163,7 @@ impl Story {
         }
     }
 
-    /// The samples that a path has in a minute, on average.
+    /// Returns the mean number of stored samples per minute on a path.
     fn samples(&self, path: &Path, at: Micros) -> f64 {
         let mut kept = if let Telemetry::Statsd(rate) = self.application.telemetry { rate } else { 1.0 };
         for event in self.events.iter().filter(|event| event.time.contains(&at)) {
@@ -174,8 +176,9 @@ impl Story {
         kept * self.rate(path, at)
     }
 
-    /// A listener notices that no datagrams come, a scraper that its target is down, and a caller that its calls fail.
-    /// Idle callees tell only while some unrelated service shows that spans still arrive.
+    /// Returns true if other data would confirm a node's death. A listener notices that no datagrams come, a scraper
+    /// notices that its target is down, and a caller notices that its calls fail. Idle callees confirm the death only
+    /// while an unrelated service shows that spans still arrive.
     fn has_witness(&self, path: &Path, node: &str) -> bool {
         let has_callee = path.hops[1..].iter().any(|hop| hop.operation.is_some());
         let has_bystander = self.application.paths.iter().any(|other| other.hops[0].node != node);
@@ -184,8 +187,8 @@ impl Story {
             || (has_callee && has_bystander)
     }
 
-    /// Plants a fault in a random node, unless too few requests would meet it or another fault is near. Returns true if
-    /// it did.
+    /// Plants a fault in a random node, and returns true. Returns false instead if the fault would affect too few
+    /// requests, or lie close to another fault.
     pub(super) fn plant(&mut self, kind: Kind, within: Range<Micros>, chance: &mut Chance) -> bool {
         let path = chance.pick(&self.application.paths).clone();
         let hop = *chance.pick(&path.hops);
@@ -216,7 +219,8 @@ impl Story {
             Kind::SlowThenOutage => vec![(start..end, slow), (end - 20 * MINUTE..end, Change::Fails(1.0))],
             Kind::Leak => vec![(start..end, Change::Creeps(10.0))],
         };
-        // Half of the faults also happened exactly a week earlier. A death then could not be told from a weekly pause.
+        // Half of the faults also happened exactly a week earlier. Deaths are exempt, since a repeated death would look
+        // like a weekly pause.
         let is_second_time = !is_death && start - WEEK >= self.time.start && chance.next() < 0.5;
         for (time, change) in changes {
             if is_second_time {

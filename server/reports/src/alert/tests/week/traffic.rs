@@ -1,4 +1,4 @@
-//! The figures and traces of a story, as the queries would return them. Requests are drawn by the minute.
+//! Turns a story into figures and traces, as the real queries would return them. Requests are drawn a minute at a time.
 use super::applications::{Hop, Path, Rhythm, Telemetry};
 use super::chance::Chance;
 use super::story::{Change, Event, Story};
@@ -15,7 +15,8 @@ use std::ops::Range;
 const BUCKET: Micros = 10 * MINUTE;
 /// The share of each hop's requests that always fails.
 const BACKGROUND: f64 = 0.001;
-/// Points of the normal distribution, each with its share of the requests that the points before it leave.
+/// A coarse normal distribution. Each entry is a z-score, and its share of the requests that the earlier entries leave
+/// over.
 const POINTS: [(f64, f64); 6] = [(-1.3, 0.2), (-0.4, 0.375), (0.4, 0.58), (1.2, 0.71), (1.9, 0.83), (2.7, 1.0)];
 /// The bounds of a histogram's buckets, in ms.
 const BOUNDS: [f64; 12] = [0.0, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1e3, 2.5e3, 5e3, 1e4];
@@ -25,15 +26,15 @@ const TRACES_PER_PATH: usize = 8;
 /// What some figures count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
-    /// A service and its operation.
+    /// The request spans of a service and an operation.
     Spans(&'static str, &'static str),
     /// A service's timer or histogram.
     Metric(&'static str),
-    /// A caller and what it calls.
+    /// The calls from a caller to a callee.
     Calls(&'static str, &'static str),
 }
 
-/// How a node fares in some time.
+/// The combined effect of the events on one node during a time range.
 #[derive(Debug, Clone, Copy)]
 struct Condition {
     failing: f64,
@@ -72,12 +73,12 @@ impl Condition {
     }
 }
 
-/// The part of a time that an event covers.
+/// Returns the fraction of `time` that an event covers.
 fn covered(event: &Event, time: &Range<Micros>) -> f64 {
     (event.time.end.min(time.end) - event.time.start.max(time.start)).max(0) as f64 / (time.end - time.start) as f64
 }
 
-/// Some requests of one minute, which fared alike.
+/// A group of requests in one minute, with the same typical duration and the same outcome.
 #[derive(Debug, Clone, Copy)]
 struct Requests {
     count: f64,
@@ -89,9 +90,9 @@ struct Requests {
 struct Recording<'r> {
     path: &'r Path,
     at: Micros,
-    /// How many requests a sample stands for, as far as it says so.
+    /// The number of requests that a sample claims to stand for.
     weight: f64,
-    /// The time in which its first hop served requests.
+    /// The time in which the path's first hop served requests.
     busy: Range<Micros>,
 }
 
@@ -151,7 +152,8 @@ impl<'s> Traffic<'s> {
         self.serve(&recording, 0, count, &conditions, pace, chance);
     }
 
-    /// Records so many requests at a hop and below it. Returns what their caller sees: successes, then failures.
+    /// Records `count` requests at the hop `place` and at the hops below. Returns the successes and the failures, as
+    /// the caller sees them.
     fn serve(
         &mut self,
         recording: &Recording<'_>,
@@ -238,7 +240,7 @@ impl<'s> Traffic<'s> {
         self.minutes.entry(subject).or_default().insert(*at, figures);
     }
 
-    /// What has arrived by a time, to be judged from `judged_from` on.
+    /// Returns the figures that have arrived by `now`, for a judgement from `judged_from` on.
     pub(super) fn system(&self, judged_from: Micros, now: Micros) -> System {
         let read_from = (now - 2 * HOUR) / HOUR * HOUR;
         let observed = read_from.max(self.story.time.start)..now;
@@ -264,7 +266,8 @@ impl<'s> Traffic<'s> {
         system
     }
 
-    /// A service's spans come before its metric, as they do in the queries.
+    /// Adds one subject's figures to `system`. A service's spans must be added before its metric, as in the real
+    /// queries.
     fn add(&self, system: &mut System, subject: Subject, recent: Minutes, earlier: Minutes, arrived: Micros) {
         let named = |name: &str, minutes: Minutes| {
             let operation = Operation { environment: String::new(), name: name.to_owned() };
@@ -305,7 +308,7 @@ impl<'s> Traffic<'s> {
         self.callees.iter().position(|hop| hop.node == callee).unwrap()
     }
 
-    /// Some traces of a time. As in the queries, bad ones are well represented.
+    /// Returns some traces in `time`. Bad traces are over-represented, as in the real queries.
     pub(super) fn traces(&self, time: &Range<Micros>) -> Vec<Span> {
         let mut chance = Chance(time.start as u64);
         let mut spans = Vec::new();
@@ -319,7 +322,7 @@ impl<'s> Traffic<'s> {
         spans
     }
 
-    /// Adds the spans of some hops below a parent. Returns their duration, and whether they failed.
+    /// Adds the spans of `hops` below `parent`. Returns the total duration, and whether the request failed.
     fn trace(
         &self,
         hops: &[Hop],
@@ -372,7 +375,7 @@ fn peer(callee: &Hop) -> Peer {
     Peer { services: callee.operation.map(|_| name.clone()).into_iter().collect(), targets, name, ..Peer::default() }
 }
 
-/// The whole minutes of a time. A span arrives after its end, so a minute lacks its long requests for a while.
+/// Returns the whole minutes in `time`, without the requests that are still running. A span arrives only after its end.
 fn arrived_by(minutes: &Minutes, time: Range<Micros>) -> Minutes {
     let mut arrived =
         Minutes::from_iter(minutes.range(time.start..minute_of(time.end)).map(|(at, it)| (*at, it.clone())));
@@ -393,7 +396,7 @@ fn middle_of_bucket(ms: f64) -> f64 {
     BOUNDS.windows(2).find(|bounds| ms <= bounds[1]).map_or(2e4, |bounds| f64::midpoint(bounds[0], bounds[1]))
 }
 
-/// Adds up the minutes of each bucket, and their durations within a fifth of each other.
+/// Adds up the minutes into buckets, and merges the bins whose durations lie within about a fifth of each other.
 fn in_buckets(minutes: &Minutes) -> Minutes {
     let mut buckets = Minutes::new();
     for (at, figures) in minutes {
