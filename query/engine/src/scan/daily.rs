@@ -1,4 +1,6 @@
-//! The plan for a scan in which daily objects stand in for the objects of many hours.
+//! Plans a scan in which daily objects replace the objects of many hours.
+//!
+//! A daily object that replaces only some of a day's hours is filtered to these hours, so that no row is read twice.
 use crate::scan::objects::{Object, Reading, TimeBounds};
 use crate::scan::time_range::Times;
 use crate::scan::unpartitioned;
@@ -12,10 +14,10 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Plans the scan of objects as they are.
+/// Plans a plain scan of the given objects, without substitutes.
 type Scan<'s> = &'s dyn Fn(TableSchema, Vec<Object>, Reading) -> Result<Plan>;
 
-/// The plan that reads `objects` and `substitutes`.
+/// Returns the plan that reads `objects` and `substitutes`.
 ///
 /// # Errors
 /// If the projection names a column that the schema lacks.

@@ -1,7 +1,7 @@
-//! `TableProvider::scan` without `#[async_trait]`, for the sake of compile time.
+//! Implements `TableProvider::scan` without `#[async_trait]`, to reduce compile time.
 //!
-//! Proving that a future which holds an `Expr` is `Send` takes rustc several seconds. It reuses the proof only in
-//! functions without lifetime bounds, and `#[async_trait]` puts such bounds on every method.
+//! Proving that a future which holds an `Expr` is `Send` takes rustc several seconds. The compiler reuses the proof
+//! only in functions without lifetime bounds, and `#[async_trait]` puts such bounds on every method.
 use datafusion::error::Result;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
@@ -19,7 +19,7 @@ macro_rules! forward_scan {
             filters: &'filters [datafusion::logical_expr::Expr],
             limit: Option<usize>,
         ) -> $crate::scan::forward::PlanFuture<'future> {
-            // A nested function does not inherit the bounds.
+            // A nested function does not inherit the lifetime bounds, so rustc can reuse the `Send` proof here.
             fn boxed<'a>(
                 table: &'a $table,
                 state: &'a dyn datafusion::catalog::Session,

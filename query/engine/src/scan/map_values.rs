@@ -1,8 +1,8 @@
-//! Which rows of a row group can satisfy `attributes['key'] = 'value'`, without decoding its maps.
+//! Finds the rows of a row group that can satisfy `attributes['key'] = 'value'`, without decoding the maps.
 //!
-//! A value that is in a column is, byte for byte, in its dictionary page or in one of its plain pages. Searching those
-//! costs a small part of building the maps, needs nothing written beforehand, and has no false negatives. Anything that is
-//! not understood, be it a filter or an encoding, counts as a possible match.
+//! Every value of a column appears, byte for byte, in the column's dictionary page or in a plain data page. Searching
+//! these pages costs much less than building the maps, needs no index, and has no false negatives. A filter or an
+//! encoding that is not understood counts as a possible match.
 //!
 //! DataFusion uses neither statistics nor Bloom filters of nested columns, and a Bloom filter would cost a hash per
 //! attribute at intake.
@@ -21,24 +21,25 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A value that is in more pages than this is taken to be in all, so that they are not decompressed twice.
+/// If a value is in more pages than this, the search stops and keeps all rows. Otherwise many pages would be
+/// decompressed twice, once here and once for decoding.
 const PAGES_MAX: usize = 3;
 
-/// A data page, by the position of its leaf column in the row group and its own among that column's data pages.
+/// Identifies a data page by the index of the leaf column in the row group, and by the page's index in that column.
 struct PageNumber {
     leaf: usize,
     page: usize,
 }
 
-/// Where a data page is.
+/// The rows and bytes that a data page covers.
 pub(crate) struct PageExtent {
-    /// Its rows, counted from the start of its row group.
+    /// The page's rows, counted from the start of the row group.
     pub(crate) rows: Range<usize>,
-    /// Its bytes in the object.
+    /// The page's byte range in the object.
     pub(crate) bytes: Range<u64>,
 }
 
-/// The rows of a row group that may have what the clauses require.
+/// Returns a bit for each row of a row group, which is set if the row may satisfy all `clauses`.
 pub(crate) async fn rows_with(
     clauses: &[Clause],
     footer: &ParquetMetaData,
@@ -64,7 +65,7 @@ pub(crate) async fn rows_with(
     Ok(rows)
 }
 
-/// The data pages that may have any of the terms; `None` for all.
+/// Returns the data pages that may contain any of the terms, or `None` if no page can be ruled out.
 async fn pages_with(
     terms: &[Term],
     group: &RowGroupMetaData,
@@ -76,7 +77,7 @@ async fn pages_with(
     let chunks = group.columns().iter().enumerate().filter(|(_, chunk)| terms.iter().any(|term| term.is_of(chunk)));
     let chunks = chunks.collect::<Vec<_>>();
     let mut found = Vec::new();
-    // Dictionaries first: they are small, and a frequent value is in them.
+    // Search the dictionaries first: they are small, and finding a frequent value there ends the search early.
     for part in 0..2 {
         let (chunks, ranges): (Vec<(usize, &ColumnChunkMetaData)>, Vec<_>) =
             chunks.iter().map(|it| (*it, parts(it.1)[part].clone())).filter(|(_, at)| !at.is_empty()).unzip();
@@ -102,15 +103,14 @@ async fn pages_with(
     Ok(Some(found))
 }
 
-/// The bytes of a chunk's dictionary page, and those of its data pages.
+/// Returns the byte range of a chunk's dictionary page, and the byte range of the chunk's data pages.
 pub(crate) fn dictionary_and_data(chunk: &ColumnChunkMetaData) -> [Range<u64>; 2] {
     let (start, length) = chunk.byte_range();
     let data = chunk.data_page_offset().unsigned_abs();
     [start..data, data..start.saturating_add(length)]
 }
 
-/// The bytes of a chunk's dictionary page and of its data pages. The latter are left out if they only refer to the
-/// dictionary.
+/// Like [`dictionary_and_data`], but the second range is empty if the data pages only refer to the dictionary.
 fn parts(chunk: &ColumnChunkMetaData) -> [Range<u64>; 2] {
     let [dictionary, data] = dictionary_and_data(chunk);
     let is_all_coded = chunk.page_encoding_stats_mask().is_some_and(|mask| mask.is_only(Encoding::RLE_DICTIONARY));
@@ -118,7 +118,7 @@ fn parts(chunk: &ColumnChunkMetaData) -> [Range<u64>; 2] {
     [dictionary, data]
 }
 
-/// Where each data page of a chunk is; `None` without a sound page index.
+/// Returns the extent of each data page of a chunk, or `None` if the page index is missing or inconsistent.
 pub(crate) fn page_rows(footer: &ParquetMetaData, group: usize, leaf: usize) -> Option<Vec<PageExtent>> {
     let pages = footer.offset_index()?.get(group)?.get(leaf)?.page_locations();
     let ends = pages.iter().skip(1).map(|page| page.first_row_index).chain([footer.row_group(group).num_rows()]);
@@ -131,7 +131,7 @@ pub(crate) fn page_rows(footer: &ParquetMetaData, group: usize, leaf: usize) -> 
     (pages.first()?.first_row_index == 0).then(|| pages.iter().zip(ends).map(of_page).collect())?
 }
 
-/// Decompresses consecutive pages of a chunk.
+/// Returns a reader that decompresses the pages in `bytes`, which are consecutive pages of `chunk`.
 pub(crate) fn pages(chunk: &ColumnChunkMetaData, bytes: Bytes) -> Result<SerializedPageReader<Bytes>> {
     let from_zero = chunk.clone().into_builder().set_dictionary_page_offset(None).set_data_page_offset(0);
     let chunk = from_zero.set_total_compressed_size(bytes.len() as i64).build()?;
@@ -148,7 +148,7 @@ impl Term {
     fn may_be_in(&self, page: &Page) -> bool {
         let value = self.map_value.as_deref().unwrap_or_default().as_bytes();
         match page.encoding() {
-            // With its length in front, `200` is not found in `1200`.
+            // Plain values have a length prefix. Searching with the prefix keeps `200` from matching `1200`.
             Encoding::PLAIN => {
                 memmem::find(page.buffer(), &[&(value.len() as u32).to_le_bytes(), value].concat()).is_some()
             }

@@ -1,20 +1,20 @@
-//! From a table name to rows: which hot rows and stored objects a query reads, and the plan that reads each row once.
+//! Turns a table name into rows: chooses the hot rows and stored objects that a query reads, and plans the scan.
 //!
 //! # The idea
 //!
 //! A table's rows are in three places. *Hot* rows are not stored yet, and are held by this listener ([`hot`]) or by
-//! another ([`peers`]). All others are in the warehouse's Parquet [`objects`]. A scan is the union of the three, which
-//! [`table`] plans. It is fast because each source uses the query's filters to skip rows as early as it can. The
-//! filters are turned into [`predicate`]s once, and each source takes from those what it understands.
+//! another ([`peers`]). All other rows are in the warehouse's Parquet [`objects`]. A scan is the union of the three
+//! sources, which [`table`] plans. Each source uses the query's filters to skip rows as early as possible. The filters
+//! are turned into [`predicate`]s once, and each source uses the predicates that it understands.
 //!
 //! # Invariants
 //!
-//! - **Each row is read once.** A query takes its [`snapshot`] of the hot rows first, and lists the store second. A
-//!   segment that is stored in between is in both, so its objects are hidden.
+//! - **Each row is read once.** A query takes a [`snapshot`] of the hot rows first, and lists the store second. A
+//!   segment that is stored in between appears in both, so the query ignores that segment's objects.
 //! - **Skipping never changes a result.** A source may return rows that fail a filter, because DataFusion applies the
-//!   filter again. It may never drop a row that passes. So what is not understood, such as an operator, an encoding or
-//!   a damaged index, rules out nothing. Only a plain [`time_range`] is applied by the scan alone, and exactly.
-//! - **No gap goes unseen.** If an object or a peer cannot be read, the query fails or its result is marked as partial.
+//!   filter again. A source must never drop a row that passes. So an unknown operator, an unknown encoding or a damaged
+//!   index rules out nothing. Only a plain [`time_range`] is applied by the scan alone, and exactly.
+//! - **No gap goes unseen.** If an object or a peer cannot be read, the query fails or the result is marked as partial.
 //!
 //! # An example
 //!
@@ -24,26 +24,28 @@
 //! ```
 //!
 //! 1. The three filters become three predicates: two comparisons and a `like`.
-//! 2. The time chooses the [`partition`]s to list. Rows from 11:00 on all pass it, so their times are not even read.
-//! 3. Listeners are sent all three as a pushdown, and reply with only the hot rows that may match.
+//! 2. The time filter chooses the [`partition`]s to list. All rows from 11:00 on pass that filter, so the time column
+//!    of these rows is not even read.
+//! 3. Listeners are sent all three predicates as a pushdown, and reply with only the hot rows that may match.
 //! 4. In each row group of an object, the search index names the blocks of rows that have the entry `app=shop`.
-//! 5. For those blocks, the other conditions are tested on dictionaries: `refused` is looked for in the few distinct
-//!    shapes of the lines, such as `payment 0 refused`, instead of in every line.
+//! 5. For these blocks, the other conditions are tested on dictionaries. `refused` is looked for in the few distinct
+//!    *shapes* of the lines, such as `payment 0 refused`, instead of in every line.
 //! 6. Only the `payload` of the remaining rows is decoded.
 //!
 //! # Adding an operator
 //!
-//! An operator that DataFusion knows already gives right results. To let scans skip rows by it:
+//! An operator that DataFusion knows already gives correct results. To let scans use the operator to skip rows:
 //!
-//! 1. Add a variant to [`predicate::Op`], and recognise it in `Predicate::of_test`. No other code has to take
+//! 1. Add a variant to [`predicate::Op`], and recognise the operator in `Predicate::of_test`. No other code has to take
 //!    DataFusion's expression apart.
-//! 2. Say what it means in `test` of `predicate/hot.rs`, to which the compiler will lead you. `None` is always right.
-//! 3. If it implies that a row contains some value or substring, return that from `terms` in `predicate/terms.rs`, and
-//!    indexes will be searched for it.
-//! 4. If the filter language can express it, add it to `predicate/filter_text.rs`, for peers that know no pushdown.
-//!    They are older, so use only the syntax that they have.
-//! 5. If it searches long texts, add it to `Input::of_text` in `objects/search/condition.rs`. On labels and on the
-//!    entries of maps, any operator is tested on dictionaries already.
+//! 2. Handle the variant in `test` of `predicate/hot.rs`, to which the compiler will lead you. `None` is always
+//!    correct.
+//! 3. If the operator implies that a row contains some value or substring, return that from `terms` in
+//!    `predicate/terms.rs`, so that indexes are searched.
+//! 4. If the filter language can express the operator, add a translation to `predicate/filter_text.rs`, for peers that
+//!    do not support pushdowns. Such peers run older releases, so use only the syntax of these releases.
+//! 5. If the operator searches long texts, add a case to `Input::of_text` in `objects/search/condition.rs`. On labels
+//!    and on map entries, any operator is tested on dictionaries already.
 pub(crate) mod counts;
 pub(crate) mod daily;
 pub(crate) mod footers;

@@ -1,4 +1,12 @@
 //! Partition pruning: checks filters against paths to find the days and hours that can hold matching rows.
+//!
+//! ```text
+//! timestamp >= '2026-01-02T22:30:00Z'
+//!
+//! dt=2026-01-01/           skipped
+//! dt=2026-01-02/hour=21/   skipped
+//! dt=2026-01-02/hour=22/   kept
+//! ```
 use crate::scan::time_range::{Times, is_exact};
 use arrow::array::{ArrayRef, BooleanArray, Int32Array, StringArray, StringBuilder, TimestampMicrosecondArray};
 use arrow::datatypes::SchemaRef;
@@ -16,7 +24,7 @@ use std::sync::Arc;
 /// The range of valid hours: 1970 to 9999.
 const ALL: Hours = Hours { first: Hour(0), last: Hour(70_389_527) };
 
-/// The first hour that 64 bits of nanoseconds do not reach the end of, in 2262.
+/// The hour, in 2262, in which a 64-bit count of nanoseconds overflows.
 const END_OF_NANOSECONDS: Hour = Hour(i64::MAX / 1_000 / HOUR);
 
 /// The column by which objects are partitioned.
@@ -42,7 +50,7 @@ impl Hours {
         partition.hour().map_or(ALL, Hours::of_object)
     }
 
-    /// Each of them.
+    /// Returns each hour of the range, in order.
     pub(crate) fn iter(self) -> impl Iterator<Item = Hour> {
         (self.first.0..=self.last.0).map(Hour)
     }
@@ -54,29 +62,29 @@ impl Hours {
         firsts.map(move |first| Hours { first: Hour(first), last: Hour((first + step - 1).min(self.last.0)) })
     }
 
-    /// The hour of this day that a folder such as `hour=03` covers; `None` for any other name.
+    /// Returns the hour of this day that a folder such as `hour=03` covers, or `None` for any other name.
     pub(crate) fn of_folder_in(self, name: &str) -> Option<Hours> {
         let of_day = name.strip_prefix("hour=").filter(|digits| digits.len() == 2)?.parse::<i64>().ok()?;
         let hour = Hour(self.first.0 + of_day);
         (self.first.0..=self.last.0).contains(&hour.0).then(|| Hours::of_object(hour))
     }
 
-    /// The whole day that a folder such as `dt=2026-01-02` covers; `None` for any other name.
+    /// Returns the day that a folder such as `dt=2026-01-02` covers, or `None` for any other name.
     pub(crate) fn of_folder(name: &str) -> Option<Hours> {
         let first = Hour::from_date(name.strip_prefix("dt=")?)?;
         Some(Hours { first, last: Hour(first.0 + 23) })
     }
 }
 
-/// As an extension of the session, restricts scans to some stored hours; `None` is an open end. The rows that belong to
-/// no stored hour, which are the hot and the unpartitioned ones, are in the newest window.
+/// A session extension that restricts scans to a range of stored hours. `None` is an open end. Hot rows and
+/// unpartitioned rows belong to no stored hour, and are read with the newest window, where `before` is `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct HourWindow {
     pub(crate) from: Option<Hour>,
     pub(crate) before: Option<Hour>,
 }
 
-/// As an extension of the session beside a [`HourWindow`], how many of the newest rows are wanted.
+/// A session extension that accompanies a [`HourWindow`], and says how many of the newest rows the query wants.
 pub(crate) struct WantedRows(pub(crate) usize);
 
 impl HourWindow {
@@ -85,21 +93,22 @@ impl HourWindow {
     }
 }
 
-/// The hours that a scan's filters and window leave. Without either, everything is kept.
+/// Decides which hours a scan reads, from the scan's filters and window. Without either, all hours are kept.
 pub(crate) struct Pruning {
     predicate: Option<PruningPredicate>,
     window: Option<HourWindow>,
     /// No hour outside this range is kept.
     range: Option<Hours>,
-    /// The objects of these hours are not listed. Their rows in the unknown partition still count.
+    /// Hours whose objects are not listed. Rows from these hours that are in the unknown partition are still read.
     left_out: BTreeSet<Hour>,
 }
 
 impl Pruning {
-    /// `filters` refer to `schema`, which includes the partition columns. An unsupported filter prunes nothing; it is
-    /// applied to the rows later anyway.
+    /// `filters` refer to `schema`, which includes the partition columns. An unsupported filter prunes nothing, which
+    /// is safe because DataFusion applies the filter to the rows later.
     pub(crate) fn new(state: &dyn datafusion::catalog::Session, schema: &SchemaRef, filters: &[Expr]) -> Pruning {
-        // A predicate takes longer to build and to apply than a search among recent rows, so it has only what needs one.
+        // Building and applying a `PruningPredicate` takes longer than a search among recent rows, so plain time ranges
+        // are handled without one.
         let (ranges, others): (Vec<Expr>, Vec<Expr>) =
             filters.iter().filter(|filter| may_prune(filter)).cloned().partition(|filter| is_exact(TIME, filter));
         let range = Times::of(TIME, &ranges).range().and_then(|range| Pruning::between(range).range);
@@ -117,7 +126,7 @@ impl Pruning {
         }
     }
 
-    /// Keeps the hours from the first µs to the last.
+    /// Keeps the hours that overlap an inclusive range of times in µs.
     pub(crate) fn between((first, last): (i64, i64)) -> Pruning {
         let range = Some(Hours { first: Hour::of(first), last: Hour::of(last) });
         Pruning { predicate: None, window: None, range, left_out: BTreeSet::new() }
@@ -133,7 +142,7 @@ impl Pruning {
         Pruning { left_out, ..self }
     }
 
-    /// True if the scan is one of several that go through the table from its newest rows on.
+    /// Returns true if the scan is one of a series that goes through the table window by window, newest first.
     pub(crate) fn has_window(&self) -> bool {
         self.window.is_some()
     }
@@ -143,7 +152,7 @@ impl Pruning {
         self.window.is_none_or(|window| window.before.is_none())
     }
 
-    /// The hours that survive pruning, if there are at most `hours_max`.
+    /// Returns the hours that survive pruning, or `None` if there may be more than `hours_max`.
     pub(crate) fn few_hours(&self, hours_max: usize) -> Result<Option<Vec<Hour>>> {
         let mut ranges = vec![ALL];
         while ranges.len() <= hours_max {
@@ -155,7 +164,7 @@ impl Pruning {
         Ok(None)
     }
 
-    /// The items whose hours may hold matching rows, in order.
+    /// Returns the items whose hours may hold matching rows, in the original order.
     pub(crate) fn keep<T>(&self, mut items: Vec<T>, hours: impl Fn(&T) -> Hours) -> Result<Vec<T>> {
         items.retain(|item| self.window.is_none_or(|window| window.overlaps(hours(item))));
         items.retain(|item| self.range.is_none_or(|it| it.first <= hours(item).last && hours(item).first <= it.last));
@@ -165,8 +174,10 @@ impl Pruning {
     }
 }
 
-/// For each range, whether it may hold matching rows. A predicate can fail for a bound that no row has, as a cast to a time
-/// zone does after 2261. That must not fail the query, so what cannot be judged is kept.
+/// Returns, for each range, whether the range may hold matching rows.
+///
+/// A predicate can fail for a bound that no row has, as a cast to a time zone does after 2261. That must not fail the
+/// query, so a range that cannot be judged is kept.
 fn may_match(predicate: &PruningPredicate, ranges: &[Hours]) -> Vec<bool> {
     let prune = |ranges: Vec<Hours>| predicate.prune(&Statistics(ranges)).ok();
     let without_far_future = || {
@@ -177,14 +188,14 @@ fn may_match(predicate: &PruningPredicate, ranges: &[Hours]) -> Vec<bool> {
     prune(ranges.to_vec()).or_else(without_far_future).unwrap_or_else(|| vec![true; ranges.len()])
 }
 
-/// False for a filter on other columns than those that [`Statistics`] has bounds for.
+/// Returns false for a filter that reads only columns for which [`Statistics`] has no bounds.
 fn may_prune(filter: &Expr) -> bool {
     let columns = filter.column_refs();
     columns.is_empty() || columns.iter().any(|column| matches!(column.name.as_str(), TIME | "dt" | "hour"))
 }
 
-/// The partition column `dt` for rows with these times, in µs, if no path gives it. Neighbouring rows are mostly of one
-/// day, whose date is then formatted only once.
+/// Computes the partition column `dt` from times in µs, for rows whose path does not give the date. Neighbouring rows
+/// are mostly from the same day, so the last formatted date is reused.
 pub(crate) fn dates(times: &[i64]) -> ArrayRef {
     let mut dates = StringBuilder::new();
     let mut day = i64::MIN;
@@ -203,7 +214,8 @@ pub(crate) fn dates(times: &[i64]) -> ArrayRef {
 struct Statistics(Vec<Hours>);
 
 impl Statistics {
-    /// One end of each range's values in a column. `whole` is the bound for `hour` if the range crosses midnight.
+    /// Returns the lower or upper bound of `column` for each range. `end` picks the first or last hour, and `extra` µs
+    /// are added to that hour's start. `whole` is the bound for `hour` if the range crosses midnight.
     fn bound(&self, column: &Column, end: impl Fn(&Hours) -> Hour, extra: i64, whole: i32) -> Option<ArrayRef> {
         let hours = self.0.iter().map(&end);
         let of_day = |hours: &Hours| match hours.first.days() == hours.last.days() {
@@ -243,7 +255,7 @@ impl PruningStatistics for Statistics {
         None
     }
 
-    /// Called for long `IN` lists.
+    /// DataFusion calls this method to prune by long `IN` lists.
     fn contained(&self, column: &Column, values: &HashSet<ScalarValue>) -> Option<BooleanArray> {
         let value_of = |hours: &Hours| match column.name.as_str() {
             "dt" if hours.first.days() == hours.last.days() => Some(ScalarValue::from(hours.first.date())),

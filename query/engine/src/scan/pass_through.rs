@@ -1,4 +1,4 @@
-//! A plan node that forwards its input's batches through an adapter.
+//! A general-purpose plan node that passes its input's batches through a function.
 use arrow::datatypes::SchemaRef;
 use datafusion::common::Statistics;
 use datafusion::common::stats::Precision;
@@ -12,8 +12,8 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use std::fmt;
 use std::sync::Arc;
 
-/// The function that a node applies to its input, once for each partition that is executed. It keeps schema and order,
-/// unless the node is reshaping.
+/// The function that a node applies to the input stream of each partition. The function must preserve schema and order,
+/// unless the node was made by `reshaping` or `replacing`.
 pub(crate) type Through =
     Arc<dyn Fn(SendableRecordBatchStream, &TaskContext) -> SendableRecordBatchStream + Send + Sync>;
 
@@ -21,25 +21,26 @@ pub(crate) struct PassThrough {
     name: &'static str,
     input: Arc<dyn ExecutionPlan>,
     through: Through,
-    /// The properties of its output, if they differ from those of its input.
+    /// The properties of the output, if they differ from the input's.
     reshaped: Option<Arc<PlanProperties>>,
-    /// The rows of all its partitions, for its statistics.
+    /// The number of rows in all partitions together, which the node reports as a statistic.
     rows: Precision<usize>,
 }
 
 impl PassThrough {
-    /// Wraps `input` in a node that `explain` shows under this name.
+    /// Wraps `input` in a node that applies `through`, and that `explain` shows as `name`.
     pub(crate) fn over(name: &'static str, input: Arc<dyn ExecutionPlan>, through: Through) -> Arc<dyn ExecutionPlan> {
         Arc::new(PassThrough { name, input, through, reshaped: None, rows: Precision::Absent })
     }
 
-    /// Wraps `input` in a node that does nothing but report that there are about this many rows.
+    /// Wraps `input` in a node that only reports an estimate of `rows` rows.
     pub(crate) fn estimating(name: &'static str, input: Arc<dyn ExecutionPlan>, rows: usize) -> Arc<dyn ExecutionPlan> {
         let through: Through = Arc::new(|rows, _| rows);
         Arc::new(PassThrough { name, input, through, reshaped: None, rows: Precision::Inexact(rows) })
     }
 
-    /// Takes the place of a node with one input, in a plan that is optimised already. It must return the same rows.
+    /// Replaces `node`, which must have one input, in a plan that is already optimised. `through` must return the same
+    /// rows as `node` would.
     pub(crate) fn replacing(
         name: &'static str,
         node: &Arc<dyn ExecutionPlan>,
@@ -50,7 +51,8 @@ impl PassThrough {
         Arc::new(PassThrough { name, input, through, reshaped, rows: Precision::Absent })
     }
 
-    /// Wraps `input` in a node whose function makes other rows of it, with this schema and in no particular order.
+    /// Wraps `input` in a node whose function produces different rows, with the given `schema` and in no particular
+    /// order.
     pub(crate) fn reshaping(
         name: &'static str,
         input: Arc<dyn ExecutionPlan>,

@@ -1,9 +1,12 @@
-//! Tables as seen by a reader restricted to some loggers.
+//! Filters a table for a user who may see only some loggers.
 //!
-//! Rows are filtered in a node of the plan that lets nothing through: no statistics (which would say how many rows
-//! others have, and between which values), no limit, and none of the user's conditions, which may fail or take long on a
-//! row of somebody else. Only comparisons of times, trace ids and the series of samples with constants choose below it
-//! what is read: they cannot fail. The listener is also told whose rows are wanted, which depends on no query.
+//! The filtering plan node is a barrier for the optimiser. Statistics do not pass, because they would reveal the number
+//! of other users' rows and the bounds of the values. Limits do not pass, and neither do the user's conditions, which
+//! could reveal a hidden row by failing or by taking long.
+//!
+//! The exceptions are comparisons of times, trace ids and series columns with constants. These cannot fail, and may
+//! choose what is read below the barrier. The listener is also told which loggers are visible, which does not depend on
+//! the query.
 use crate::permissions::{Permissions, columns_of};
 use crate::scan::forward::forward_scan;
 use crate::scan::pass_through::PassThrough;
@@ -39,7 +42,8 @@ pub(crate) struct Filtered {
 }
 
 impl Filtered {
-    /// The table as these permissions allow; `None` if they allow no access.
+    /// Wraps `inner` so that only permitted rows are visible. Returns `inner` itself for an unrestricted user, and
+    /// `None` if a restricted user may not read the table at all.
     pub(crate) fn of(
         table: Table,
         inner: Arc<dyn TableProvider>,
@@ -128,8 +132,8 @@ fn filter(rows: SendableRecordBatchStream, table: Table, permissions: Arc<Permis
     Box::pin(RecordBatchStreamAdapter::new(schema, rows))
 }
 
-/// A condition that holds for at least the rows that a restricted reader may see, so that the others can stay in the
-/// listener. `None` for `metrics`, whose owners no simple condition describes.
+/// Returns a condition that holds for at least the rows that a restricted user may see, so that the listener need not
+/// send other rows. Returns `None` for `metrics`, because no simple condition describes who owns a metric.
 pub(crate) fn may_be_visible(table: Table, permissions: &Permissions) -> Option<Expr> {
     let loggers = permissions.loggers()?;
     let Owner::Column(owner) = table.definition().owner? else { return None };
@@ -147,21 +151,22 @@ pub(crate) fn may_be_visible(table: Table, permissions: &Permissions) -> Option<
     Some(by_rules.fold(by_owner.or(by_field), Expr::or))
 }
 
-/// True for a condition that may choose what is read. Without trace ids among them, opening a trace would read all spans.
+/// Returns true for a condition that is safe to apply below the permission filter. Conditions on trace ids must be
+/// allowed, or opening a trace would read all spans.
 fn is_harmless(table: Table, filter: &Expr) -> bool {
     let predicate = Predicate::of(filter);
     is_of_times(table, &predicate) || trace_index::is_only_ids(&predicate) || is_of_series(table, &predicate)
 }
 
-/// True for a comparison of constants with the sort columns of a table of series. Without those, each PromQL selector
-/// would read all samples.
+/// Returns true for a comparison of constants with the sort columns of a table of series. Without such comparisons,
+/// each PromQL selector would read all samples.
 fn is_of_series(table: Table, predicate: &Predicate) -> bool {
     let definition = table.definition();
     definition.series().is_some() && predicate.only_compares(&|column| definition.order.contains(&column))
 }
 
-/// True for a comparison of a row's time or partition with constants: it reveals nothing about a row but its time, and
-/// never fails.
+/// Returns true for a comparison of the time or a partition column with constants. Such a comparison never fails, and
+/// depends on nothing but a row's time.
 pub(crate) fn is_of_times(table: Table, predicate: &Predicate) -> bool {
     let is_partition = |column: &str| PARTITION_COLUMNS.iter().any(|(name, _)| *name == column);
     predicate.only_compares(&|column| column == table.definition().time || is_partition(column))

@@ -1,7 +1,8 @@
-//! `metrics` in the columns of a rollup: stored rollups where they exist, and a row of its own for every other row.
+//! Presents `metrics` with the columns of a rollup. Stored rollups are read where they exist, and every other row of
+//! `metrics` is converted into a rollup of one row.
 //!
-//! **Invariant.** It covers exactly the rows that the same query sees in `metrics`. A rollup is only ever read in place
-//! of its merged object, and only if the time range holds that object's whole hour.
+//! **Invariant.** The table covers exactly the rows that the same query sees in `metrics`. A rollup is read only in
+//! place of the merged object that it summarises, and only if the time range includes that object's whole hour.
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;
@@ -26,7 +27,7 @@ use metlog_model::table::Table;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The table as one query sees it. Filters may refer only to the time and to the columns that identify a series.
+/// The rollup table for one query. Filters may refer only to the time and to the columns that identify a series.
 #[derive(Debug)]
 pub(crate) struct Rollups {
     resolution: Resolution,
@@ -90,7 +91,7 @@ impl Rollups {
     }
 }
 
-/// The plan that gives each row these columns of a rollup.
+/// Returns a plan that converts each of `rows` into a rollup of one row, with the columns `names`.
 async fn unrolled(
     state: &dyn Session,
     rows: &FactTable,

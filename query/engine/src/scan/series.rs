@@ -1,7 +1,7 @@
-//! The rows of some series, read without SQL. A chart makes many small scans, and planning each as a query takes several
-//! times as long as reading it.
+//! Reads the rows of chosen time series without SQL. A chart makes many small scans, and planning each scan as a query
+//! would take several times as long as reading the rows.
 //!
-//! The snapshot, the objects and the permissions are those of [`super::table`].
+//! A series scan uses the same snapshot, objects and permissions as [`super::table`].
 use crate::permissions::{Permissions, columns_of};
 use crate::scan::hot;
 use crate::scan::objects::series::{SeriesFilter, as_dictionary};
@@ -26,22 +26,22 @@ use std::sync::Arc;
 /// What to read from `samples` or `metrics`.
 #[derive(Debug, Clone)]
 pub struct SeriesScan {
-    /// The table.
+    /// The table to read, which is `samples` or `metrics`.
     pub table: Table,
-    /// The rows have these columns and their time, and may have others.
+    /// The wanted columns. The result also has the time column, and may have other columns.
     pub columns: Vec<&'static str>,
-    /// The one of `columns`, if any, that comes as a dictionary with 32-bit keys.
+    /// A column in `columns` that is to be returned as a dictionary with 32-bit keys.
     pub dictionary: Option<&'static str>,
-    /// The first and last µs.
+    /// The inclusive time range, in µs since 1970.
     pub times: (i64, i64),
     /// The conditions that every row must meet.
     pub conditions: Vec<TextCondition>,
-    /// False if one row for each series and hour is enough.
+    /// False if one row per series and hour is enough, which allows reading summaries instead of whole objects.
     pub needs_all_rows: bool,
 }
 
 impl SeriesScan {
-    /// The table's columns, with the types that the scan returns.
+    /// Returns the table's columns, with the types that the scan returns.
     fn schema(&self) -> SchemaRef {
         let schema = self.table.schema();
         let fields = schema.fields().iter().map(|field| match Some(field.name().as_str()) == self.dictionary {
@@ -51,7 +51,7 @@ impl SeriesScan {
         Arc::new(Schema::new(fields.collect::<Vec<_>>()))
     }
 
-    /// The rows that the reader may see, in no particular order.
+    /// Streams the matching rows that the user may see, in no particular order.
     pub(crate) async fn rows(
         &self,
         state: &dyn Session,

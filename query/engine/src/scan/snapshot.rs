@@ -1,4 +1,7 @@
-//! A query's snapshot: the table names, each resolving to the same rows wherever the query uses it.
+//! Resolves a query's table names against one snapshot, so that a table has the same rows wherever the query uses it.
+//!
+//! The snapshot is taken lazily, when the first table is scanned: first the hot rows of this listener and of the peers,
+//! and then the listings of the warehouse.
 use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::hot::plan::HotView;
@@ -33,22 +36,23 @@ use tokio::sync::OnceCell;
 pub(crate) const CATALOG: &str = "metlog";
 /// The schema's name in `information_schema`.
 pub(crate) const SCHEMA: &str = "public";
-/// What Graphite's names are looked up in: see [`FactTable::of_series`]. It is not listed among the tables.
+/// The name of the table in which Graphite's series names are looked up; see [`FactTable::of_series`]. The table is not
+/// shown in lists of tables.
 pub const SERIES: &str = "metric_series";
-/// The names of such tables of series, which are not listed either, each with the table that it reads.
+/// The hidden tables of series, each with the table that it reads.
 const SERIES_OF: [(&str, &str); 2] = [(SERIES, "metrics"), ("sample_series", "samples")];
 
-/// Where all tables of a query get their rows, at the point in time at which the first of them is scanned.
+/// The sources from which all tables of a query get their rows, as of the time when the first table is scanned.
 pub(crate) struct Sources {
     store: Arc<QueryStore>,
     listener: Option<Arc<dyn Source>>,
     peers: Option<Arc<dyn Peers>>,
     permissions: Arc<Permissions>,
-    /// See [`Progress::new`].
+    /// Identifies the view that the query shares with other queries of a round; see [`Progress::new`].
     view_number: Option<u64>,
-    /// No scan wants rows from after this time.
+    /// The latest time, in µs, for which any scan wants rows.
     latest: OnceLock<i64>,
-    /// No scan wants other keys of `fields`.
+    /// The keys of `fields` that the query reads. Unset if the query may need all keys.
     keys: OnceLock<BTreeSet<String>>,
     taken: OnceCell<Taken>,
 }
@@ -80,10 +84,10 @@ impl Sources {
         })
     }
 
-    /// Leaves out the peers that hold only rows which no scan of these optimised plans wants, and such fields of all
-    /// hot rows.
+    /// Narrows the snapshot to what the optimised `plans` need. Peers whose rows are all too new are not contacted, and
+    /// unused keys of `fields` are not fetched with hot rows.
     pub(crate) fn narrow_to(&self, plans: &[LogicalPlan], state: &dyn Session) -> Result<()> {
-        // Permissions read fields that the plan does not name.
+        // A restricted user's permission filter reads fields that the plan does not name, and so needs all keys.
         let keys: Option<Vec<BTreeSet<String>>> = plans.iter().map(keys::of_plan).collect();
         if let Some(keys) = keys.filter(|_| !self.permissions.is_restricted()) {
             let _ = self.keys.set(keys.into_iter().flatten().collect());
@@ -95,29 +99,29 @@ impl Sources {
         Ok(())
     }
 
-    /// Leaves out the peers that hold only rows from after this time, in µs.
+    /// Skips the peers whose rows are all newer than `latest`, in µs.
     pub(crate) fn end_at(&self, latest: i64) {
         let _ = self.latest.set(latest);
     }
 
-    /// The hot rows, and the warehouse without them and those of peers. The warehouse must not be listed before the hot
-    /// rows are taken.
+    /// Returns this listener's hot rows, and a view of the warehouse that hides objects whose rows are hot here or in a
+    /// peer. The first call takes the snapshot, which ensures that the warehouse is listed only afterwards.
     pub(crate) async fn get(&self) -> Result<(Option<&Arc<HotView>>, &Warehouse)> {
         let taken = self.taken.get_or_try_init(|| self.take()).await?;
         Ok((taken.hot.as_ref(), &taken.warehouse))
     }
 
-    /// The hot rows of other listeners.
+    /// Returns the view of other listeners' hot rows, taking the snapshot if necessary.
     pub(crate) async fn peers(&self) -> Result<Option<&Arc<PeerView>>> {
         Ok(self.taken.get_or_try_init(|| self.take()).await?.peers.as_ref())
     }
 
-    /// A table as the reader may see it, if at all.
+    /// Returns `table` filtered by the user's permissions, or `None` if the user may not read the table.
     pub(crate) fn table(self: &Arc<Self>, table: Table) -> Option<Arc<dyn TableProvider>> {
         Filtered::of(table, Arc::new(FactTable::new(table, Arc::clone(self))), &self.permissions)
     }
 
-    /// The only keys of `fields` that the query reads.
+    /// Returns the keys of `fields` that the query reads, or `None` if the query may need all keys.
     pub(crate) fn keys(&self) -> Option<&BTreeSet<String>> {
         self.keys.get()
     }
@@ -167,12 +171,12 @@ impl Snapshot {
     fn names(&self) -> impl Iterator<Item = &'static str> {
         let has_peers = self.sources.peers.is_some();
         let senders = (has_peers || self.sources.listener.is_some()).then_some(SENDERS);
-        // A ledger counts the messages of all loggers.
+        // `listeners` counts the messages of all loggers, so a restricted user may not see that table.
         let listeners = (has_peers && !self.permissions.is_restricted()).then_some(LISTENERS);
         self.tables.iter().map(|(table, _)| *table).chain(senders).chain(listeners)
     }
 
-    /// A catalog for one query, restricted to its permissions.
+    /// Returns the DataFusion catalog for one query, with only the tables and rows that the user may see.
     ///
     /// # Errors
     /// None that external input can cause.

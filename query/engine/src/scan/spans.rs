@@ -1,7 +1,7 @@
-//! The plan of a [`SpanScan`], made without the query planner: among recent spans, planning a query takes several times as
-//! long as running it.
+//! Builds the plan for a [`SpanScan`] without the query planner. For recent spans, planning a query takes several times
+//! as long as running the query.
 //!
-//! The snapshot, the objects and the permissions are those of a query.
+//! The scan uses the same snapshot, objects and permissions as a SQL query.
 use crate::scan::objects::ObjectScan;
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::Times;
@@ -36,7 +36,7 @@ pub(crate) async fn plan(scan: &SpanScan, state: &SessionState, sources: &Arc<So
     let named = Arc::new(DFSchema::try_from(Arc::clone(&schema))?);
     let options = Arc::clone(state.config_options());
     let context = SimplifyContext::builder().with_schema(Arc::clone(&named)).with_config_options(options);
-    // The first pass computes the constants, and more would find nothing in these conditions.
+    // One pass folds the constants. Further passes would find nothing in these simple conditions.
     let simplifier = ExprSimplifier::new(context.build()).with_max_cycles(1);
     let parse = |sql: &String| simplifier.simplify(simplifier.coerce(state.create_logical_expr(sql, &named)?, &named)?);
     let conditions = scan.conditions.iter().map(parse).collect::<Result<Vec<_>>>()?;
@@ -54,14 +54,14 @@ pub(crate) async fn plan(scan: &SpanScan, state: &SessionState, sources: &Arc<So
     }
     let all = Arc::new(CoalescePartitionsExec::new(UnionExec::try_new(parts)?));
     let plan: Plan = Arc::new(GlobalLimitExec::new(all, 0, Some(scan.limit)));
-    // Objects skip rows only by the conditions that the optimiser gives them.
+    // A scan of objects skips rows only by conditions that the optimiser pushes down. Other plans need no optimising.
     if !plan.has_node(|node| Ok(ObjectScan::of(node).is_some()))? {
         return Ok(plan);
     }
     state.physical_optimizers().iter().try_fold(plan, |plan, rule| rule.optimize(plan, state.config_options()))
 }
 
-/// These columns of the rows that meet a condition; `None` if there are none.
+/// Returns a plan for `columns` of the spans that meet `condition`, or `None` if no source has such spans.
 async fn matches(
     state: &dyn Session,
     spans: &dyn TableProvider,

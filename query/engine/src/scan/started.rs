@@ -1,4 +1,5 @@
-//! Notices the second execution of a plan node whose first one has used up its work, and which would return fewer rows.
+//! Detects the second execution of a plan node whose work queue the first execution has used up. Without this check,
+//! the second execution would silently return too few rows.
 use datafusion::common::internal_err;
 use datafusion::error::Result;
 use parking_lot::Mutex;
@@ -9,10 +10,10 @@ use std::collections::BTreeSet;
 pub(crate) struct Started(Mutex<BTreeSet<usize>>);
 
 impl Started {
-    /// Notes that a partition is being executed.
+    /// Records that `partition` is being executed.
     ///
     /// # Errors
-    /// If it has been executed before.
+    /// If the partition has been executed before.
     pub(crate) fn enter(&self, partition: usize) -> Result<()> {
         match self.0.lock().insert(partition) {
             true => Ok(()),

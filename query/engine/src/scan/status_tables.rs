@@ -1,5 +1,5 @@
-//! `senders` and `listeners`: small tables that describe running listeners. Peers are contacted only when one is scanned,
-//! not when its columns are looked up.
+//! Provides `senders` and `listeners`, two small tables that describe running listeners. Peers are contacted only when
+//! one of the tables is scanned, not when a table's columns are looked up.
 use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::forward::forward_scan;
@@ -16,12 +16,12 @@ use metlog_model::fleet::FleetStatus;
 use std::fmt;
 use std::sync::Arc;
 
-/// The table of a warehouse's listeners.
+/// The name of the table that lists a warehouse's listeners.
 pub(crate) const LISTENERS: &str = "listeners";
 
-/// One of the two tables.
+/// The table `senders` or `listeners`.
 pub(crate) struct StatusTable {
-    /// The rows that are known without contacting anybody.
+    /// The rows that are known without contacting a peer. Also provides the schema.
     own: RecordBatch,
     kind: Kind,
     sources: Arc<Sources>,
@@ -33,7 +33,7 @@ enum Kind {
 }
 
 impl StatusTable {
-    /// This listener's senders, and those of its peers.
+    /// Creates the table of this listener's senders, given as `own`, and the peers' senders.
     pub(crate) fn senders(own: RecordBatch, sources: Arc<Sources>, permissions: Arc<Permissions>) -> StatusTable {
         StatusTable { own, kind: Kind::Senders(permissions), sources }
     }

@@ -1,7 +1,8 @@
-//! A table: the union of its hot and stored rows, with each message appearing once.
+//! Plans the scan of a table as the union of hot and stored rows, in which each row appears once.
 //!
-//! This relies on taking the hot rows first and listing the store second. A segment stored in between appears in both,
-//! and its objects are hidden; one stored earlier is in the listing, whatever the listener releases afterwards.
+//! This relies on taking the hot rows first and listing the store second. A segment that is stored between the two
+//! steps appears in both, so that segment's objects are hidden. A segment that was stored earlier is in the listing,
+//! whatever the listener releases afterwards.
 use crate::scan::forward::forward_scan;
 use crate::scan::hot;
 use crate::scan::hot::external::External;
@@ -32,23 +33,24 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-/// A search for the newest rows puts at most this many large objects in the order of their times.
+/// The most large objects whose footers are fetched in order to sort them by time, in a search for the newest rows.
 const ORDERED_OBJECTS_MAX: usize = 64;
 
-/// In a longer time range, the objects before its start are a small part. They stay in the scan, so that the cache of
-/// aggregates finds the same chunks while the range slides.
+/// Objects that end before the time range are dropped from the scan only if the range is at most this long. In a longer
+/// range such objects are a small share, and keeping them lets the aggregate cache find the same chunks as the range
+/// slides.
 const SHORT_RANGE_MICROS: i64 = 30 * MINUTE;
 
-/// A table as one query sees it.
+/// A table of hot and stored rows, as one query sees it.
 pub(crate) struct FactTable {
     table: Table,
     schema: SchemaRef,
     sources: Arc<Sources>,
-    /// Objects that are not read.
+    /// Objects that are not read, because the caller covers their rows in another way.
     left_out: BTreeSet<ObjectPath>,
     /// Hours whose objects are not even listed.
     left_out_hours: BTreeSet<Hour>,
-    /// True if an object may be represented by its summary.
+    /// Whether an object's summary may be read in place of the object.
     takes_summaries: bool,
 }
 
@@ -65,8 +67,8 @@ impl FactTable {
         }
     }
 
-    /// Rows of `metrics` or `samples`, at least one for each series and hour: a merged object that is wanted whole is represented by
-    /// its summary.
+    /// Returns a version of `metrics` or `samples` that only guarantees one row per series and hour. If a merged object
+    /// lies wholly in the time range, the object's summary is read instead.
     pub(crate) fn of_series(table: Table, sources: Arc<Sources>) -> FactTable {
         FactTable { takes_summaries: true, ..FactTable::new(table, sources) }
     }
@@ -97,8 +99,8 @@ impl TableProvider for FactTable {
         TableType::Base
     }
 
-    /// Time ranges are applied here. Other filters prune objects, row groups and pages; the rows are filtered higher up
-    /// in the plan.
+    /// The scan applies time ranges exactly. Other filters only prune objects, row groups and pages, so DataFusion must
+    /// apply these filters again.
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
         let time = self.table.definition().time;
         let of = |filter: &&Expr| match time_range::is_exact(time, filter) {
@@ -144,8 +146,9 @@ impl FactTable {
         let ordered = if pruning.has_window() { objects.as_slice() } else { &[] };
         let latest_times = Arc::new(ordered.iter().filter_map(|it| Some((it.path.clone(), times_of(it)?.1))).collect());
         let reading = Reading {
-            // Most rows in the remaining objects fall within the requested time range. But a filter above the scan would
-            // hold the newest messages back, and the sort would learn too late that it needs no others.
+            // A time filter alone is not worth applying first, because most rows of the remaining objects pass. The
+            // exception is a search for the newest messages: a filter above the scan would buffer rows, and the sort
+            // would learn too late that no older rows are needed.
             filters_first: !predicates.iter().all(|predicate| is_of_times(self.table, predicate))
                 || (self.table == Table::Messages && pruning.has_window()),
             is_selective: (self.table == Table::Spans || self.table.definition().series().is_some())
@@ -159,8 +162,8 @@ impl FactTable {
             ..Reading::default()
         };
         if pruning.has_window() {
-            // The names of merged objects do not tell which is the newest, so the scan looks at their footers. One that
-            // cannot be read is reported by the scan.
+            // The names of merged objects do not say which is newest, so load the footers into the cache, from which
+            // the scan takes the times. Errors are ignored here, because the scan reports them.
             let unknown = objects.iter().rev().filter(|object| !reading.latest_times.contains_key(&object.path));
             let large = unknown.filter(|object| count_pieces(object) > 1).take(ORDERED_OBJECTS_MAX);
             let mut readers = Vec::from_iter(large.map(|object| warehouse.open(object.meta.clone()).reader()));
@@ -168,7 +171,7 @@ impl FactTable {
             join_all(readers.iter_mut().map(|reader| reader.get_metadata(Some(&without_page_index)))).await;
         }
         let external = state.config().get_extension::<External>();
-        // Nothing tells how many rows an external source has.
+        // There is no way to estimate the rows of an external source.
         let estimate = (reading.has_join && external.is_none()).then(|| {
             let hot_batches = hot.map_or(0, |hot| hot.snapshot.batches(self.table));
             let cold_segments = hot.map_or(0, |hot| hot.snapshot.cold());
@@ -176,7 +179,7 @@ impl FactTable {
             Extent { objects: &objects, hot_batches, cold_segments, is_lookup }.rows()
         });
         let columns = times.columns(&self.schema, time, projection)?;
-        // The limit counts rows that pass the filter, not rows read.
+        // The limit counts rows that pass the time filter, so inputs below that filter get no limit.
         let limit_below = limit.filter(|_| times.is_empty());
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::new();
         if let Some(hot) = hot.filter(|_| pruning.keeps_unpartitioned()) {

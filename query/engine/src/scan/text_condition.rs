@@ -1,4 +1,5 @@
-//! Conditions on the texts that name a series, tested on values and on the bounds of pages.
+//! Conditions on the text columns that identify a series. A condition can be tested on values, and on the bounds of
+//! pages.
 use crate::scan::predicate::{Op, Predicate, Subject};
 use arrow::array::{Array, AsArray, BooleanArray, BooleanBufferBuilder, StringArray};
 use arrow::datatypes::Int32Type;
@@ -7,17 +8,17 @@ use datafusion::common::ScalarValue;
 use regex::Regex;
 use std::sync::OnceLock;
 
-/// Some values of a text column.
+/// A set of values of a text column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Values {
-    /// This text.
+    /// Only this exact text, compared case-sensitively.
     Exactly(String),
     /// All texts with this prefix.
     StartingWith(String),
 }
 
 impl Values {
-    /// True if the text is one of them.
+    /// Returns true if `text` is in the set.
     pub fn contains(&self, text: &str) -> bool {
         match self {
             Values::Exactly(value) => text == value,
@@ -35,7 +36,7 @@ impl Values {
     }
 }
 
-/// A column has one of some values.
+/// A condition that a text column has one of the given values, and optionally matches a regular expression.
 #[derive(Debug, Clone)]
 pub struct TextCondition {
     pub(crate) column: &'static str,
@@ -43,7 +44,7 @@ pub struct TextCondition {
     pattern: Option<LazyPattern>,
 }
 
-/// A user's regular expression. Most scans of `metrics` find no row to test, so it is compiled on first use.
+/// A user's regular expression, compiled on first use because most scans of `metrics` find no row to test.
 #[derive(Debug, Clone)]
 struct LazyPattern {
     text: String,
@@ -58,12 +59,13 @@ impl LazyPattern {
 }
 
 impl TextCondition {
-    /// A condition that the column has one of these values. It rules out pages if the table is sorted by the column.
+    /// Creates a condition that `column` has one of `values`. If the table is sorted by the column, the condition rules
+    /// out pages.
     pub fn new(column: &'static str, values: Vec<Values>) -> TextCondition {
         TextCondition { column, values, pattern: None }
     }
 
-    /// Narrows the condition to the values that match a regular expression. One that is invalid or too large is
+    /// Narrows the condition to values that match a regular expression. A pattern that is invalid or too large is
     /// ignored.
     pub fn matching(self, pattern: String) -> TextCondition {
         TextCondition { pattern: Some(LazyPattern { text: pattern, compiled: OnceLock::new() }), ..self }
@@ -74,12 +76,12 @@ impl TextCondition {
             && self.pattern.as_ref().is_none_or(|pattern| pattern.accepts(text))
     }
 
-    /// False if it accepts no text within these bounds.
+    /// Returns false if the condition accepts no text between `min` and `max`.
     pub(crate) fn overlaps(&self, min: Option<&[u8]>, max: Option<&[u8]>) -> bool {
         min.zip(max).is_none_or(|(min, max)| self.values.iter().any(|values| values.overlaps(min, max)))
     }
 
-    /// Tests texts, or a dictionary of them, once for each run of equal values.
+    /// Tests a plain or dictionary-encoded text column. Each run of equal values is tested once.
     pub(crate) fn test(&self, column: &dyn Array) -> Result<BooleanArray, ArrowError> {
         fn texts<'a>(column: &'a dyn Array, name: &str) -> Result<&'a StringArray, ArrowError> {
             column.as_string_opt().ok_or_else(|| ArrowError::SchemaError(format!("`{name}` is not a text")))
@@ -88,7 +90,7 @@ impl TextCondition {
         if let Some(dictionary) = column.as_dictionary_opt::<Int32Type>() {
             let texts = texts(dictionary.values(), self.column)?;
             for run in dictionary.keys().values().chunk_by(|a, b| a == b) {
-                // The key of a null can be anything.
+                // The dictionary key of a null is arbitrary, and may be out of range.
                 let key = usize::try_from(run[0]).ok().filter(|key| *key < texts.len());
                 bits.append_n(run.len(), key.is_some_and(|key| self.accepts(texts.value(key))));
             }
@@ -103,7 +105,8 @@ impl TextCondition {
         Ok(BooleanArray::new(bits.finish(), column.logical_nulls()))
     }
 
-    /// A predicate that keeps at least the rows that this does, for the listeners that hold unstored ones.
+    /// Returns a predicate for the listeners that hold unstored rows. The predicate keeps at least the rows that this
+    /// condition keeps.
     pub(crate) fn predicate(&self) -> Option<Predicate> {
         let exact = |values: &Values| match values {
             Values::Exactly(text) => Some(ScalarValue::from(text.as_str())),

@@ -1,8 +1,9 @@
-//! Time filters: if an object's path shows that all its rows match, the filters need not be evaluated, nor the time
-//! column read for them.
+//! Handles filters that compare the time column with constants.
 //!
-//! Only comparisons with constants are handled here. For all other rows they are applied below the rest of the plan,
-//! which therefore does not repeat them.
+//! If an object's path shows that all rows match, the filters need not be evaluated, and the time column need not be
+//! read. With `timestamp >= '2026-03-04T10:30:00Z'`, the objects of hour 10 are filtered, and later objects are not.
+//!
+//! For all other rows the scan applies the filters itself, so the rest of the plan need not repeat a plain range.
 use crate::scan::predicate::{Op, Predicate, Subject};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
@@ -19,11 +20,11 @@ use metlog_model::object_path::Partition;
 use metlog_model::time::{HOUR, Hour};
 use std::sync::Arc;
 
-/// First and last µs since 1970.
+/// An inclusive range of times, in µs since 1970.
 type Range = (i64, i64);
 
-/// True if a scan applies this filter exactly. A placeholder stands for a time that is put in before the scan is
-/// planned.
+/// Returns true if a scan applies this filter exactly. A placeholder counts as a constant, because a time is
+/// substituted before the scan is planned.
 pub(crate) fn is_exact(time: &str, filter: &Expr) -> bool {
     if let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter
         && let (Expr::Column(column), Expr::Placeholder(_)) = (&**left, &**right)
@@ -33,12 +34,12 @@ pub(crate) fn is_exact(time: &str, filter: &Expr) -> bool {
     range(time, &Predicate::of(filter)).is_some()
 }
 
-/// True for the operators of a range's ends.
+/// Returns true for the operators that set a lower or an upper bound.
 pub(crate) fn is_bound(operator: Operator) -> bool {
     matches!(operator, Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq)
 }
 
-/// The times that satisfy a predicate, if it is nothing but a range of the column `time`.
+/// Returns the times that satisfy a predicate, if the predicate is just a range of the column `time`.
 pub(crate) fn range(time: &str, predicate: &Predicate) -> Option<Range> {
     match predicate {
         Predicate::And(sides) => {
@@ -84,16 +85,16 @@ fn is_of_time(time: &str, filter: &Expr) -> bool {
     }
 }
 
-/// A scan's time-only conditions.
+/// The conditions of a scan that involve only the time column.
 pub(crate) struct Times {
     /// All conditions combined, if there are any.
     filter: Option<Expr>,
-    /// The matching range, if known.
+    /// The times that match, if the conditions form a single range.
     range: Option<Range>,
 }
 
 impl Times {
-    /// Extracts them from a scan's filters.
+    /// Extracts the conditions on the column `time` from a scan's filters.
     pub(crate) fn of(time: &str, filters: &[Expr]) -> Times {
         let filters: Vec<Expr> = filters.iter().filter(|filter| is_of_time(time, filter)).cloned().collect();
         let ranges = filters.iter().map(|filter| range(time, &Predicate::of(filter))).collect::<Option<Vec<Range>>>();
@@ -101,34 +102,34 @@ impl Times {
         Times { filter: conjunction(filters), range }
     }
 
-    /// The conditions for a range.
+    /// Returns the conditions that select an inclusive range of the column `time`.
     pub(crate) fn between(time: &str, (first, last): Range) -> Times {
         let at = |micros| Expr::Literal(ScalarValue::TimestampMicrosecond(Some(micros), Some("UTC".into())), None);
         Times::of(time, &[ident(time).gt_eq(at(first)), ident(time).lt_eq(at(last))])
     }
 
-    /// The conditions as one predicate, if there are any.
+    /// Returns the conditions as one predicate, if there are any.
     pub(crate) fn predicate(&self) -> Option<Predicate> {
         self.filter.as_ref().map(Predicate::of)
     }
 
-    /// True if there are none.
+    /// Returns true if the scan has no condition on the time.
     pub(crate) fn is_empty(&self) -> bool {
         self.filter.is_none()
     }
 
-    /// First and last µs that they leave over; `None` if they are not a range.
+    /// Returns the inclusive range that the conditions allow, or `None` if the conditions are not a single range.
     pub(crate) fn range(&self) -> Option<Range> {
         self.range
     }
 
-    /// True if they hold for every row in a partition. The unknown one never counts.
+    /// Returns true if the conditions hold for every row in `partition`. Always false for the unknown partition.
     pub(crate) fn hold_throughout(&self, partition: Partition) -> bool {
         let Some(start) = partition.hour().map(Hour::start) else { return false };
         self.filter.is_none() || self.range.is_some_and(|(first, last)| first <= start && start + HOUR - 1 <= last)
     }
 
-    /// The columns that a plan needs for [`Times::apply`], given the requested ones.
+    /// Returns the `wanted` columns, followed by the time column if [`Times::apply`] needs it.
     pub(crate) fn columns(
         &self,
         schema: &SchemaRef,
@@ -143,7 +144,7 @@ impl Times {
         Ok(Some(columns))
     }
 
-    /// Filters a plan's rows by these conditions, keeping the first `width` columns, or all.
+    /// Filters the rows of `plan` by these conditions. If `width` is given, only the first `width` columns are kept.
     pub(crate) fn apply(
         &self,
         state: &dyn Session,

@@ -1,8 +1,9 @@
-//! The table `trace_summaries`: stored summaries where they exist, and summaries computed from all other spans.
+//! Provides the table `trace_summaries`. Stored summaries are read where they exist, and all other spans are summarised
+//! during the query.
 //!
-//! **Invariant.** It covers exactly the spans that the same query sees in `spans`. A stored summary is only ever read in
-//! place of its object of `spans`, and only if the query wants all of that object. Hot rows, objects without a summary,
-//! objects that the time range cuts through, and everything that a restricted reader sees are summarised on the way.
+//! **Invariant.** The table covers exactly the spans that the same query sees in `spans`. A stored summary is read only
+//! in place of the object that it summarises, and only if the query wants that whole object. The query summarises hot
+//! rows, objects without a summary, objects that are only partly in the time range, and all spans of a restricted user.
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;
@@ -35,14 +36,14 @@ use std::fmt;
 use std::sync::Arc;
 
 const TIME: &str = "timestamp";
-/// Most bytes of spans that one partition summarises at a time. The more, the fewer rows a trace has.
+/// The most bytes of spans that one partition summarises at a time. Larger chunks give fewer summary rows per trace.
 const CHUNK_BYTES_MAX: usize = 32 << 20;
 
-/// The table as one query sees it.
+/// The table `trace_summaries` for one query.
 pub(crate) struct Summaries {
-    /// `spans`, as far as the user may see it.
+    /// The table `spans`, filtered by the user's permissions.
     pub(crate) spans: Arc<dyn TableProvider>,
-    /// `None` for a restricted reader: stored summaries cover all services.
+    /// The source of stored summaries. `None` for a restricted user, because stored summaries cover all services.
     pub(crate) stored: Option<Arc<Sources>>,
 }
 
@@ -103,7 +104,8 @@ impl Summaries {
 }
 
 impl Warehouse {
-    /// The stored summaries of those objects that lie wholly within the time range, each under its object's path.
+    /// Returns the stored summaries of the objects that lie wholly within the time range. Each summary has the `path`
+    /// of the summarised object.
     async fn summaries(&self, objects: Vec<Object>, times: &Times) -> Result<Vec<Object>> {
         let originals = objects.iter().filter(|object| !object.is_merged());
         let days: BTreeSet<String> = originals.filter_map(|of| Some(of.path.partition.hour()?.date())).collect();
@@ -118,7 +120,8 @@ impl Warehouse {
                 false => listed.remove(&self.path(&trace_summary::key(&object.path))),
             };
             let Some(summary) = summary_of(&object, summary.as_ref(), self.gaps()) else { continue };
-            // A check takes more memory than a listed object, and only the hours at the ends of the range need one.
+            // A pending footer check takes more memory than a listed object, so create checks only for the hours at the
+            // ends of the range.
             match times.hold_throughout(object.path.partition) {
                 true => summaries.push(summary),
                 false => checks.push(async move { self.is_within(&object, times).await.then_some(summary) }),
@@ -130,7 +133,8 @@ impl Warehouse {
         Ok(summaries)
     }
 
-    /// False also if the footer cannot be read: the scan of the object then reports why.
+    /// Returns true if the footer shows that all rows of `object` are in the time range. An unreadable footer gives
+    /// false, and the scan of the object then reports the error.
     async fn is_within(&self, object: &Object, times: &Times) -> bool {
         let Ok(footer) = self.open(object.meta.clone()).reader().get_metadata(None).await else { return false };
         let mut bounds = footer.row_groups().iter().map(|group| footers::bounds(group, TIME));
@@ -140,7 +144,7 @@ impl Warehouse {
     }
 }
 
-/// The plan that summarises the spans for which `filters` hold.
+/// Returns a plan that summarises the spans which pass `filters`.
 async fn computed(
     state: &dyn Session,
     spans: Arc<dyn TableProvider>,

@@ -1,5 +1,6 @@
-//! Objects with rows from many hours (`Partition::Unknown`), whose `dt` and `hour` come from `timestamp` rather than
-//! the path. Partition filters never prune these objects, but their pages are pruned by time.
+//! Scans objects with rows from many hours (`Partition::Unknown`), whose `dt` and `hour` must be computed from
+//! `timestamp` instead of from the path. Partition filters never prune these objects, but pages are still pruned by
+//! time.
 use crate::scan::partition::dates;
 use arrow::array::{Array, Int32Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Schema};
@@ -17,14 +18,14 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// A table's file columns, plus those derived from paths.
+/// Returns a table's stored columns, followed by the partition columns that come from paths.
 pub(crate) fn file_schema(table: Table) -> TableSchema {
     let partition = PARTITION_COLUMNS.map(|(name, kind)| Arc::new(Field::new(name, kind, false)));
     TableSchema::builder(table.schema()).with_table_partition_cols(partition.to_vec()).build()
 }
 
-/// The plan that reads these objects, with the same columns as the plan for the others. `read` builds the plan that
-/// reads the given file columns.
+/// Returns a plan with the same columns as a scan of partitioned objects, but with `dt` and `hour` computed from the
+/// column `time`. `read` builds the plan that reads the given stored columns.
 ///
 /// # Errors
 /// If `projection` names a column that the table lacks, or `read` fails.
@@ -59,7 +60,7 @@ pub(crate) fn scan(
     Ok(Arc::new(ProjectionExec::try_new(expressions, files)?))
 }
 
-/// The `dt` or `hour` of a timestamp, identified by its position in [`PARTITION_COLUMNS`].
+/// An expression that computes `dt` or `hour` from a timestamp. `part` is the column's index in [`PARTITION_COLUMNS`].
 #[derive(Debug, Clone, Eq)]
 pub(crate) struct PartOf {
     pub(crate) part: usize,

@@ -1,6 +1,10 @@
-//! Which stored objects a query reads: the hours that its filters leave, and the catalog's objects for each of them.
+//! Chooses the stored objects that a query reads: first the hours that the filters allow, and then the catalog's
+//! objects for each hour.
 //!
-//! **Invariant.** A query looks at each hour once, after it has taken the hot rows. All its scans therefore agree, even
+//! A listing comes from the first source that has one: this query's earlier scans, a fresh listing of an earlier query,
+//! a listing that the server shares, or the store.
+//!
+//! **Invariant.** A query lists each hour once, after taking the hot rows. All scans of the query therefore agree, even
 //! while objects are being merged or replaced.
 use crate::scan::daily;
 use crate::scan::objects::reader::OpenObject;
@@ -47,12 +51,12 @@ pub(crate) struct Warehouse {
 }
 
 impl Warehouse {
-    /// The view of a query that has taken its hot rows.
+    /// Creates the view. The query must already have taken its hot rows, which `progress` describes.
     pub(crate) fn new(store: Arc<QueryStore>, progress: Arc<Progress>) -> Warehouse {
         Warehouse { store, progress, tables: TableMap::default(), seen: Mutex::default() }
     }
 
-    /// What the query could not see.
+    /// Returns the record of what the query could not read.
     pub(crate) fn gaps(&self) -> &Gaps {
         &self.store.gaps
     }
@@ -61,7 +65,8 @@ impl Warehouse {
         Arc::new(Bounded::new(Arc::clone(&self.store)))
     }
 
-    /// A table's objects that may hold matching rows, oldest hour first, without those whose rows are hot.
+    /// Returns a table's objects that may hold matching rows, oldest hour first. Objects whose rows are hot are left
+    /// out.
     ///
     /// # Errors
     /// Store errors, if the query is strict.
@@ -79,7 +84,8 @@ impl Warehouse {
             self.resolve_or_skip(table, &missing).await?;
         }
         let seen = self.seen.lock();
-        // Listings of earlier queries may be from before rows were moved to their hours.
+        // A reused listing may date from before rows were moved to their hours. Mixing epochs could lose or repeat
+        // rows.
         let mut epochs = seen.values().filter_map(|listing| listing.epoch.filter(|epoch| epoch.table == table));
         if epochs.next().is_some_and(|first| epochs.any(|other| other != first)) {
             return Err(store_error(metlog_catalog::Error::Moved(table)).into());
@@ -89,7 +95,8 @@ impl Warehouse {
         Ok(listings.flat_map(|listing| listing.objects.iter().cloned()).collect())
     }
 
-    /// The hours that may hold matching rows, in order. `None` if no row can match, not even one without an hour.
+    /// Returns the hours that may hold matching rows, in order. `None` means that no row can match, not even in the
+    /// unknown partition.
     pub(crate) async fn hours_to_read(&self, table: Table, pruning: &Pruning) -> Result<Option<Vec<Hour>>> {
         let mut hours = match pruning.few_hours(FEW_HOURS)? {
             Some(hours) if hours.is_empty() && !pruning.has_window() => return Ok(None),
@@ -103,13 +110,14 @@ impl Warehouse {
         Ok(Some(hours))
     }
 
-    /// The busy ones of these sorted hours, with their tallies. This makes only requests that listing them would.
+    /// Returns the totals and tallies of the busy hours among the sorted `hours`. This makes only requests that listing
+    /// the hours would make anyway.
     pub(crate) async fn busy_hours(&self, table: Table, hours: &[Hour]) -> Result<BusyHours> {
         let may_be_busy = |hour: &&Hour| {
             let listing = self.known(&Of::Partition(table, Partition::Hour(**hour)));
             listing.is_none_or(|listing| listing.objects.len() as u64 >= BUSY_OBJECTS_MIN)
         };
-        // The recent listing does without a view of the catalog.
+        // Skip recent hours, because the recent listing that serves them avoids loading a view of the catalog.
         let older = &hours[..hours.partition_point(|hour| *hour < first_recent_hour())];
         let days: BTreeSet<Day> = older.iter().filter(may_be_busy).map(|hour| Day::from(*hour)).collect();
         let listings = stream::iter(days).map(|day| self.busy_day(table, day)).buffered(DAYS_AT_ONCE);
@@ -143,7 +151,7 @@ impl Warehouse {
         Ok(self.keep(of, made, Listing { busy, epoch, ..Listing::default() }))
     }
 
-    /// What the catalog knows about the rows of a listed object, if its hour is busy.
+    /// Returns what the catalog knows about the rows of a listed object. This is kept only for busy hours.
     pub(crate) fn contents(&self, object: &Object) -> Option<Contents> {
         self.seen
             .lock()
@@ -153,7 +161,7 @@ impl Warehouse {
             .copied()
     }
 
-    /// A lost object fails a strict query, and makes any other partial.
+    /// Reports a lost object, which fails a strict query and makes any other query partial.
     fn report(&self, loss: Option<&Loss>) -> Result<()> {
         let Some(error) = loss.cloned().map(metlog_catalog::Error::Lost) else { return Ok(()) };
         if self.gaps().is_strict() {
@@ -164,7 +172,8 @@ impl Warehouse {
         Ok(())
     }
 
-    /// The days of a table that exist, or should, and may hold matching rows, oldest first.
+    /// Returns the days of a table that may hold matching rows, oldest first. Days that the catalog expects but the
+    /// store lacks are included.
     pub(crate) async fn days(&self, table: Table, pruning: &Pruning) -> Result<Vec<Hours>> {
         let listing = self.directories(table, None).await?;
         let mut days: Vec<Hours> =
@@ -173,7 +182,8 @@ impl Warehouse {
         pruning.keep(days, |day| *day)
     }
 
-    /// The hours of a day that exist, or should, and may hold matching rows, oldest first.
+    /// Returns the hours of a day that may hold matching rows, oldest first. Hours that the catalog expects but the
+    /// store lacks are included.
     pub(crate) async fn hours(&self, table: Table, day: Hours, pruning: &Pruning) -> Result<Vec<Hours>> {
         let listing = self.directories(table, Some(day.first.into())).await?;
         let mut hours: Vec<Hours> =
@@ -182,7 +192,8 @@ impl Warehouse {
         pruning.keep(hours, |hour| *hour)
     }
 
-    /// The directories of a table or of one of its days, with those that have lost all their objects.
+    /// Lists the subdirectories of a table or of one day. Directories that have lost all their objects are added from
+    /// the catalog, so that the loss is noticed.
     async fn directories(&self, table: Table, day: Option<Day>) -> Result<Arc<Listing>> {
         let root = table.name();
         let of = Of::Directories(self.path(&day.map_or_else(|| root.to_owned(), |day| day.directory(root))));
@@ -190,7 +201,7 @@ impl Warehouse {
             return Ok(listing);
         }
         let made = Instant::now();
-        // The catalog is needed next anyway. Its failure is reported then.
+        // Load the catalog view concurrently, since the next step needs the view anyway and reports any failure.
         let (listing, view) = join(self.fetch(&of), self.view(table)).await;
         let Some(mut listing) = listing? else { return Ok(self.fall_back(of)) };
         listing.epoch = view.as_ref().ok().map(|view| TableEpoch { table, number: view.epoch() });
@@ -219,8 +230,8 @@ impl Warehouse {
         self.tables[table].get_or_try_init(view).await
     }
 
-    /// Finds the objects of these partitions in the recent listing that the server's queries share. `None` if they are
-    /// not all recent, or anything fails: they must then be listed.
+    /// Finds the objects of these partitions in the recent listing that the server's queries share. Returns `None` if
+    /// some partition is not recent, or if anything fails. The caller must then list the partitions.
     async fn resolve_from_recent_listing(&self, table: Table, partitions: &[Partition]) -> Option<()> {
         let first = first_recent_hour();
         let hours: Vec<Hour> = partitions.iter().filter_map(|partition| partition.hour()).collect();
@@ -229,14 +240,16 @@ impl Warehouse {
         }
         let (recent, made) = self.store.recent_listing(table, self.progress.digest?).await?;
         let store: Arc<dyn ObjectStore> = Arc::new(Bounded::with_recent_listing(Arc::clone(&self.store), recent));
-        // A recent listing lacks the markers of late objects, so its view is of a time at which no seal is trusted.
+        // A recent listing lacks the markers of late objects. Passing `i64::MAX` as the current time makes the view
+        // trust no seal, so that no markers are needed.
         let view = self.store.shared.catalog.table(store, table, Some(self.progress.hot.clone()), i64::MAX).await;
         let found = Partitions::find(&view.ok()?, made, partitions).await.ok()?;
         self.keep_partitions(table, found);
         Some(())
     }
 
-    /// Finds the objects of these partitions. A day whose manifest cannot be read costs only its own rows.
+    /// Finds the objects of these partitions. If a day's manifest cannot be read, a query that is not strict loses only
+    /// that day's rows.
     async fn resolve_or_skip(&self, table: Table, partitions: &[Partition]) -> Result<()> {
         let Err(error) = self.resolve(table, partitions).await else { return Ok(()) };
         self.store.check_listed()?;
@@ -273,7 +286,8 @@ impl Warehouse {
         }
     }
 
-    /// The objects that hold the rows of these originals, as far as they still exist and are not hot.
+    /// Returns the objects that now hold the rows of `originals`, which may have been merged. Rows that are hot or no
+    /// longer exist are left out.
     pub(crate) async fn locate(&self, originals: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
         let found = self.store.shared.catalog.find_originals(self.bounded(), originals, Some(&self.progress.hot)).await;
         let found = found.map_err(store_error)?;
@@ -281,7 +295,7 @@ impl Warehouse {
         Ok(found.objects.into_iter().map(Arc::new).collect())
     }
 
-    /// What a listing of the trace index must have to be of use. This is reused like that listing.
+    /// Returns what a listing of the trace index must contain to be complete. The result is cached like that listing.
     pub(crate) async fn index_demands(&self) -> Result<Arc<IndexDemands>> {
         if let Some(demands) = self.known(&Of::IndexDemands).and_then(|listing| listing.index_demands.clone()) {
             return Ok(demands);
@@ -292,14 +306,15 @@ impl Warehouse {
         Ok(demands)
     }
 
-    /// What a listing of the trace index must have to be of use, read from the store now instead of reused.
+    /// Like [`Warehouse::index_demands`], but always reads from the store.
     pub(crate) async fn current_index_demands(&self) -> Result<IndexDemands> {
         Ok(self.store.shared.catalog.index_demands(self.bounded()).await.map_err(store_error)?)
     }
 
-    /// All objects in these directories, which are not those of a table.
+    /// Lists all objects in `directories`, which must not be the directories of a table.
     pub(crate) async fn files(&self, directories: &[String]) -> Result<Vec<ObjectMeta>> {
-        // An empty object of the index must fail the lookup, which would otherwise miss its traces.
+        // Empty objects are ignored, except in the trace index. There an empty object must fail the lookup, which would
+        // otherwise miss traces.
         let index = self.path(trace_index::FOLDER);
         let is_used = |meta: &&ObjectMeta| meta.size > 0 || meta.location.prefix_matches(&index);
         let mut files = Vec::new();
@@ -310,8 +325,8 @@ impl Warehouse {
         Ok(files)
     }
 
-    /// Makes the next call of [`Warehouse::files`] list this directory again, and that of
-    /// [`Warehouse::index_demands`] ask the store.
+    /// Makes the next call of [`Warehouse::files`] list `directory` again, and the next call of
+    /// [`Warehouse::index_demands`] read from the store.
     pub(crate) fn forget_files(&self, directory: &str) {
         self.seen.lock().remove(&Of::Files(self.path(directory)));
         self.seen.lock().remove(&Of::IndexDemands);
@@ -329,7 +344,7 @@ impl Warehouse {
         })
     }
 
-    /// Lists the store; `None` if that fails, and the query may go on.
+    /// Lists the store. Returns `None` if the listing fails and the query is not strict.
     async fn fetch(&self, of: &Of) -> Result<Option<Listing>> {
         let store = self.bounded();
         let mut listing = Listing::default();
@@ -350,12 +365,12 @@ impl Warehouse {
         }
     }
 
-    /// The first listing that the query sees is the one that it keeps.
+    /// Records `listing` for this query, unless the query already has a listing for `of`. Returns the recorded listing.
     fn see(&self, of: Of, listing: Arc<Listing>) -> Arc<Listing> {
         Arc::clone(self.seen.lock().entry(of).or_insert(listing))
     }
 
-    /// A listing of this query, or one of an earlier query that is still fresh.
+    /// Returns a listing that this query has made, or else a listing from an earlier query that is still fresh.
     fn known(&self, of: &Of) -> Option<Arc<Listing>> {
         let seen = self.seen.lock().get(of).cloned();
         let fresh = || self.store.shared.listings.fresh(of, &self.progress, Instant::now());
@@ -366,7 +381,7 @@ impl Warehouse {
         self.see(of.clone(), self.store.shared.listings.keep(of, made, &self.progress, listing))
     }
 
-    /// When the store fails, the previous listing is better than none, and the result says so.
+    /// Handles a failed listing by using the previous listing, if there is one, and marks the result as partial.
     fn fall_back(&self, of: Of) -> Arc<Listing> {
         let last = self.store.shared.listings.last(&of, &self.progress);
         if last.is_some() {
@@ -379,17 +394,17 @@ impl Warehouse {
         self.see(of, last.unwrap_or_default())
     }
 
-    /// The path of a key below the warehouse.
+    /// Returns the full path of a key that is relative to the warehouse.
     pub(crate) fn path(&self, below: &str) -> Path {
         Path::from_iter(self.store.shared.prefix.parts().chain(Path::from(below).parts()))
     }
 
-    /// An object to read outside of a plan.
+    /// Opens an object for reading outside a plan.
     pub(crate) fn open(&self, meta: ObjectMeta) -> Arc<OpenObject> {
         OpenObject::new(Arc::clone(&self.store), meta)
     }
 
-    /// The plan that reads these objects of a table; the partition columns come from their paths.
+    /// Returns the plan that reads these objects of a table, including the partition columns.
     ///
     /// # Errors
     /// If the projection names a column that the table lacks.
@@ -419,7 +434,8 @@ impl Warehouse {
         UnionExec::try_new(plans)
     }
 
-    /// The plan that reads objects with this schema, or the daily objects that repeat them.
+    /// Returns the plan that reads `objects` with `schema`. Daily objects are read in place of the objects that they
+    /// duplicate.
     pub(crate) fn read(
         &self,
         state: &dyn Session,
@@ -427,7 +443,7 @@ impl Warehouse {
         mut objects: Vec<Object>,
         reading: Reading,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        // Rows that were chosen beforehand have other places in a daily object.
+        // Row numbers that were chosen beforehand would be wrong in a daily object.
         let substitutes = if reading.rows.is_empty() { self.substitute(&mut objects) } else { Vec::new() };
         daily::plan(state, &schema, objects, substitutes, reading, &|schema, objects, reading| {
             ObjectScan::plan(state.config_options(), Arc::clone(&self.store), schema, objects, reading)
@@ -446,7 +462,7 @@ impl Warehouse {
 fn store_error(error: metlog_catalog::Error) -> object_store::Error {
     match error {
         metlog_catalog::Error::Store(error) | metlog_catalog::Error::Refused { cause: error, .. } => error,
-        // This makes the query start again.
+        // `NotFound` makes the query start again with new listings.
         moved @ metlog_catalog::Error::Moved(table) => {
             object_store::Error::NotFound { path: table.name().to_owned(), source: Box::new(moved) }
         }

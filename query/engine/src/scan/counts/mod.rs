@@ -1,7 +1,9 @@
-//! Counts that stand in for the objects of busy hours: the catalog's numbers of rows, and [tallies](tally).
+//! Answers counting queries for busy hours without reading the hours' objects. The counts come from the catalog's row
+//! totals or from stored [tallies](tally).
 //!
-//! **Invariant.** [`Counted::counts`] and [`Counted::rest`] together have each row of the query's time range once. The
-//! catalog offers an hour only if a scan would trust its seal, so one with late, hot or lost rows is among the rest.
+//! **Invariant.** Each row of the query's time range is in exactly one of [`Counted::counts`] and [`Counted::rest`].
+//! The catalog offers an hour only if a scan would trust the hour's seal, so an hour with late, hot or lost rows is
+//! read normally.
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading};
 use crate::scan::partition::Pruning;
@@ -27,7 +29,7 @@ use std::sync::Arc;
 
 const TIME: &str = "timestamp";
 
-/// A table, divided into what has been counted and what must be read.
+/// A table, divided into the part that has precomputed counts and the part that must be read.
 pub(crate) struct Counted {
     pub(crate) counts: Counts,
     pub(crate) rest: FactTable,
@@ -38,12 +40,13 @@ pub(crate) struct Wanted {
     pub(crate) table: Table,
     pub(crate) pruning: Pruning,
     pub(crate) times: Times,
-    /// The grouping that tells them apart as the query does. `None` if the query tells only their hours apart.
+    /// The tally grouping that has every column that the query groups or filters by. `None` if the query only
+    /// distinguishes hours.
     pub(crate) grouping: Option<Grouping>,
 }
 
 impl Wanted {
-    /// `None` if nothing of it has been counted.
+    /// Looks for precomputed counts of the wanted rows. Returns `None` if there are none.
     pub(crate) async fn find(&self, sources: &Arc<Sources>) -> Result<Option<Counted>> {
         let (_, warehouse) = sources.get().await?;
         let hours = warehouse.hours_to_read(self.table, &self.pruning).await?.unwrap_or_default();
@@ -77,7 +80,8 @@ impl Wanted {
         })
     }
 
-    /// Counts whole hours, and in those at the ends of the time range each object that neither end cuts through.
+    /// Takes counts from the catalog. An hour that lies within the time range is counted whole. In an hour that the
+    /// range covers only partly, an object is counted if all of the object's rows are inside the range, or all outside.
     async fn find_in_catalog(&self, sources: &Arc<Sources>, busy: &BusyHours) -> Result<Option<Counted>> {
         let Some((first, last)) = self.times.range() else { return Ok(None) };
         let (_, warehouse) = sources.get().await?;
@@ -128,12 +132,12 @@ fn batch_of(counts: &[(Hour, u64)]) -> Result<RecordBatch> {
 
 #[derive(Debug)]
 enum Rows {
-    /// These have only the time and the number of rows.
+    /// One row per counted hour or object, with only the hour's start and the number of rows.
     Totals(RecordBatch),
     Tallies(Vec<Object>),
 }
 
-/// A table in which each row stands for as many as its column [`tally::ROWS`] says.
+/// A table of counts. Each row stands for the number of original rows given in the column [`tally::ROWS`].
 #[derive(Debug)]
 pub(crate) struct Counts {
     schema: TableSchema,

@@ -1,4 +1,4 @@
-//! Messages that the engine's owner makes anew for each scan, such as those of log files.
+//! Scans messages that the engine's owner supplies, such as the lines of log files. Each scan reads the source again.
 use super::plan::{Columns, slices};
 use crate::error::HotError;
 use crate::memory::batches::measured;
@@ -22,9 +22,12 @@ const WAITING_BATCHES: usize = 2;
 
 /// Rows of `messages` that are neither in a warehouse nor in a listener.
 pub trait MessageSource: Send + Sync + 'static {
-    /// The same rows at each call, with the columns at these ascending indexes. If there are `keys`, `fields` needs no
-    /// others. If there is a choice of plain `texts`, the rows whose payload has none of them may be left out. The call
-    /// may block, and so may the iterator.
+    /// Returns the rows, which must be the same at each call. Both the call and the iterator may block.
+    ///
+    /// - `columns` are the indices of the wanted columns, in ascending order.
+    /// - If `keys` is given, the source may omit all other keys from `fields`.
+    /// - If `texts` is given, the source may omit rows whose payload does not match. The pattern is an alternation of
+    ///   literal strings.
     fn read(
         &self,
         columns: &[usize],
@@ -33,11 +36,12 @@ pub trait MessageSource: Send + Sync + 'static {
     ) -> Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>>>;
 }
 
-/// A session's source, as an extension of its configuration.
+/// The session's message source, stored as an extension of the session configuration.
 pub(crate) struct External(pub(crate) Arc<dyn MessageSource>);
 
 impl External {
-    /// The plan that reads the rows, as [`MessageSource::read`] selects them. `schema` has the table and partition columns.
+    /// Returns the plan that reads the source. See [`MessageSource::read`] for `keys` and `texts`. `schema` has the
+    /// table's columns and the partition columns.
     pub(crate) fn scan(
         &self,
         schema: &SchemaRef,

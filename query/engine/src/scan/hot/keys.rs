@@ -1,4 +1,4 @@
-//! Finds the keys of `fields` that a query reads, so that the others stay in the listeners.
+//! Finds the keys of `fields` that a query reads, so that listeners need not send the other entries.
 use crate::scan::predicate::Subject;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -7,13 +7,14 @@ use std::collections::BTreeSet;
 
 const FIELDS: &str = "fields";
 
-/// The keys, if all that an optimised plan does with the column is `fields['key']`.
+/// Returns the keys that an optimised plan reads, or `None` if the plan uses `fields` other than as `fields['key']`.
 pub(crate) fn of_plan(plan: &LogicalPlan) -> Option<BTreeSet<String>> {
     let mut keys = BTreeSet::new();
     (!passes_on_maps(plan, &mut keys)?).then_some(keys)
 }
 
-/// Whether the maps are among a node's output, under their own name; `None` if they may be used as a whole.
+/// Adds the keys that `node` and the nodes below read to `keys`. Returns whether the node's output has the `fields`
+/// column under that name, or `None` if the whole map may be needed.
 fn passes_on_maps(node: &LogicalPlan, keys: &mut BTreeSet<String>) -> Option<bool> {
     let mut is_known = true;
     node.walk_subqueries(|subquery| {

@@ -1,5 +1,7 @@
-//! Rows that are not stored yet: the view that a plan reads them through ([`HotSnapshot`]),
-//! which is the same whether they are in this process or fetched from the server.
+//! Gives plans access to *hot* rows, which are not stored in the warehouse yet.
+//!
+//! A plan reads through a [`HotSnapshot`], which hides whether the rows are in this process or are fetched from the
+//! server.
 pub(crate) mod external;
 pub(crate) mod keys;
 pub(crate) mod plan;
@@ -21,9 +23,9 @@ pub(crate) type TableRows = TableMap<Vec<RecordBatch>>;
 
 /// Where an engine gets hot rows from.
 pub(crate) trait Source: Send + Sync {
-    /// Takes a snapshot of the hot rows.
+    /// Takes a snapshot, so that all scans of one query see the same rows.
     fn take(&self) -> BoxFuture<'_, Result<Arc<dyn HotSnapshot>, ArrowError>>;
-    /// One row per sender.
+    /// Returns the rows of the `senders` table, one per sender.
     fn senders(&self) -> BoxFuture<'_, Result<RecordBatch, ArrowError>>;
 }
 
@@ -31,18 +33,19 @@ pub(crate) trait Source: Send + Sync {
 pub(crate) trait HotSnapshot: Send + Sync {
     /// The listener that these rows belong to.
     fn listener(&self) -> &str;
-    /// The segment from which on the snapshot has all of the listener's rows. A query must skip the listener's objects
-    /// from that segment on, or it would read their rows twice.
+    /// The snapshot has all of the listener's rows from this segment on. A query must skip the listener's objects from
+    /// this segment on, to avoid reading rows twice.
     fn first_segment(&self) -> u64;
-    /// What [`Hot::backlog`] said before the rows were taken.
+    /// The value of [`Hot::backlog`] just before the snapshot was taken.
     fn backlog(&self) -> Option<&str>;
-    /// The number of a table's batches.
+    /// The number of batches that a table has in memory.
     fn batches(&self, table: Table) -> usize;
-    /// How many segments are cold: their rows are no longer in memory, and must be decoded from the journal.
+    /// The number of cold segments. A cold segment's rows are no longer in memory, and must be decoded from the
+    /// journal.
     fn cold(&self) -> usize;
-    /// The next rows in memory that a request asks for.
+    /// Returns the next in-memory rows that match `request`.
     fn rows(&self, request: Request) -> BoxFuture<'_, Result<HotReply, ArrowError>>;
-    /// All rows of a cold segment, in batches that may be compact.
+    /// Decodes all rows of a cold segment. The batches may be in the compact form, in which rows share common fields.
     fn decode(&self, cold: usize) -> BoxFuture<'_, Result<TableRows, ArrowError>>;
 }
 
@@ -103,7 +106,7 @@ impl HotSnapshot for LocalSnapshot {
         let decoder = Arc::clone(&self.decoder);
         async move {
             let segment = segment.ok_or_else(|| missing("segment"))?;
-            // Keep this off the threads that serve requests.
+            // Decoding blocks, so keep the work off the threads that serve requests.
             let decoded = tokio::task::spawn_blocking(move || decode_cold(&*segment, &decoder));
             decoded.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?
         }

@@ -1,5 +1,8 @@
-//! The plan that reads hot rows. Those in memory are searched where they are, and come in parts; a cold segment is decoded on demand, once for all
-//! tables and scans in the query that need it.
+//! Plans and runs the scan of hot rows.
+//!
+//! Rows in memory are filtered by the process that holds them, and arrive in several replies. A cold segment, whose
+//! rows are only in the journal, is decoded on demand. If memory allows, all tables and scans of the query share the
+//! decoded rows.
 use crate::error::HotError;
 use crate::memory::batches::measured;
 use crate::scan::hot::{HotReply, HotSnapshot, Place, Request};
@@ -24,17 +27,18 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-/// The hot rows as one query sees them: a single snapshot across all its tables.
+/// One query's view of the hot rows. All tables of the query use the same snapshot.
 pub(crate) struct HotView {
     pub(crate) snapshot: Arc<dyn HotSnapshot>,
-    /// The only keys of `fields` that the query reads.
+    /// The keys of `fields` that the query reads, or `None` if the query may need all keys.
     keys: Option<BTreeSet<String>>,
     /// How many scans of a table have been planned.
     planned: Mutex<HashMap<Table, usize>>,
     cold: Vec<tokio::sync::Mutex<Decoded>>,
 }
 
-/// A segment's decoded rows that are still needed, and how often each table has been read.
+/// The decoded rows of a cold segment that later scans still need, and how many scans of each table have read the
+/// segment.
 #[derive(Default)]
 struct Decoded {
     kept: HashMap<Table, Kept>,
@@ -57,7 +61,8 @@ impl HotView {
         planned.get(&table).copied().unwrap_or_default()
     }
 
-    /// A table's rows from a cold segment. Rows that the query's other scans will need are kept, if memory is plentiful.
+    /// Returns a table's rows from the cold segment with index `at`. Rows that the query's other scans will need are
+    /// kept, if memory is plentiful.
     async fn cold(&self, at: usize, table: Table, context: &TaskContext) -> Result<Vec<RecordBatch>> {
         let Some(segment) = self.cold.get(at) else { return internal_err!("no cold segment {at}") };
         let mut segment = segment.lock().await;
@@ -71,7 +76,8 @@ impl HotView {
         let mut rows = Vec::new();
         for (of, batches) in self.snapshot.decode(at).await.map_err(HotError)? {
             if of == table {
-                // These pass through like any batch of a scan, so only the limit of the process applies to them.
+                // The scan passes these batches straight on, so they are not reserved in the query's memory pool. Only
+                // the process's memory limit applies.
                 rows.clone_from(&batches);
             }
             let pool = context.memory_pool();
@@ -86,17 +92,20 @@ impl HotView {
     }
 }
 
-/// The query memory for each cold segment that a scan decodes at a time: its bytes and its rows, at the default size.
+/// The query memory needed for each cold segment that is decoded concurrently. The amount covers the encoded bytes and
+/// the decoded rows of a segment of the default size.
 const SEGMENT_MEMORY_BYTES: usize = 256 << 20;
 
-/// Rows are kept for another scan only while the query uses less than this fraction of its memory.
+/// Decoded rows are kept for another scan only while the query uses at most `1 / KEPT_FRACTION` of its memory limit.
 const KEPT_FRACTION: usize = 4;
 
-/// Rows in the first reply of a search.
+/// The most rows in the first reply of a search, which is fetched during planning.
 const FIRST_ROWS_MAX: usize = 8 * 1024;
 
-/// The plan that reads at least those of a table's hot rows that satisfy `predicates`; `schema` has the table and
-/// partition columns. `None` if there are no such rows. At most `partitions_max` of its parts run concurrently.
+/// Returns a plan that reads a table's hot rows, or `None` if no hot row can match.
+///
+/// The plan yields every row that satisfies `predicates`, and may yield other rows too. `schema` has the table's
+/// columns and the partition columns. The plan has at most `partitions_max` partitions.
 ///
 /// # Errors
 /// If `projection` names a column that the table does not have.
@@ -120,7 +129,7 @@ pub(crate) async fn scan(
         end: hot.snapshot.batches(table),
         rows_max: FIRST_ROWS_MAX,
     };
-    // Most searches end with their first reply, and then need a smaller plan, or none.
+    // Most searches finish in the first reply. Fetching that reply now allows a smaller plan, or none at all.
     let (found, next) = match request.end > 0 && !request.pushdown.conditions.is_empty() {
         true => hot.snapshot.rows(request.clone()).await.map(|it| (Some(it.rows), it.next)).map_err(HotError)?,
         false => (None, Some(request.from)),
@@ -142,20 +151,21 @@ pub(crate) async fn scan(
     Ok(Some(Arc::new(StreamingTableExec::try_new(schema, partitions, None, None, false, limit)?)))
 }
 
-/// What one partition reads.
+/// The share of the hot rows that one partition reads.
 #[derive(Debug, Clone, Default)]
 struct Part {
-    /// Rows that have been fetched already.
+    /// Rows that were fetched during planning.
     found: Option<RecordBatch>,
-    /// The first row in memory, if any, and the first batch of the next part.
+    /// The first in-memory row to read, if any. Reading stops before the batch with index `end`.
     from: Option<Place>,
     end: usize,
-    /// Its place among the parts, and their number, by which they share the cold segments.
+    /// This part is number `nth` of `parts`. The two numbers decide which cold segments the part reads.
     nth: usize,
     parts: usize,
 }
 
-/// Distributes the batches from a row on evenly. There are no more parts than batches or cold segments.
+/// Divides the in-memory batches from `first` up to `end` evenly among at most `parts_max` parts. There are never more
+/// parts than the larger of the number of batches and the number of `cold` segments.
 fn split(first: Option<Place>, end: usize, cold: usize, parts_max: usize) -> Vec<Part> {
     let first = first.unwrap_or(Place { batch: end, row: 0 });
     let batches = end - first.batch;
@@ -168,17 +178,18 @@ fn split(first: Option<Place>, end: usize, cold: usize, parts_max: usize) -> Vec
     (0..parts).map(part).collect()
 }
 
-/// Which columns are read, and which are derived from them.
+/// Maps the columns that a scan outputs to the columns that must be read. The partition columns are derived from the
+/// time.
 #[derive(Debug)]
 pub(crate) struct Columns {
     table: Table,
     /// The columns of the output, after projection.
     pub(crate) schema: SchemaRef,
-    /// Indices into the table's columns followed by the partition columns.
+    /// The output columns, as indices into the table's columns followed by the partition columns.
     asked: Vec<usize>,
-    /// Indices into the table's columns, ascending.
+    /// The columns to read, as ascending indices into the table's columns.
     pub(crate) read: Arc<[usize]>,
-    /// Number of the table's own columns.
+    /// The number of columns in the table, not counting the partition columns.
     own: usize,
 }
 
@@ -196,14 +207,14 @@ impl Columns {
         Ok(Columns { table, schema: Arc::new(schema.project(&asked)?), asked, read: read.into(), own })
     }
 
-    /// The row times from a batch with those columns.
+    /// Returns the time column of a batch that has the `read` columns.
     fn times<'b>(&self, batch: &'b RecordBatch) -> Result<&'b TimestampMicrosecondArray> {
         let column = batch.column_by_name(self.table.definition().time);
         let times = column.and_then(|column| column.as_any().downcast_ref());
         times.ok_or_else(|| internal_datafusion_err!("hot rows without a time"))
     }
 
-    /// Builds the requested columns from those read; `dt` and `hour` are derived from the time.
+    /// Builds the output columns from the `read` columns. `dt` and `hour` are derived from the time.
     pub(crate) fn finish(&self, batch: &RecordBatch) -> Result<RecordBatch> {
         let columns = self.asked.iter().map(|at| match at.checked_sub(self.own) {
             None => match self.read.binary_search(at) {
@@ -222,7 +233,7 @@ impl Columns {
 struct Partition {
     hot: Arc<HotView>,
     columns: Arc<Columns>,
-    /// The request for the rows of all batches, of which each part reads some.
+    /// The request for all batches. Each partition narrows the request to its own part.
     request: Request,
     part: Part,
 }
@@ -238,7 +249,8 @@ impl fmt::Debug for Partition {
 }
 
 impl Partition {
-    /// The cold segments that it reads. A segment is decoded whole, so with little memory only some partitions have any.
+    /// Returns the indices of the cold segments that this partition reads. A segment is decoded whole, so when memory
+    /// is short only some partitions read cold segments.
     fn cold(&self, context: &TaskContext) -> Vec<usize> {
         let Part { nth, parts, .. } = self.part;
         let readers = (memory_bytes(context) / SEGMENT_MEMORY_BYTES).clamp(1, parts.max(1));
@@ -280,7 +292,7 @@ impl PartitionStream for Partition {
     }
 }
 
-/// Yields the rows in memory, one reply at a time, so that the reader gets a chance to stop.
+/// Yields the in-memory rows one reply at a time, so that no more are fetched once the consumer stops.
 fn warm(hot: Arc<HotView>, request: Request, first: Option<Place>) -> impl Stream<Item = Result<RecordBatch>> {
     let replies = stream::try_unfold(first, move |from| {
         let hot = Arc::clone(&hot);
@@ -294,7 +306,8 @@ fn warm(hot: Arc<HotView>, request: Request, first: Option<Place>) -> impl Strea
     replies.try_filter(|rows| std::future::ready(rows.num_rows() > 0))
 }
 
-/// Yields a cold segment's rows in slices. Only those that may match get a copy of their shared fields.
+/// Yields a cold segment's rows in slices. A compact batch is filtered first, so that shared fields are copied only
+/// into rows that may match.
 async fn cold(
     hot: Arc<HotView>,
     at: usize,
@@ -317,7 +330,7 @@ async fn cold(
     Ok(stream::iter(slices).flatten().map(matching))
 }
 
-/// Yields a decoded batch in slices.
+/// Yields `batch` in slices of at most `rows_max` rows.
 pub(super) fn slices(batch: RecordBatch, rows_max: usize) -> impl Stream<Item = Result<RecordBatch>> {
     let starts = (0..batch.num_rows()).step_by(rows_max);
     stream::iter(starts).map(move |start| Ok(batch.slice(start, rows_max.min(batch.num_rows() - start))))

@@ -1,4 +1,7 @@
-//! A worker's request for hot rows, and how the server answers it: only the matches and the wanted columns are copied.
+//! A worker's request for hot rows, and the code with which the server answers.
+//!
+//! The server copies only the wanted columns of the matching rows. A reply is limited in size and time, and says where
+//! the next request continues.
 use super::missing;
 use crate::output::batch_bytes;
 use arrow::array::{BooleanArray, RecordBatch};
@@ -14,14 +17,14 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Approximate bytes of rows in a reply.
+/// The approximate size limit for the rows in one reply.
 const REPLY_BYTES: usize = 1 << 20;
-/// Rows that are searched at a time.
+/// The number of rows that are searched between checks of the reply's limits.
 const SLICE_ROWS: usize = 8 * 1024;
-/// After this long it replies with what it has, so that a query that has ended causes no more work.
+/// After this time the server replies with the rows found so far, so that a query that has ended causes no more work.
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(50);
 
-/// A row among the batches of a table.
+/// The position of a row among the batches of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Place {
     pub(crate) batch: usize,
@@ -36,21 +39,21 @@ pub(crate) struct Request {
     #[serde(rename = "narrowing")]
     pub(crate) pushdown: Pushdown,
     pub(crate) from: Place,
-    /// The first batch that is not searched.
+    /// The search stops before the batch with this index.
     pub(crate) end: usize,
     pub(crate) rows_max: usize,
 }
 
-/// The first of the rows that a request is for, which may be none.
+/// The next rows that match a request. `rows` may be empty even if more matches follow.
 #[derive(Debug)]
 pub(crate) struct HotReply {
     pub(crate) rows: RecordBatch,
-    /// Where the next request goes on; `None` if no rows are left.
+    /// Where the next request continues, or `None` if the search is complete.
     pub(crate) next: Option<Place>,
 }
 
 impl Request {
-    /// Searches the hot rows from the request's place on, until a reply is full or has taken too long. It blocks.
+    /// Searches the hot rows, starting at `self.from`, until the reply is full or has taken too long. This call blocks.
     pub(crate) fn answer(&self, hot: &HotRows) -> Result<HotReply, ArrowError> {
         let table = Table::from_name(&self.table).ok_or_else(|| missing("table"))?;
         let batches = hot.batches[table].get(..self.end).ok_or_else(|| missing("batch"))?;
@@ -62,7 +65,7 @@ impl Request {
         let mut place = self.from;
         while let Some(batch) = batches.get(place.batch) {
             let left = batch.num_rows().checked_sub(place.row).ok_or_else(|| missing("row"))?;
-            // Slicing all columns of a small batch takes longer than searching one of them.
+            // Avoid slicing a small batch: slicing all columns takes longer than searching one column.
             let slice = match place.row == 0 && left <= SLICE_ROWS {
                 true => Cow::Borrowed(batch),
                 false => Cow::Owned(batch.slice(place.row, left.min(SLICE_ROWS))),
@@ -94,17 +97,18 @@ impl Request {
         Ok(HotReply { rows, next: (place.batch < batches.len()).then_some(place) })
     }
 
-    /// As many of the rows as suit a reply, at least one, in their final form.
+    /// Returns as many leading rows as fit in a reply, but at least one. Shared fields are copied into the rows.
     fn first_rows(rows: &RecordBatch, compiled: &CompiledPushdown) -> Result<RecordBatch, ArrowError> {
         let within_reply = |mut rows: RecordBatch| {
-            // Even an empty slice has all the streams of its batch.
+            // Even an empty slice holds all the streams (the sets of shared fields) of the batch, so allow for that
+            // overhead.
             let limit = REPLY_BYTES + batch_bytes(&rows.slice(0, 0));
             while rows.num_rows() > 1 && batch_bytes(&rows) + shared_bytes(&rows) > limit {
                 rows = rows.slice(0, rows.num_rows().div_ceil(2));
             }
             rows
         };
-        // Copies of whole streams are not made only to be cut off again.
+        // Expanding whole streams is costly, so cut the rows first, unless only some keys of `fields` are kept.
         match compiled.trims_fields(rows) {
             true => compiled.finish(rows).map(within_reply),
             false => compiled.finish(&within_reply(rows.clone())),

@@ -1,7 +1,7 @@
-//! One partition of a scan: it keeps many objects open, and decodes whichever has its bytes.
+//! Runs one partition of a scan, which keeps many objects open and decodes whichever object's bytes have arrived.
 //!
-//! An object is decoded until it has to wait for the store, which happens only between row groups. So the objects that
-//! wait hold compressed bytes, within an allowance, and only one at a time holds a decoder.
+//! An object is decoded until more bytes are needed from the store, which happens only between row groups. So waiting
+//! objects hold only compressed bytes, within an allowance, and only one object at a time holds a decoder.
 use super::metrics::Rows;
 use super::piece::{Partition, Piece};
 use super::reader::{Allowance, OpenObject};
@@ -26,17 +26,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
-/// A larger object is read in pieces, side by side. A piece has the row groups that start in it.
+/// An object larger than this is split into pieces, which are read concurrently. A row group belongs to the piece that
+/// contains the group's first byte.
 const PIECE_BYTES: u64 = 4 << 20;
 
-/// A scan may hold this fraction of its query's memory in whole small objects, and as much in ranges of large ones.
+/// A scan may use `1 / READ_AHEAD_FRACTION` of the query's memory for whole small objects, and the same amount again
+/// for byte ranges of large objects.
 const READ_AHEAD_FRACTION: usize = 8;
 
-/// Pieces that a scan with a limit opens at first. Each one that ends without reaching the limit allows one more.
+/// The number of pieces that a partition opens at first if the scan has a limit. Each piece that ends without reaching
+/// the limit allows one more open piece.
 const LIMITED_WIDTH: usize = 2;
 
-/// In a directory, decoding takes longer than waiting. So that partitions finish together, each opens at most this
-/// fraction of its share of the remaining pieces, or else [`LOCAL_WIDTH_MIN`].
+/// In a local warehouse, decoding takes longer than waiting for bytes. So that partitions finish together, each opens
+/// only this fraction of its share of the remaining pieces, but at least [`LOCAL_WIDTH_MIN`].
 const LOCAL_SHARE_FRACTION: usize = 4;
 const LOCAL_WIDTH_MIN: usize = 2;
 
@@ -44,12 +47,13 @@ pub(crate) fn count_pieces(object: &Object) -> usize {
     object.meta.size.div_ceil(PIECE_BYTES) as usize
 }
 
-/// The bytes of some of an object's pieces.
+/// Returns the byte range that a range of an object's pieces covers.
 pub(crate) fn piece_bytes(object: &Object, pieces: &Range<usize>) -> Range<u64> {
     pieces.start as u64 * PIECE_BYTES..object.meta.size.min(pieces.end as u64 * PIECE_BYTES)
 }
 
-/// The latest time in an object, if the catalog knows it, or it is large and its footer is in memory.
+/// Returns the latest time in an object. The time comes from the catalog or, for an object of several pieces, from a
+/// cached footer.
 fn last_time(scan: &ObjectScan, object: &Object, time: &str) -> Option<i64> {
     if let Some(latest) = scan.reading.latest_times.get(&object.path) {
         return Some(*latest);
@@ -75,7 +79,7 @@ impl Queue {
         let before_last: usize = scan.objects()[..last].iter().map(count_pieces).sum();
         let mut order = Vec::from_iter(0..scan.objects().len());
         if let Some(time) = scan.reading.newest_first_by {
-            // Small objects are usually the newest of their hour.
+            // An object with an unknown latest time is usually small, and so among the newest of the hour.
             let place =
                 |object: &Object| (object.path.partition.hour(), last_time(&scan, object, time).unwrap_or(i64::MAX));
             order.sort_by_cached_key(|at| place(&scan.objects()[*at]));
@@ -111,7 +115,7 @@ impl Queue {
 struct OpenPiece {
     object: Object,
     rows: Rows,
-    /// What it holds while it waits.
+    /// The estimated memory that the piece holds while waiting for the store.
     bytes: u64,
 }
 
@@ -131,7 +135,7 @@ pub(super) struct ObjectBatches {
     queue: Arc<Queue>,
     decoding: Option<OpenPiece>,
     waiting: FuturesUnordered<StreamFuture<OpenPiece>>,
-    /// How many pieces may be open now, and at most.
+    /// How many pieces may be open now. Grows up to `width_max`.
     width: usize,
     width_max: usize,
     open_bytes: u64,
@@ -169,7 +173,7 @@ impl ObjectBatches {
         })
     }
 
-    /// How many pieces may wait now.
+    /// Returns how many pieces may be waiting for the store at this moment.
     fn waiting_max(&self) -> usize {
         let scan = &self.partition.scan;
         if !scan.store.shared.is_local() {
@@ -179,7 +183,8 @@ impl ObjectBatches {
         self.width.min(LOCAL_WIDTH_MIN.max(share / LOCAL_SHARE_FRACTION))
     }
 
-    /// The piece to poll next, unless it is one that waits: the one being decoded, or a new one if there is room.
+    /// Returns the piece that is being decoded, or else a new piece if there is room. `None` means that the caller
+    /// should poll the waiting pieces.
     fn next_piece(&mut self) -> Option<OpenPiece> {
         if self.decoding.is_some() {
             return self.decoding.take();
@@ -243,7 +248,10 @@ impl ObjectBatches {
     }
 }
 
-/// False if the scan goes on without the object. One that stands in for others ends it, so that the query can read those.
+/// Returns true if an error in `object` ends the scan, and false if the scan skips the object.
+///
+/// An unreadable summary ends the scan even if gaps are allowed, so that the query can start again and read the
+/// summarised objects instead.
 fn ends_scan(object: &Object, error: &DataFusionError, gaps: &Gaps) -> bool {
     let can_skip = is_unreadable(error);
     let starts_again = object.is_summary
@@ -252,8 +260,8 @@ fn ends_scan(object: &Object, error: &DataFusionError, gaps: &Gaps) -> bool {
     starts_again || gaps.is_strict() || !can_skip
 }
 
-/// True if the store did not deliver an object, or its bytes are damaged. An object that is gone is another matter: its
-/// rows may be in one that the query has not listed.
+/// Returns true if the store failed to deliver an object, or the object is damaged. A missing object does not count,
+/// because the rows may have moved to an object that the query has not listed.
 fn is_unreadable(error: &DataFusionError) -> bool {
     let is_of_object = match error.find_root() {
         root @ DataFusionError::ParquetError(_) => predicate::recover(root).is_none(),

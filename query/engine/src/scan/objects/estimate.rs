@@ -1,7 +1,9 @@
-//! Estimates of the rows that scans return, by which DataFusion chooses the side of a join that it holds in memory.
+//! Estimates the number of rows that scans return. DataFusion uses the estimates to choose which side of a join to hold
+//! in memory.
 //!
-//! A listing has only the sizes of objects, and opening them all would cost as much as a selective query. The estimate
-//! is a node above a table's scans, which is removed once the joins are ordered. A wrong one costs only time.
+//! A listing has only the sizes of objects, and opening every object would cost as much as a selective query. The
+//! estimate is a plan node above a table's scans, and is removed once the joins are ordered. A wrong estimate costs
+//! only time.
 use super::Object;
 use crate::scan::pass_through::PassThrough;
 use crate::walk::Walk;
@@ -19,28 +21,29 @@ type Plan = Arc<dyn ExecutionPlan>;
 
 const NAME: &str = "Estimate";
 
-/// Usual values: the stored bytes of a row, and the rows of a hot batch and of a segment in the journal.
+/// Typical sizes: the bytes of a stored row, the rows in a hot batch, and the rows in a journal segment.
 const STORED_ROW_BYTES: usize = 32;
 const BATCH_ROWS: usize = 1_000;
 const SEGMENT_ROWS: usize = 50_000;
 
-/// Usual values: the items of a list, and the rows of `generate_series`.
+/// Typical sizes: the items in a list, and the rows that `generate_series` returns.
 const LIST_ITEMS: usize = 4;
 const SERIES_ROWS: usize = 1_000;
 
-/// A search for a value keeps about this fraction of the rows that DataFusion expects of any filter.
+/// The estimate is divided by this number for a scan that looks up specific values. Such a filter keeps far fewer rows
+/// than DataFusion assumes of filters in general.
 const LOOKUP_FRACTION: usize = 20;
 
-/// Marks the configuration of a query that has a join. No other needs estimates.
+/// A session extension that marks a query with a join. Other queries need no estimates.
 #[derive(Debug)]
 pub(crate) struct HasJoin;
 
-/// What a scan reads.
+/// The inputs of a scan, from which the number of rows is estimated.
 pub(crate) struct Extent<'o> {
     pub(crate) objects: &'o [Object],
     pub(crate) hot_batches: usize,
     pub(crate) cold_segments: usize,
-    /// True if its filters look for certain values.
+    /// Whether the scan's filters look up specific values.
     pub(crate) is_lookup: bool,
 }
 
@@ -52,12 +55,13 @@ impl Extent<'_> {
     }
 }
 
-/// The plan, with statistics that say that it returns about this many rows.
+/// Wraps `plan` in a node whose statistics report about `rows` rows.
 pub(crate) fn attach(plan: Plan, rows: usize) -> Plan {
     PassThrough::estimating(NAME, plan, rows)
 }
 
-/// Adds estimates for `unnest` and `generate_series`. Without any, the side that is written first would be held.
+/// Adds estimates for `unnest` and `generate_series`. Without an estimate, a join would hold whichever side comes first
+/// in the SQL text.
 #[derive(Debug)]
 pub(crate) struct EstimateGenerated;
 
@@ -88,7 +92,7 @@ fn generated_rows(plan: &Plan) -> Option<usize> {
     Some(statistics.num_rows.get_value()?.saturating_mul(LIST_ITEMS))
 }
 
-/// Removes the estimates, since no filter, limit or projection moves through them.
+/// Removes the estimate nodes, because DataFusion cannot push a filter, limit or projection through them.
 #[derive(Debug)]
 pub(crate) struct RemoveEstimates;
 

@@ -1,7 +1,7 @@
-//! Narrows a scan to the keys that a join has found on its small side, where they are values of a map such as
-//! `fields['trace_id']`. DataFusion's reader does that only for plain columns.
+//! Narrows a scan to the keys that a join has found on its small side, when the key is a map entry such as
+//! `fields['trace_id']`. DataFusion's reader does this only for plain columns.
 //!
-//! The join compares every row itself, so whatever is not understood here is left out.
+//! The join still compares every row, so a filter that is not understood here can safely be dropped.
 use super::ObjectScan;
 use crate::scan::predicate::{Op, Predicate, Subject, physical, terms};
 use arrow::array::{Array, AsArray};
@@ -20,16 +20,16 @@ pub(super) fn is_dynamic(filter: &Expression) -> bool {
     filter.is::<DynamicFilterPhysicalExpr>()
 }
 
-/// A field, and the only values of it that can have a partner.
+/// A join key that is a map entry, with the values that the other side of the join has.
 struct Keys {
     field: Expression,
-    /// The map and the key that `field` takes.
+    /// The map and the key that `field` reads.
     subject: Subject,
     values: BTreeSet<String>,
 }
 
 impl ObjectScan {
-    /// Replaces the scan's dynamic filters with conditions on the keys that are known by now.
+    /// Replaces the scan's dynamic filters with conditions on the join keys that are known so far.
     pub(super) fn with_join_keys(mut self) -> Result<ObjectScan> {
         if !self.reading.has_join {
             return Ok(self);
@@ -53,7 +53,7 @@ impl ObjectScan {
     }
 }
 
-/// Reads `key IN (…)`, and `struct(key, …) IN (…)` of a join with several keys.
+/// Extracts the keys from `key IN (…)`, or from `struct(key, …) IN (…)` for a join on several keys.
 fn keys_of(condition: &Expression) -> Vec<Keys> {
     let Some(list) = condition.downcast_ref::<InListExpr>().filter(|list| !list.negated()) else { return Vec::new() };
     let several = list.expr().downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == "struct");
@@ -66,7 +66,8 @@ fn keys_of(condition: &Expression) -> Vec<Keys> {
     fields.iter().enumerate().filter_map(keys).collect()
 }
 
-/// The text of one key in an item of the list. `None` also for null, which some joins match.
+/// Returns the text of key number `at` in an item of the `IN` list. A null also gives `None`, which disables the
+/// narrowing, because some joins match nulls.
 fn text(item: &Expression, at: usize) -> Option<String> {
     match item.downcast_ref::<Literal>()?.value() {
         ScalarValue::Utf8(text) => text.clone(),

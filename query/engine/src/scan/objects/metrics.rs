@@ -1,7 +1,7 @@
-//! The metrics of a scan, in memory that does not grow with its objects.
+//! Collects the metrics of a scan, in memory that does not grow with the number of objects.
 //!
-//! DataFusion registers some forty metrics for each file and keeps them until the plan is dropped. Here each object has
-//! a set of its own, which is added to the totals when the object has been read.
+//! DataFusion registers some forty metrics for each file, and keeps all of them until the plan is dropped. Here each
+//! object has a separate set, which is added to the totals when the object has been read.
 use arrow::array::RecordBatch;
 use datafusion::error::Result;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
@@ -11,23 +11,23 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The counter of bytes that were read from objects and their indexes.
+/// Counts the bytes that were read from objects and search indexes.
 pub(crate) const BYTES_SCANNED: &str = "bytes_scanned";
-/// The counters of row groups that a search skipped whole, and of those that it answered without DataFusion's reader. A
-/// section of a search index counts as a row group.
+/// Count the row groups that a search skipped whole, and the row groups that a search answered without DataFusion's
+/// reader. A section of a search index counts as a row group.
 pub(crate) const GROUPS_PRUNED: &str = "row_groups_pruned_search";
 pub(crate) const GROUPS_SEARCHED: &str = "row_groups_matched_search";
-/// The counter of the sections of search indexes that were used.
+/// Counts the sections of search indexes that were used.
 pub(super) const INDEXES: &str = "search_indexes";
-/// The counters of rows that a search ruled out by the blocks of an index, and by the values of columns or pages.
+/// Count the rows that a search ruled out by the blocks of an index, and by the values in columns or pages.
 pub(super) const ROWS_PRUNED_INDEX: &str = "rows_pruned_search_index";
 pub(super) const ROWS_PRUNED_VALUES: &str = "rows_pruned_search_values";
-/// The counter of the rows that a tally has put in place of many.
+/// Counts the rows that tallies produced. Each such row stands for a group of stored rows.
 pub(super) const TALLIED_GROUPS: &str = "tallied_groups";
-/// The counter of the row groups that were answered from their stored tallies.
+/// Counts the row groups that were answered from stored tallies.
 pub(super) const STORED_TALLIES: &str = "stored_tallies";
 
-/// Metrics of finished objects that wait to be added up.
+/// The metrics of finished objects are summed by name once there are more than this many.
 const UNSUMMED_MAX: usize = 2_048;
 
 /// The metrics of one scan.
@@ -41,7 +41,7 @@ struct Sets {
     next: u64,
 }
 
-/// An object's metrics join the totals when this is dropped.
+/// A guard for one object's metrics. Dropping the guard adds the metrics to the scan's totals.
 pub(super) struct Tracked {
     scan: Arc<ScanMetrics>,
     id: u64,
@@ -60,7 +60,7 @@ impl ScanMetrics {
         Tracked { scan: Arc::clone(self), id }
     }
 
-    /// The totals so far.
+    /// Returns the totals so far, including the objects that are still being read.
     pub(super) fn totals(&self) -> MetricsSet {
         let sets = self.sets();
         let mut all = sets.finished.clone();
@@ -73,7 +73,7 @@ impl ScanMetrics {
 pub(super) type Rows = BoxStream<'static, Result<RecordBatch>>;
 
 impl Tracked {
-    /// Keeps the metrics open for as long as these rows are read.
+    /// Attaches this guard to `rows`, so that the metrics stay open until the stream is dropped.
     pub(super) fn during(self, rows: impl Stream<Item = Result<RecordBatch>> + Send + 'static) -> Rows {
         rows.inspect(move |_| {
             let _open = &self;

@@ -1,9 +1,9 @@
 //! The plan node that reads stored objects.
 //!
-//! DataFusion's own scan opens one file at a time in each partition, copies its list of files at every step of
-//! planning, and stops at the first file that fails. This one leaves filters, projections and decoding to DataFusion,
-//! and takes over the rest: which objects are open ([`batches`]), and how their bytes are fetched ([`reader`]).
-//! Conditions on texts and maps are applied before DataFusion decodes anything ([`search`]).
+//! DataFusion's own scan opens one file at a time in each partition, copies the list of files at every step of
+//! planning, and stops at the first file that fails. This node leaves filters, projections and decoding to DataFusion,
+//! but decides which objects are open ([`batches`]) and how bytes are fetched ([`reader`]). Conditions on texts and
+//! maps are applied before DataFusion decodes anything ([`search`]).
 mod batches;
 pub(crate) mod estimate;
 mod join_keys;
@@ -60,13 +60,14 @@ pub(crate) const OPEN_BYTES: u64 = 64 << 10;
 /// The only URL that plans use; see [`OnlyStore`].
 const URL: &str = "metlog://warehouse";
 
-/// Objects that `explain verbose` names.
+/// The most objects that `explain verbose` lists by name.
 const NAMED_MAX: usize = 1_000;
 
-/// A stored object, shared by the listing and the scans that have it.
+/// A stored object, shared between the listing and the scans.
 pub(crate) type Object = Arc<metlog_catalog::Object>;
 
-/// An object's summary or rollup, if it has one that the query can read, as an object with the same partition and name.
+/// Returns an object's summary or rollup as an `Object` with the same partition and name. Returns `None` if there is no
+/// `summary`, or if the query has found the summary unreadable.
 pub(crate) fn summary_of(object: &Object, summary: Option<&ObjectMeta>, gaps: &Gaps) -> Option<Object> {
     let meta = summary.filter(|meta| gaps.sides.allows(&meta.location))?.clone();
     Some(Arc::new(metlog_catalog::Object { path: object.path.clone(), meta, sides: Vec::new(), is_summary: true }))
@@ -87,52 +88,55 @@ pub(crate) struct Reading {
     pub(crate) projection: Option<Vec<usize>>,
     /// The number of rows after which the scan may stop.
     pub(crate) limit: Option<usize>,
-    /// Reads filter columns first, then only the matching parts of the others. This costs an extra request per
-    /// condition and large object, but decodes only ten of 131,072 rows for a trace.
+    /// Whether to read the filter columns first, and then only the matching parts of the other columns. This costs an
+    /// extra request per condition and large object, but a trace lookup then decodes only about ten of 131,072 rows.
     pub(crate) filters_first: bool,
     /// True if few rows are wanted, so that the page index is worth loading.
     pub(crate) is_selective: bool,
-    /// What the filters require a row to contain.
+    /// The values and substrings that a row must contain to pass the filters.
     pub(crate) required: Arc<[Clause]>,
-    /// The times that the filters allow, if they are a range.
+    /// The time range that the filters allow, if there is one.
     pub(crate) times: Option<TimeBounds>,
-    /// The rows to read, for the objects of which not all are wanted.
+    /// The rows to read from particular objects. An object without an entry is read whole.
     pub(crate) rows: Arc<BTreeMap<ObjectPath, ParquetAccessPlan>>,
-    /// The time column, if the newest rows are wanted: they are read first, so that the others can be skipped.
+    /// The time column, if the query wants the newest rows. Newer rows are then read first, so that older rows can be
+    /// skipped.
     pub(crate) newest_first_by: Option<&'static str>,
-    /// How many of them are wanted.
+    /// How many of the newest rows the query wants.
     pub(crate) newest_rows: usize,
-    /// For that order, the latest time in each object for which the catalog knows it.
+    /// The latest time in each object, where the catalog knows it. Used to order the objects for `newest_first_by`.
     pub(crate) latest_times: Arc<BTreeMap<ObjectPath, i64>>,
     /// True if the query has a join, whose keys may narrow the scan.
     pub(crate) has_join: bool,
-    /// Set if one row may stand for several: see [`search::tally`].
+    /// Set if one output row may stand for several stored rows; see [`search::tally`].
     pub(crate) totals: Option<Totals>,
-    /// The only rows to return, in a scan that is not part of a query.
+    /// The filter of a series scan, which runs outside any SQL query.
     pub(crate) series: Option<Arc<series::SeriesFilter>>,
 }
 
 /// A scan of objects, in no particular order.
 #[derive(Debug, Clone)]
 pub(crate) struct ObjectScan {
-    /// Columns, filter and limit. It has no files.
+    /// The columns, filter and limit. The configuration's list of files is empty, because the objects are in `listed`.
     config: FileScanConfig,
-    /// Further filters, on the table's columns: those on maps, which DataFusion's reader does not take, and those that
-    /// can fail. A join's filter among them is replaced when the scan starts: see [`join_keys`].
+    /// Filters that the scan applies itself, expressed on the table's columns. These are filters on maps, which
+    /// DataFusion's reader does not accept, and filters that can fail. A join's dynamic filter is replaced when the
+    /// scan starts; see [`join_keys`].
     conditions: Vec<Arc<dyn PhysicalExpr>>,
     reading: Reading,
     store: Arc<QueryStore>,
     listed: Arc<[Object]>,
-    /// Those of `listed` that this scan reads.
+    /// The range of `listed` that this scan reads.
     share: Range<usize>,
-    /// Which of their pieces it reads, counted from the first object's first.
+    /// The range of pieces that this scan reads, counted from the first piece of the first object in `share`.
     pieces: Range<usize>,
     partitions: usize,
     metrics: Arc<ScanMetrics>,
 }
 
 impl ObjectScan {
-    /// The plan that reads these objects. Partition columns, if `schema` has them, come from their paths.
+    /// Returns the plan that reads `objects`. If `schema` has partition columns, the values come from the objects'
+    /// paths.
     ///
     /// # Errors
     /// If the projection names a column that the schema lacks.
@@ -170,45 +174,47 @@ impl ObjectScan {
         Ok(ObjectScan { config, conditions, reading, store, listed, share, pieces, partitions, metrics })
     }
 
-    /// The scan that a node of a plan is, if any.
+    /// Returns the scan that `plan` runs, or `None` if `plan` is another kind of node.
     pub(crate) fn of(plan: &Arc<dyn ExecutionPlan>) -> Option<&ObjectScan> {
         plan.downcast_ref::<DataSourceExec>()?.data_source().downcast_ref()
     }
 
-    /// Its columns, filter and limit.
+    /// Returns the scan's columns, filter and limit.
     pub(crate) fn config(&self) -> &FileScanConfig {
         &self.config
     }
 
-    /// The filters that it applies besides that of [`ObjectScan::config`].
+    /// Returns the filters that the scan applies in addition to the filter in [`ObjectScan::config`].
     pub(crate) fn conditions(&self) -> &[Arc<dyn PhysicalExpr>] {
         &self.conditions
     }
 
-    /// Its objects, oldest hour first.
+    /// Returns the objects that the scan reads, oldest hour first.
     pub(crate) fn objects(&self) -> &[Object] {
         &self.listed[self.share.clone()]
     }
 
-    /// The footer of one of its objects, if that is in memory.
+    /// Returns an object's footer if the footer is cached. Makes no request.
     pub(crate) fn known_footer(&self, object: &Object) -> Option<Arc<parquet::file::metadata::ParquetMetaData>> {
         reader::OpenObject::new(Arc::clone(&self.store), object.meta.clone()).cached_footer()
     }
 
-    /// The number of objects whose first piece it reads. Scans that share an object then count it once.
+    /// Counts the objects whose first piece this scan reads, so that an object split between scans is counted once.
     pub(crate) fn count_objects(&self) -> usize {
         self.share.len() - usize::from(self.pieces.start > 0)
     }
 
-    /// A copy of this scan that reads only some pieces of some of its objects, in at most so many partitions.
+    /// Returns a copy of this scan that reads only `pieces` of `objects`, in at most `partitions_max` partitions.
     pub(crate) fn of_pieces(&self, objects: Range<usize>, pieces: Range<usize>, partitions_max: usize) -> ObjectScan {
         let partitions = pieces.len().clamp(1, partitions_max);
         let share = self.share.start + objects.start..self.share.start + objects.end;
         ObjectScan { share, pieces, partitions, metrics: Arc::default(), ..self.clone() }
     }
 
-    /// This scan with other `columns` and further `conditions`, both on its present output, in which one row may stand
-    /// for several. `None` if rows differ in what these need, or if there is nothing to tally them by.
+    /// Returns a tallying version of this scan, in which one output row may stand for several stored rows.
+    ///
+    /// The new scan outputs `columns` and also applies `conditions`. Both refer to this scan's present output. Returns
+    /// `None` if the expressions need more of a row than a tally keeps, or if there is nothing to group by.
     pub(crate) fn tallied(
         &self,
         columns: &ProjectionExprs,
@@ -231,7 +237,8 @@ impl ObjectScan {
         Some(DataSourceExec::from_data_source(scan))
     }
 
-    /// True for the filter that a sort with a limit tightens while it runs, if it takes a field from a map.
+    /// Returns true for the dynamic filter of a sort with a limit, if the sort key is a map entry. The sort tightens
+    /// such a filter while the scan runs.
     fn is_sort_by_field(&self, filter: &Arc<dyn PhysicalExpr>) -> bool {
         let table = self.config.file_source.table_schema().table_schema();
         !self.reading.has_join
@@ -239,7 +246,7 @@ impl ObjectScan {
             && search::takes_fields(std::slice::from_ref(filter), table).unwrap_or(false)
     }
 
-    /// A copy of this scan with a configuration that DataFusion has changed.
+    /// Returns a copy of this scan with a configuration that DataFusion has changed.
     fn with_config(&self, config: &Arc<dyn DataSource>) -> Result<ObjectScan> {
         let config = config.downcast_ref::<FileScanConfig>().ok_or_else(|| internal_datafusion_err!("not a scan"))?;
         Ok(ObjectScan { config: config.clone(), ..self.clone() })
@@ -262,7 +269,7 @@ impl DataSource for ObjectScan {
         queue.started.enter(args.partition)?;
         let scan = self.clone();
         let context = Arc::clone(&args.context);
-        // A join knows its keys only once it asks for the first row.
+        // A join's keys are known only when the join asks for the first row, so start lazily.
         let rows = futures::stream::once(async move { ObjectBatches::new(scan.with_join_keys()?, queue, &context) });
         Ok(make_cooperative(measured(self.config.projected_schema()?, rows.try_flatten(), &args.context)))
     }
@@ -324,7 +331,8 @@ impl DataSource for ObjectScan {
             None => Ok(Arc::clone(filter)),
         };
         let unprojected = filters.iter().map(on_table).collect::<Result<Vec<_>>>()?;
-        // DataFusion's reader could apply a filter that can fail before those that guard it.
+        // DataFusion's reader may reorder filters, and so apply a filter that can fail before the filters that guard
+        // it. The reader gets only a lenient form of such a filter.
         let fallible: Vec<bool> = unprojected.iter().map(|filter| can_fail_physical(filter, table)).collect();
         let offered =
             filters.into_iter().zip(&fallible).map(|(it, can_fail)| if *can_fail { lenient(&it) } else { it });
@@ -355,7 +363,7 @@ impl DataSource for ObjectScan {
     }
 }
 
-/// The only store that DataFusion can reach: no other URL is available, not even for local files.
+/// A registry with the warehouse as the only store, so that DataFusion can open no other URL, not even a local file.
 #[derive(Debug)]
 pub(crate) struct OnlyStore(pub(crate) Arc<dyn ObjectStore>);
 

@@ -1,4 +1,4 @@
-//! A piece of an object, and DataFusion's decoder for it.
+//! Defines a *piece*, the part of an object that a scan reads as one unit, and decodes pieces with DataFusion's reader.
 use super::metrics::Rows;
 use super::reader::{Allowance, OpenObject, ReaderFactory};
 use super::{Object, ObjectScan};
@@ -26,10 +26,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
-/// What one partition of a scan reads its pieces with.
+/// The state that all pieces in one partition of a scan share.
 pub(super) struct Partition {
     pub(super) scan: ObjectScan,
-    /// DataFusion requires it, but reads through [`ReaderFactory`].
+    /// DataFusion requires a store, although all reads go through [`ReaderFactory`].
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) batch_rows: usize,
     /// `None` in a scan that is not part of an SQL query.
@@ -37,29 +37,31 @@ pub(super) struct Partition {
     pub(super) allowance: Allowance,
 }
 
-/// The row groups, or sections of the search index, that start in some bytes of an object.
+/// The row groups, or sections of the search index, that start in a byte range of an object.
 pub(super) struct Piece {
     pub(super) object: Object,
     pub(super) open: Arc<OpenObject>,
-    /// Shared by the object's pieces, which must agree on how its rows are divided.
+    /// The directory of a separate search index. The object's pieces share the directory, because all pieces must
+    /// divide the rows in the same way.
     pub(super) index: Arc<OnceCell<Option<Arc<Directory>>>>,
     pub(super) bytes: Range<u64>,
 }
 
-/// What to decode.
+/// The rows and columns that DataFusion's reader is to decode.
 pub(super) struct Request {
-    /// True for a search, which chooses its rows itself, whichever piece their row groups start in.
+    /// True if a search has chosen the rows. The piece's byte range then does not restrict the row groups.
     pub(super) has_chosen_rows: bool,
-    /// `None` for all.
+    /// The rows to decode, or `None` for all rows.
     pub(super) rows: Option<ParquetAccessPlan>,
     pub(super) filter: Option<Arc<dyn PhysicalExpr>>,
-    /// May refer to one column after the table's: each row's place in the object.
+    /// The output. An expression may refer to one extra column after the table's columns: the row's number in the
+    /// object.
     pub(super) columns: ProjectionExprs,
     pub(super) limit: Option<usize>,
     pub(super) needs_page_index: bool,
 }
 
-/// The name of that column.
+/// The name of the extra column that holds each row's number in the object.
 pub(super) const ROW_NUMBER: &str = "row number";
 
 impl Partition {
@@ -71,7 +73,7 @@ impl Partition {
         ReaderFactory { object: Arc::clone(&piece.open), allowance: self.allowance.clone(), needs_page_index }
     }
 
-    /// Decodes a piece as the scan was planned.
+    /// Decodes a piece with the scan's planned filter and columns, without a search.
     pub(super) fn read(self: Arc<Self>, piece: Piece) -> Rows {
         let rows = async move {
             let request = self.request(&piece)?;
@@ -82,12 +84,12 @@ impl Partition {
         stream::once(rows).try_flatten().boxed()
     }
 
-    /// How many rows of these columns of an object to decode at a time.
+    /// Returns how many rows to decode at a time, given the columns for which `is_read` is true.
     pub(super) fn rows_to_decode(&self, footer: &ParquetMetaData, is_read: impl Fn(&str) -> bool) -> usize {
         self.batch_size.as_ref().map_or(self.batch_rows, |size| size.rows_to_decode(footer, is_read))
     }
 
-    /// The request for a piece as the scan was planned.
+    /// Builds the request for a piece from the scan's planned filter, columns and limit.
     fn request(&self, piece: &Piece) -> Result<Request> {
         let planned = self.planned()?;
         let reading = &self.scan.reading;
@@ -101,7 +103,7 @@ impl Partition {
         })
     }
 
-    /// Decodes rows of a piece's object.
+    /// Decodes the rows of the piece's object that `request` asks for.
     pub(super) fn decode(&self, piece: &Piece, request: Request, footer: &ParquetMetaData) -> Result<Rows> {
         let object = &piece.object;
         let expressions = request.columns.expr_iter().chain(request.filter.clone());
@@ -125,7 +127,7 @@ impl Partition {
             .with_file(file)
             .with_limit(request.limit)
             .build();
-        // A search counts the rows that pass all its conditions instead.
+        // A search counts output rows itself, after applying all conditions, so the reader's count is discarded.
         let uncounted = ExecutionPlanMetricsSet::new();
         let rows = FileStreamBuilder::new(&config)
             .with_partition(0)
@@ -135,7 +137,7 @@ impl Partition {
         Ok(self.scan.metrics.track(source.metrics().clone()).during(rows))
     }
 
-    /// The scan's source for one object. It is built anew, since a clone would share the metrics of the original.
+    /// Builds a Parquet source for one object. A clone of the scan's source would share the original's metrics.
     fn source(&self, piece: &Piece, request: &Request) -> Result<Arc<dyn FileSource>> {
         let planned = self.planned()?;
         let mut schema = planned.table_schema().clone();

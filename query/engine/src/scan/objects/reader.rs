@@ -1,7 +1,10 @@
-//! Reads one Parquet object with few requests: a small one with a single request, a large one with one for its footer
-//! and one for each group of nearby ranges. Every byte is compared with its checksum, if the object has them.
+//! Reads one Parquet object with few requests.
 //!
-//! Requests run as tasks of their own, so they proceed, and do not time out, while the scan is busy with another object.
+//! A small object takes a single request. A large object takes one request for the footer, and one for each group of
+//! nearby ranges. If the object has checksums, every byte is verified.
+//!
+//! Requests run as separate tasks, so that they make progress, and do not time out, while the scan is busy with another
+//! object.
 use super::metrics::BYTES_SCANNED;
 use crate::scan::store::QueryStore;
 use bytes::Bytes;
@@ -26,36 +29,37 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 
-/// An object of up to this size is fetched whole: a further request would take longer than the unwanted columns.
+/// An object of up to this size is fetched whole, because a second request would take longer than downloading the
+/// unwanted columns.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 
 /// A daily object of up to this size may be fetched whole, which takes two requests.
 const DAILY_BYTES_MAX: u64 = 8 << 20;
 
-/// The end of a larger object that is fetched for its footer and page index.
+/// How many bytes are fetched from the end of a larger object, to get the footer and the page index.
 const FOOTER_BYTES: u64 = 128 << 10;
 
-/// The bytes that opening an object of this size fetches, besides its checksums.
+/// Returns how many bytes are fetched to open an object of `size` bytes, not counting the checksums.
 fn tail_bytes(size: u64) -> u64 {
     if size <= SMALL_BYTES_MAX { size } else { FOOTER_BYTES }
 }
 
-/// What all readers of one object share.
+/// The state that all readers of one object share.
 #[derive(Debug)]
 pub(crate) struct OpenObject {
     store: Arc<QueryStore>,
     meta: ObjectMeta,
-    /// Where the first request starts.
+    /// The offset at which the first request starts. That request runs to the end of the object.
     tail_start: u64,
     tail: OnceCell<Bytes>,
-    /// From the tail, or from the cache of footers.
+    /// Set when the tail is fetched, or when the footer is found in the cache.
     checksums: OnceLock<Arc<Checksums>>,
-    /// The footer that one of the readers has loaded. The others reuse that footer even if the query does not trust the
-    /// cache of footers. Locked during the load.
+    /// The footer that one of the readers has loaded. The other readers reuse that footer even if the query does not
+    /// trust the footer cache. The mutex is held during the load.
     loaded: Mutex<Weak<ParquetMetaData>>,
 }
 
-/// An entry of the cache of footers.
+/// An entry in the footer cache.
 struct CachedFooter {
     footer: Arc<ParquetMetaData>,
     checksums: Arc<Checksums>,
@@ -76,16 +80,16 @@ impl FileMetadata for CachedFooter {
 }
 
 impl OpenObject {
-    /// Makes no request yet.
+    /// Prepares to read an object. No request is made until the first read.
     pub(crate) fn new(store: Arc<QueryStore>, meta: ObjectMeta) -> Arc<OpenObject> {
         OpenObject::with_tail(store, tail_bytes(meta.size), meta)
     }
 
-    /// Opens an object for a scan. A remote daily object is fetched whole, as its parts would be, if it is small and
-    /// has messages or spans: a search would otherwise make a request for each column of each row group.
+    /// Opens an object for a scan. A small remote daily object of messages or spans is fetched whole, as the hourly
+    /// objects that it replaces would be. Otherwise a search would make a request for each column of each row group.
     pub(super) fn for_scan(store: Arc<QueryStore>, object: &Object) -> Arc<OpenObject> {
         let size = object.meta.size;
-        // Daily summaries are in a directory of their own.
+        // Check the directory instead of the table, to exclude daily summaries, which have a separate directory.
         let is_of =
             |table: Table| object.meta.location.parts().rev().nth(2).is_some_and(|it| it.as_ref() == table.name());
         let is_by_time = is_of(Table::Messages) || is_of(Table::Spans);
@@ -105,7 +109,7 @@ impl OpenObject {
         })
     }
 
-    /// The bytes that opening it fetches.
+    /// Returns how many bytes are fetched to open the object.
     pub(super) fn tail_bytes(&self) -> u64 {
         self.meta.size - self.tail_start
     }
@@ -114,7 +118,7 @@ impl OpenObject {
         &self.store
     }
 
-    /// A reader outside of a plan.
+    /// Returns a reader for use outside a plan, which has no memory allowance and reports no metrics.
     pub(crate) fn reader(self: &Arc<Self>) -> Box<dyn AsyncFileReader + Send> {
         let object = Arc::clone(self);
         Box::new(Reader { object, allowance: None, held: None, bytes_scanned: Count::new(), needs_page_index: false })
@@ -125,8 +129,10 @@ impl OpenObject {
         ranges.iter().all(|range| range.start >= start)
     }
 
-    /// The object's last bytes, which hold its footer and its checksums. None are kept if they have damage before
-    /// those, so that each range is then fetched and checked on its own, and only the damaged ones fail.
+    /// Returns the object's last bytes, which hold the footer and the checksums.
+    ///
+    /// If the tail is damaged before the footer and checksums, the result is empty. Each range is then fetched and
+    /// checked separately, so that only reads of damaged ranges fail.
     async fn tail(&self) -> Result<&Bytes> {
         let size = self.meta.size;
         let fetch = || async {
@@ -162,7 +168,8 @@ impl OpenObject {
         self.checksums.get().ok_or_else(|| ParquetError::General("a tail without checksums".to_owned()))
     }
 
-    /// Ranges come from the footer, which may be damaged if it has no checksum.
+    /// Checks that `ranges` lie within the object. Ranges come from the footer, and a footer without a checksum may be
+    /// damaged.
     fn check_within(&self, ranges: &[Range<u64>]) -> Result<()> {
         if ranges.iter().any(|range| range.start > range.end || range.end > self.meta.size) {
             return Err(ParquetError::EOF(format!("{} is shorter than its footer says", self.meta.location)));
@@ -170,7 +177,8 @@ impl OpenObject {
         Ok(())
     }
 
-    /// Parts of its search index. Each has a checksum of its own, so damage costs only the use of that part.
+    /// Reads parts of the object's embedded search index. Each part has its own checksum, so damage makes only that
+    /// part unusable.
     pub(super) async fn read_index(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
         if self.is_in_tail(ranges) && (self.tail.initialized() || !self.store.shared.is_local()) {
             return self.read(ranges).await;
@@ -211,7 +219,7 @@ impl OpenObject {
             |policy| ParquetMetaDataReader::new().with_page_index_policy(policy).load_and_finish(self, self.meta.size);
         let checksums = Arc::clone(self.checksums().await?);
         let loaded = match load(page_index).await {
-            // The rows can be read without a page index that is damaged.
+            // If the page index is damaged, the rows can still be read without the index.
             Err(ParquetError::General(_)) if page_index == PageIndexPolicy::Optional => {
                 load(PageIndexPolicy::Skip).await
             }
@@ -238,7 +246,7 @@ impl MetadataFetch for &OpenObject {
     }
 }
 
-/// The bytes that the readers of one partition of a scan may have fetched and not yet decoded.
+/// Limits the bytes that the readers of one scan partition have fetched but not yet decoded.
 #[derive(Debug, Clone)]
 pub(super) struct Allowance {
     left: Arc<Semaphore>,
@@ -251,7 +259,8 @@ impl Allowance {
         Allowance { left: Arc::new(Semaphore::new(bytes_max as usize)), bytes_max }
     }
 
-    /// A read that is larger than the allowance waits until it is the only one.
+    /// Waits until `bytes` are available. A read that is larger than the whole allowance waits until no other read
+    /// holds any.
     async fn take(self, bytes: u64) -> Option<OwnedSemaphorePermit> {
         self.left.acquire_many_owned(bytes.min(self.bytes_max.into()) as u32).await.ok()
     }
@@ -262,8 +271,9 @@ impl Allowance {
 pub(super) struct ReaderFactory {
     pub(super) object: Arc<OpenObject>,
     pub(super) allowance: Allowance,
-    /// DataFusion loads the page index anew for each query, and only when a filter can use it; but it is also what lets
-    /// the reader skip the pages between a few selected rows. Requested here, it is cached with the footer.
+    /// Whether to load the page index together with the footer, so that both are cached. The page index lets the reader
+    /// skip the pages between a few selected rows. DataFusion would load the index again for each query, and only when
+    /// a filter can use it.
     pub(super) needs_page_index: bool,
 }
 
@@ -290,13 +300,14 @@ impl ParquetFileReaderFactory for ReaderFactory {
 struct Reader {
     object: Arc<OpenObject>,
     allowance: Option<Allowance>,
-    /// For the bytes of the last read, which are being decoded.
+    /// The share of the allowance for the last read, whose bytes are being decoded.
     held: Option<OwnedSemaphorePermit>,
     bytes_scanned: Count,
     needs_page_index: bool,
 }
 
-/// Work that has to wait goes on in a task of its own, since a scan does not poll it while it decodes.
+/// Runs `work` inline if no waiting is needed, and otherwise in a separate task. The task keeps making progress while
+/// the scan decodes another object and does not poll this future.
 pub(super) async fn spawn_if_pending<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
@@ -315,7 +326,7 @@ impl AsyncFileReader for Reader {
     fn get_byte_ranges(&mut self, ranges: Vec<Range<u64>>) -> BoxFuture<'_, Result<Vec<Bytes>>> {
         let bytes = ranges.iter().map(|range| range.end.saturating_sub(range.start)).fold(0, u64::saturating_add);
         self.bytes_scanned.add(bytes as usize);
-        // Readers that waited while holding a part of the allowance could wait for each other.
+        // Release the allowance first. Readers that waited while holding a share could deadlock.
         self.held = None;
         async move {
             let is_in_tail = self.object.is_in_tail(&ranges);
@@ -338,7 +349,7 @@ impl AsyncFileReader for Reader {
         .boxed()
     }
 
-    /// Without options, the footer comes with its page index.
+    /// Returns the footer. If `options` is `None`, the page index is loaded too.
     fn get_metadata<'a>(
         &'a mut self,
         options: Option<&'a ArrowReaderOptions>,

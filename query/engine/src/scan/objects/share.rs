@@ -1,6 +1,6 @@
-//! A server's share of a scan, taken apart so that it can be sent, and put together again where it runs.
+//! Takes a scan apart so that a share can be sent to another server, and rebuilds the scan on that server.
 //!
-//! The receiver lists nothing. It reads exactly the versions of the objects that the sender's snapshot has.
+//! The receiver does not list the store, but reads exactly the object versions that are in the sender's snapshot.
 use super::join_keys::is_dynamic;
 use super::{OPEN_BYTES, Object, ObjectScan, Reading, TimeBounds, count_pieces};
 use crate::scan::predicate::terms::Clause;
@@ -33,17 +33,18 @@ type Expression = Arc<dyn PhysicalExpr>;
 #[derive(Clone, Copy)]
 pub struct StoredScan<'p>(&'p ObjectScan);
 
-/// All that describes a scan.
+/// Everything that is needed to rebuild a scan on another server.
 pub struct ScanParts {
     /// The parts that are neither schemas nor expressions.
     pub outline: ScanOutline,
     /// The table's columns, to which all expressions refer.
     pub table: TableSchema,
-    /// The output.
+    /// The expressions that the scan outputs, each with a name.
     pub columns: Vec<ProjectionExpr>,
     /// The conditions that are given to DataFusion's reader.
     pub filters: Vec<Expression>,
-    /// Further conditions of that kind, from the keys that a join has found. Any of them may be left out.
+    /// Further conditions for DataFusion's reader, made from the keys that a join has found. Hints only save work, so
+    /// any hint may be dropped.
     pub hints: Vec<Expression>,
     /// The conditions that the scan applies itself.
     pub conditions: Vec<Expression>,
@@ -78,7 +79,7 @@ struct SentObject {
 /// One version of a stored object.
 #[derive(Serialize, Deserialize)]
 struct Version {
-    /// Relative to the warehouse, since servers may have mounted a shared directory in different places.
+    /// The path relative to the warehouse, since servers may have mounted a shared directory in different places.
     key: String,
     /// Seconds since 1970, and nanoseconds.
     modified: (i64, u32),
@@ -88,22 +89,22 @@ struct Version {
 }
 
 impl<'p> StoredScan<'p> {
-    /// `None` for any other node.
+    /// Returns the scan that `plan` runs, or `None` if `plan` does not read stored objects.
     pub fn from_plan(plan: &'p Plan) -> Option<StoredScan<'p>> {
         ObjectScan::of(plan).map(StoredScan)
     }
 
-    /// The objects that it reads.
+    /// Returns the metadata of the objects that the scan reads.
     pub fn objects(self) -> impl ExactSizeIterator<Item = &'p ObjectMeta> {
         self.0.objects().iter().map(|object| &object.meta)
     }
 
-    /// The size of the scan's objects, plus an allowance for opening each.
+    /// Returns the total size of the scan's objects, plus an allowance for opening each.
     pub fn cost_in_bytes(self) -> u64 {
         self.objects().map(|object| object.size + OPEN_BYTES).sum()
     }
 
-    /// True if the scan has a filter.
+    /// Returns true if the scan has a filter, whether applied by DataFusion's reader or by the scan itself.
     pub fn is_filtered(self) -> bool {
         self.0.config.file_source.filter().is_some() || !self.0.conditions.is_empty()
     }
@@ -113,7 +114,8 @@ impl<'p> StoredScan<'p> {
         !self.0.reading.rows.is_empty()
     }
 
-    /// The same scan, with as many partitions, of only the objects at these places in [`StoredScan::objects`].
+    /// Returns the same scan, restricted to the objects at the indices `places` in [`StoredScan::objects`]. The number
+    /// of partitions is unchanged.
     pub fn share(self, places: &[usize]) -> Plan {
         let objects: Vec<Object> = places.iter().map(|at| Arc::clone(&self.0.objects()[*at])).collect();
         DataSourceExec::from_data_source(ObjectScan {
@@ -125,7 +127,7 @@ impl<'p> StoredScan<'p> {
         })
     }
 
-    /// The scan's parts, with the keys that its joins have found so far.
+    /// Takes the scan apart. The parts include the join keys that are known so far.
     ///
     /// # Errors
     /// If the scan has been narrowed in a way that the parts cannot describe.

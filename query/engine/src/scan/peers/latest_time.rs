@@ -1,4 +1,4 @@
-//! The latest time that a query asks for. A peer whose hot rows are all newer need not be asked.
+//! Finds the latest time that a query asks for, so that peers whose hot rows are all newer need not be contacted.
 use crate::scan::partition::{Hours, Pruning};
 use crate::scan::time_range::Times;
 use crate::walk::WalkPlan;
@@ -13,7 +13,7 @@ use metlog_model::time::{Hour, TIMESTAMP_END};
 /// The column by which objects are partitioned.
 const TIME: &str = "timestamp";
 
-/// No scan of an optimised plan wants a row from after this time, in µs.
+/// Returns a time in µs after which no scan of the optimised `plan` wants any row.
 pub(crate) fn latest_time(plan: &LogicalPlan, state: &dyn Session) -> Result<i64> {
     let mut latest = i64::MIN;
     plan.walk_with_subqueries(|node| {
@@ -38,7 +38,8 @@ fn latest_of_scan(scan: &TableScan, state: &dyn Session) -> Result<i64> {
     if range.is_some() && !filters.iter().flat_map(Expr::column_refs).any(|column| is_partition(&column.name)) {
         return Ok(latest);
     }
-    // Unstored rows are recent as a rule, so older bounds need not be exact.
+    // The filters are not a plain range, so probe for a start time from which pruning keeps nothing. Probe each of the
+    // last 48 hours, then in doubling steps: unstored rows are usually recent, so older bounds can be rough.
     let now = Hour::of(chrono::Utc::now().timestamp_micros());
     let starts: Vec<Hour> = (0..48).chain((1..12).map(|step| 24 << step)).map(|back| Hour(now.0 - back)).collect();
     let onwards = |first: &Hour| Hours { first: *first, last: Hour::of(TIMESTAMP_END - 1) };

@@ -1,8 +1,8 @@
-//! The unstored rows of other listeners: how a query reads them.
+//! Reads the unstored rows of other listeners, called *peers*.
 //!
-//! **Invariant.** A query takes every peer's snapshot before it lists the store, and hides exactly the objects of the
-//! peers that responded, each from its own first segment on. A peer without a snapshot hides nothing, so all that it
-//! has stored is read.
+//! **Invariant.** A query takes every peer's snapshot before listing the store. For each peer that responded, the query
+//! hides exactly that peer's objects from the snapshot's first segment on. Nothing is hidden for a peer without a
+//! snapshot, so all of that peer's stored rows are read.
 mod latest_time;
 pub(crate) mod newest;
 pub(crate) mod plan;

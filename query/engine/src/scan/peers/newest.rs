@@ -1,8 +1,14 @@
-//! Asks peers only for their newest rows, and for the rest if those turn out to be too few.
+//! Asks peers only for their newest rows, and asks for the rest only if the newest turn out to be too few.
 //!
-//! A peer applies only some of a query's conditions, so the query may discard rows that it sends. But none of the rows
-//! that it holds back is newer than the `n`th newest of all that were received. If the query has kept `n` rows from
-//! that time on, it needs no others.
+//! A peer applies only some of a query's conditions, so the query may discard rows that the peer sends. But no row that
+//! a peer holds back is newer than the `n`th newest row received. If the query has kept `n` rows from that time on, no
+//! other rows are needed. With `n` = 2, and rows received for 10:03, 10:02 and 10:01:
+//!
+//! | the query keeps | second request |
+//! |---|---|
+//! | 10:03, 10:02 | none |
+//! | 10:03, 10:01 | the rest, from 10:01 on |
+//! | 10:03 | all the rest |
 use super::{Limit, Portion};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::TimestampMicrosecondType;
@@ -10,29 +16,29 @@ use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// As an extension of the session, the portion of the peers' rows that a scan reads.
+/// A session extension that says which portion of the peers' rows a scan reads.
 #[derive(Debug)]
 pub(crate) struct PeerPortion {
     pub(super) portion: Portion,
-    /// Older rows are not needed.
+    /// Rows before this time, in µs, are not needed.
     pub(super) since: i64,
     time_column: &'static str,
-    /// The times of the newest rows that have been received, up to the limit.
+    /// A min-heap with the times of the newest rows received, at most as many as the limit.
     received: Mutex<BinaryHeap<Reverse<i64>>>,
 }
 
 impl PeerPortion {
-    /// The newest rows of each peer.
+    /// Selects the newest rows of each peer, up to `limit`.
     pub(crate) fn new(time_column: &'static str, limit: Limit) -> PeerPortion {
         PeerPortion { portion: Portion::Newest(limit), since: i64::MIN, time_column, received: Mutex::default() }
     }
 
-    /// Takes note of rows that a peer has sent.
+    /// Records the times of rows that a peer has sent.
     pub(super) fn receive(&self, rows: &RecordBatch) {
         let Portion::Newest(limit) = self.portion else { return };
         let Some(times) = rows.column_by_name(self.time_column) else { return };
         let mut received = self.received.lock();
-        // The newest rows usually come last.
+        // The newest rows usually come last, so going backwards causes the fewest heap updates.
         for &time in times.as_primitive::<TimestampMicrosecondType>().values().iter().rev() {
             if received.len() < limit.rows {
                 received.push(Reverse(time));
@@ -42,7 +48,8 @@ impl PeerPortion {
         }
     }
 
-    /// What must be read as well, given the times of the rows that the sort has kept.
+    /// Returns the portion that must still be read, or `None` if the result is complete. `kept` has the times of the
+    /// rows that the sort has kept.
     pub(crate) fn rest(&self, kept: &[i64]) -> Option<PeerPortion> {
         let Portion::Newest(limit) = self.portion else { return None };
         let received = self.received.lock();

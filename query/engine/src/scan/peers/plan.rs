@@ -1,4 +1,5 @@
-//! The plan that reads peers' rows. A peer that fails on the way leaves a gap in the result.
+//! Plans and runs the scan of peers' unstored rows. A peer that fails during the scan is recorded as a gap in the
+//! result.
 use super::newest::PeerPortion;
 use super::{Coverage, PeerRows, PeerSnapshot, Piece, Portion, Selection};
 use crate::error::HotError;
@@ -22,20 +23,20 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
-/// The peers' rows as one query sees them.
+/// One query's view of the peers' rows.
 pub(crate) struct PeerView {
     pub(crate) coverage: Coverage,
     rows: Arc<dyn PeerRows>,
     gaps: Gaps,
-    /// The only keys of `fields` that the query reads.
+    /// The keys of `fields` that the query reads, or `None` if the query may need all keys.
     keys: Option<BTreeSet<String>>,
 }
 
 impl PeerView {
-    /// Records the peers that are missing from the snapshot.
+    /// Creates the view, and records the peers that are missing from the snapshot as gaps.
     ///
     /// # Errors
-    /// If any are, and the query is strict.
+    /// If a peer is missing and the query is strict.
     pub(crate) fn new(
         PeerSnapshot { coverage, rows }: PeerSnapshot,
         gaps: Gaps,
@@ -45,8 +46,10 @@ impl PeerView {
         Ok(Arc::new(PeerView { coverage, rows, gaps, keys }))
     }
 
-    /// The plan that reads at least the rows that satisfy `predicates`, of which `times` are those on the time column.
-    /// `schema` has the table and partition columns. `None` if no peer has rows of the table.
+    /// Returns a plan that reads the peers' rows of `table`, or `None` if no peer has any.
+    ///
+    /// The plan yields every row that satisfies `predicates`, and may yield other rows too. `times` repeats the
+    /// predicates on the time column. `schema` has the table's columns and the partition columns.
     pub(crate) fn scan(
         self: &Arc<Self>,
         table: Table,
@@ -77,7 +80,7 @@ impl PeerView {
         Ok(Some(Arc::new(StreamingTableExec::try_new(schema, vec![partition], None, None, false, None)?)))
     }
 
-    /// The selected rows, with the columns of `schema`.
+    /// Streams the selected rows from all peers, with the columns of `schema`.
     pub(crate) fn read(
         &self,
         selection: Selection,
@@ -98,7 +101,8 @@ impl PeerView {
     }
 }
 
-/// The rows of a message; `None` for the first of a peer, which is its schema.
+/// Decodes one Arrow Flight message. A peer's first message is the schema, which is stored in `schemas` and gives
+/// `None`.
 fn decode(
     piece: &Piece,
     schemas: &mut HashMap<String, SchemaRef>,

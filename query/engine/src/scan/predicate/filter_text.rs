@@ -1,5 +1,7 @@
-//! Writes predicates in the filter language, which peers of every release understand. Each text keeps at least the rows
-//! that its predicate does.
+//! Translates predicates into the filter language, which peers of every release understand.
+//!
+//! A translation may match more rows than the predicate, but never fewer. For example, `payload like 'a%refused%'`
+//! becomes a search for `refused` in the payload.
 use super::pattern::Part;
 use super::{Op, Predicate, Subject, as_text};
 use crate::filter::{self, term};
@@ -14,7 +16,7 @@ const FIELDS: &str = "fields";
 /// The most filters that are sent with one scan.
 const FILTERS_MAX: usize = 8;
 
-/// The filters for those of the predicates that the language can express.
+/// Returns a filter for each predicate that the language can express, within the limits on length and number.
 pub(crate) fn filters<'p>(table: Table, predicates: impl Iterator<Item = &'p Predicate>) -> Vec<String> {
     let names = Names(filter::names(table));
     let texts = predicates.filter_map(|predicate| names.translate(predicate));
@@ -65,7 +67,8 @@ impl Names {
                 rfc3339(*time)
             }
             number if number.data_type().is_integer() && !number.is_null() => number.to_string(),
-            // The filter language orders a map's values as numbers, and SQL as text.
+            // The filter language orders map values as numbers but SQL orders them as text, so translate only `=` and
+            // `!=`.
             _ => as_text(constant).filter(|_| matches!(operator, Operator::Eq | Operator::NotEq))?.to_owned(),
         };
         let name = self.value(subject)?;
@@ -78,7 +81,7 @@ impl Names {
         self.0.iter().any(|known| known == name)
     }
 
-    /// The name of a column, or of a map's entry.
+    /// Returns the filter language's name for a column or a map entry.
     fn value(&self, subject: &Subject) -> Option<String> {
         match subject {
             Subject::Column(column) => self.has(column).then(|| column.clone()),
@@ -87,7 +90,8 @@ impl Names {
         }
     }
 
-    /// The name for a search that may ignore case. That can also be `text`, which covers the exception of a message.
+    /// Like `value`, but for a search that may ignore case. Such a search can also use the name `text`, which covers a
+    /// message's exception.
     fn searched(&self, subject: &Subject) -> Option<String> {
         match subject {
             Subject::ExceptionText { map } if map == FIELDS => Some("text".to_owned()),
@@ -95,7 +99,7 @@ impl Names {
         }
     }
 
-    /// The name for any item of a list, such as `tag` for `tags`.
+    /// Returns the name that matches any item of a list, such as `tag` for `tags`.
     fn item<'s>(&self, list: &'s Subject) -> Option<&'s str> {
         match list {
             Subject::MapValues { map } if map == FIELDS => Some("any_field"),

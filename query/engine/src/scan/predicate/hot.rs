@@ -1,6 +1,7 @@
-//! Turns predicates into the [`Pushdown`] that listeners apply to their hot rows. What it cannot express is left out.
+//! Turns predicates into the [`Pushdown`] that listeners apply to their hot rows. A predicate that a pushdown cannot
+//! express is left out, which only lets more rows through.
 //!
-//! A pushdown is a wire format, which peers of other releases read too. That is why it has types of its own.
+//! A pushdown has separate types because it is a wire format, which peers of other releases read too.
 use super::pattern::{Needle, Part};
 use super::{Op, Predicate, Subject, as_text};
 use arrow::datatypes::DataType;
@@ -9,11 +10,12 @@ use datafusion::logical_expr::Operator;
 use metlog_read::hot::pushdown::{Cast, Condition, Number, Operand, Order, Pushdown, TESTS_MAX, Test, TextTest};
 use std::collections::BTreeSet;
 
-/// This and the following limits bound the request, and the work that it causes in a listener.
+/// The limits on size and nesting bound the request, and the work that the request causes in a listener.
 const BYTES_MAX: usize = 64 << 10;
 const DEPTH_MAX: usize = 12;
 
-/// The pushdown that asks for the rows that satisfy all the predicates, with only these keys of their `fields`.
+/// Builds a pushdown that selects at least the rows that satisfy all the predicates. If `keys` is given, the listener
+/// may omit all other keys from `fields`.
 pub(crate) fn pushdown(predicates: &[Predicate], keys: Option<&BTreeSet<String>>) -> Pushdown {
     let bytes = |condition: &Condition| serde_json::to_vec(condition).map_or(usize::MAX, |json| json.len());
     let mut conditions = Vec::from_iter(predicates.iter().flat_map(conjuncts).filter_map(|it| translate(it, 0)));
@@ -26,7 +28,7 @@ pub(crate) fn pushdown(predicates: &[Predicate], keys: Option<&BTreeSet<String>>
     Pushdown { conditions, keys: keys.filter(is_short).cloned() }
 }
 
-/// A rank by which the cheaper ones are applied first.
+/// Ranks a condition by cost, so that cheaper conditions are applied first.
 fn cost(condition: &Condition) -> u8 {
     match condition {
         Condition::All(parts) | Condition::Any(parts) => parts.iter().map(cost).max().unwrap_or_default(),
@@ -39,7 +41,7 @@ fn cost(condition: &Condition) -> u8 {
     }
 }
 
-/// The parts of nested `and`s or of nested `or`s, from left to right.
+/// Returns the operands of nested `and`s or of nested `or`s, from left to right.
 fn flatten(root: &Predicate) -> Vec<&Predicate> {
     let mut parts = Vec::new();
     let mut pending = vec![root];
@@ -72,7 +74,8 @@ fn translate(predicate: &Predicate, depth: usize) -> Option<Condition> {
     }
 }
 
-/// A single test, or its negation. Only an exact test can be negated: one of a text, unless it is of any item.
+/// Translates a single test or a negated one. Only an exact test can be negated, which means a text test that is not
+/// applied to the items of a list.
 fn leaf(predicate: &Predicate) -> Option<(Operand, Test)> {
     match predicate {
         Predicate::Test(subject, op) => test(subject, op),
@@ -117,7 +120,7 @@ fn operand(subject: &Subject) -> Option<Operand> {
     }
 }
 
-/// An operand that has at least the items of a list.
+/// Returns an operand whose items include all items of `list`.
 fn items(list: &Subject) -> Option<Operand> {
     match list {
         Subject::Column(column) | Subject::MapValues { map: column } | Subject::AttributeValues { column, .. } => {
@@ -175,7 +178,7 @@ fn of_like(parts: &[Part], ignores_case: bool) -> TextTest {
     {
         return TextTest::Contains { part: part.clone(), ignores_case };
     }
-    // An expression without anchors can skip to its first literal.
+    // Drop a leading or trailing `%` instead of writing `.*`, so that the regex engine can skip to the first literal.
     let (start, parts) = if let [Part::AnyText, rest @ ..] = parts { ("", rest) } else { ("^", parts) };
     let (end, parts) = if let [rest @ .., Part::AnyText] = parts { ("", rest) } else { ("$", parts) };
     let of_part = |part: &Part| match part {

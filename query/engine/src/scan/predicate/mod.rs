@@ -1,20 +1,22 @@
-//! A condition that is pushed down into a scan, and how its operators are recognised in DataFusion's expressions.
+//! Defines the conditions that are pushed down into a scan, and recognises them in DataFusion's expressions.
 //!
-//! A scan turns each of its filters into a [`Predicate`] once. Each source of rows then takes what it can use:
+//! A scan turns each filter into a [`Predicate`] once. Each source of rows then uses the predicates that it
+//! understands:
 //!
 //! | module | makes | for |
 //! |---|---|---|
 //! | [`hot`] | a pushdown | the hot rows of this listener and of its peers |
-//! | [`filter_text`] | texts in the filter language | peers, including those that know no pushdown |
-//! | [`terms`] | the terms that a row must contain | search indexes, and the pages of objects without one |
+//! | [`filter_text`] | texts in the filter language | peers, including older ones without pushdowns |
+//! | [`terms`] | the terms that a row must contain | search indexes, and the pages of objects without an index |
 //! | [`substrings`] | the texts that a payload must contain | log files |
 //!
-//! The filters that DataFusion pushes into Parquet come later, as physical expressions; [`physical`] reads those.
-//! Predicates also choose objects: `time_range` finds the times that they allow, `trace_index` the traces that they
-//! name, and `restricted` those that are safe to apply to rows that the reader may not see.
+//! The filters that DataFusion pushes into Parquet arrive later, as physical expressions, which [`physical`] reads.
+//! Predicates also choose objects: `time_range` finds the allowed times, `trace_index` finds the named traces, and
+//! `restricted` finds the predicates that are safe to apply to rows that the user may not see.
 //!
-//! **Invariant.** Apart from its [`Predicate::Unknown`] parts, a predicate means exactly what its expression means,
-//! also for nulls. Only its users approximate, and each keeps at least the rows for which it is true.
+//! **Invariant.** Apart from [`Predicate::Unknown`] parts, a predicate means exactly what the expression means, also
+//! for nulls. Only the modules that use predicates approximate, and each keeps at least the rows for which the
+//! predicate is true.
 pub(crate) mod filter_text;
 pub(crate) mod hot;
 pub(crate) mod pattern;
@@ -34,10 +36,10 @@ pub(crate) enum Predicate {
     Or(Box<[Predicate; 2]>),
     /// Also stands for the negated operators, such as `not like` and `!~`. The negation of null is null.
     Not(Box<Predicate>),
-    /// False where the inner predicate is null.
+    /// `is true`: like the inner predicate, but false instead of null.
     IsTrue(Box<Predicate>),
     Test(Subject, Op),
-    /// An expression that is not recognised. It may be true for any row, and so may its negation.
+    /// An expression that is not recognised. Both the expression and its negation may be true for any row.
     Unknown,
 }
 
@@ -63,7 +65,7 @@ pub(crate) enum Subject {
         column: String,
         key: Option<String>,
     },
-    /// A value that cannot be converted fails the query if `can_fail`, and is null otherwise.
+    /// A cast. A value that cannot be converted fails the query if `can_fail`, and becomes null otherwise.
     Cast {
         of: Box<Subject>,
         to: DataType,
@@ -71,7 +73,7 @@ pub(crate) enum Subject {
     },
 }
 
-/// An operator with its constants, which is applied to a [`Subject`].
+/// An operator and its constant operands, applied to a [`Subject`].
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Op {
     IsNull,
@@ -97,12 +99,12 @@ pub(crate) enum Op {
     Contains(String),
     StartsWith(String),
     EndsWith(String),
-    /// The subject is a list that has this text.
+    /// The subject is a list that contains this text.
     HasItem(String),
 }
 
 impl Predicate {
-    /// One predicate for each filter of a scan.
+    /// Returns one predicate for each filter of a scan.
     pub(crate) fn of_filters(filters: &[Expr]) -> Vec<Predicate> {
         filters.iter().map(Predicate::of).collect()
     }
@@ -118,12 +120,13 @@ impl Predicate {
         }
     }
 
-    /// True if it only compares columns with constants, and `is_meant` accepts the name of each. Such a predicate
-    /// cannot fail on any row. `dt = '2026-01-02' or hour in (3, 4)` is one, but `cast(dt as int) = 1` is not.
+    /// Returns true if the predicate only compares columns with constants, and `is_meant` accepts each column's name.
+    /// Such a predicate cannot fail on any row. `dt = '2026-01-02' or hour in (3, 4)` qualifies, but
+    /// `cast(dt as int) = 1` does not.
     pub(crate) fn only_compares(&self, is_meant: &impl Fn(&str) -> bool) -> bool {
         match self {
             Predicate::And(sides) | Predicate::Or(sides) => sides.iter().all(|side| side.only_compares(is_meant)),
-            // `not between` and `not in`. The planner rewrites the other negations of comparisons.
+            // Only `not between` and `not in` occur, because the planner rewrites other negated comparisons.
             Predicate::Not(inner) => {
                 matches!(**inner, Predicate::Test(_, Op::Between { .. } | Op::In(_))) && inner.only_compares(is_meant)
             }
@@ -134,7 +137,7 @@ impl Predicate {
         }
     }
 
-    /// Recognises a single operator. This is where a new one is added.
+    /// Recognises a single operator. Add new operators here.
     fn of_test(filter: &Expr) -> Option<Predicate> {
         let constant = |expr: &Expr| expr.as_literal().cloned();
         let (subject, op, is_negated): (&Expr, Op, bool) = match filter {
@@ -186,7 +189,7 @@ impl Predicate {
 }
 
 impl Subject {
-    /// `None` if the expression is not one of the known ways to take a value from a row.
+    /// Recognises a subject. Returns `None` if `expr` is not one of the known ways to take a value from a row.
     pub(crate) fn of(expr: &Expr) -> Option<Subject> {
         let cast = |of: &Expr, to: &DataType, can_fail| {
             Some(Subject::Cast { of: Box::new(Subject::of(of)?), to: to.clone(), can_fail })
@@ -211,7 +214,7 @@ impl Subject {
     }
 }
 
-/// `None` unless the constant is a text, and not null.
+/// Returns the text of a constant, or `None` if the constant is null or has another type.
 pub(crate) fn as_text(constant: &ScalarValue) -> Option<&str> {
     constant.try_as_str().flatten()
 }
@@ -220,7 +223,7 @@ fn text(expr: &Expr) -> Option<String> {
     as_text(expr.as_literal()?).map(str::to_owned)
 }
 
-/// The planner casts a list of texts only to rename its item field.
+/// Strips a cast to a list of texts, which the planner adds only to rename the list's item field.
 fn uncast(list: &Expr) -> &Expr {
     match list {
         Expr::Cast(cast) if matches!(cast.field.data_type(), DataType::List(item) if item.data_type().is_string()) => {
@@ -260,7 +263,7 @@ mod tests {
     fn each_source_takes_only_what_cannot_lose_a_row() {
         let is_shop = || get_field(ident("fields"), "app").eq(lit("shop"));
         let unknown = || ident("logger").eq(ident("hostname"));
-        // Whether it is used for hot rows, in the filter language and in indexes.
+        // `expected` says whether the filter is used for hot rows, in the filter language, and in indexes.
         for (filter, expected) in [
             (is_shop(), [true, true, true]),
             (lit("shop").eq(get_field(ident("fields"), "app")), [true, true, true]),

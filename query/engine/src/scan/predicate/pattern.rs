@@ -1,30 +1,31 @@
-//! Takes patterns apart: those of `like`, and regular expressions that are only a plain text.
+//! Parses `like` patterns, and recognises regular expressions that only search for a literal text.
 use crate::filter::has_case;
 use regex::bytes::{Regex, RegexBuilder};
 
-/// A text that is searched for, anywhere in others.
+/// A literal substring to search for.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Needle {
-    /// Not empty.
+    /// The substring, which is never empty.
     pub(crate) text: String,
     pub(crate) ignores_case: bool,
-    /// True if it counts only at the start of a word.
+    /// Whether the substring matches only at the start of a word.
     pub(crate) starts_word: bool,
 }
 
 impl Needle {
-    /// `None` unless the pattern is plain text after an optional `(?i)` and `\b`, as filters write `prefix*`.
+    /// Recognises a pattern that is a literal text after an optional `(?i)` and an optional `\b`. The filter language
+    /// translates `prefix*` into this form.
     pub(crate) fn of_regex(pattern: &str) -> Option<Needle> {
         let (ignores_case, pattern) = pattern.strip_prefix("(?i)").map_or((false, pattern), |rest| (true, rest));
         let (starts_word, pattern) = pattern.strip_prefix(r"\b").map_or((false, pattern), |rest| (true, rest));
         let text = pattern.replace('\\', "");
-        // Before anything but a letter or a digit, `\b` is the end of a word.
+        // `\b` means the start of a word only before a letter or a digit. Before other characters, `\b` means the end.
         let first = text.chars().next()?;
         let is_usable = !starts_word || first.is_ascii_digit() || (first.is_alphabetic() && has_case(first));
         (is_usable && regex::escape(&text) == pattern).then_some(Needle { text, ignores_case, starts_word })
     }
 
-    /// An expression that finds the text as SQL would. Without `is_exact`, it also finds it within words.
+    /// Returns a regular expression that finds the text as SQL would. If `is_exact` is false, `starts_word` is ignored.
     pub(crate) fn regex(&self, is_exact: bool) -> Option<Regex> {
         let boundary = if is_exact && self.starts_word { r"\b" } else { "" };
         let pattern = format!("{boundary}{}", regex::escape(&self.text));
@@ -32,13 +33,13 @@ impl Needle {
     }
 }
 
-/// A part of a pattern of `like`.
+/// One element of a `like` pattern.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Part {
     Literal(String),
-    /// `%`
+    /// `%`, which matches any number of characters.
     AnyText,
-    /// `_`
+    /// `_`, which matches exactly one character.
     AnyCharacter,
 }
 
@@ -48,7 +49,7 @@ impl Part {
     }
 }
 
-/// The parts of a pattern of `like`. A backslash escapes the next character, or is itself if it is the last.
+/// Splits a `like` pattern into parts. A backslash escapes the next character, and a trailing backslash is literal.
 pub(crate) fn like_parts(pattern: &str) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut letters = pattern.chars();

@@ -1,13 +1,14 @@
 //! Recognises a single test in a physical expression, which is the form in which DataFusion pushes filters into the
-//! scan of objects. The expression is turned back into a logical one, so that no operator is recognised twice.
+//! scan of objects. The expression is converted back to a logical one, so that operators are recognised in one place
+//! only.
 use super::{Predicate, Subject};
 use datafusion::logical_expr::{Expr, Like, binary_expr, cast, ident, lit};
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, LikeExpr, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use std::sync::Arc;
 
-/// The predicate for a physical expression. It is [`Predicate::Unknown`] for `and`, `or` and `not`, which the caller
-/// takes apart itself.
+/// Returns the predicate for a physical expression. `and`, `or` and `not` give [`Predicate::Unknown`], because the
+/// caller takes these apart.
 pub(crate) fn predicate(expr: &Arc<dyn PhysicalExpr>) -> Predicate {
     logical(expr).map_or(Predicate::Unknown, |expr| Predicate::of(&expr))
 }

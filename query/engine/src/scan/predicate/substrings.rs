@@ -1,18 +1,18 @@
-//! The texts of which a message's payload must contain one to satisfy some predicates. Log files are searched for those
-//! before they are parsed.
+//! Derives substrings from predicates, at least one of which every matching payload contains. Log files are searched
+//! for these substrings before any line is parsed.
 //!
 //! For example, `payload like '%refused%' or contains(payload, 'reset')` gives `refused|reset`. Unlike the
-//! [`terms`](super::terms) for an index, these texts may be of any length.
+//! [`terms`](super::terms) for an index, the substrings may have any length.
 use super::pattern::{Needle, Part};
 use super::{Op, Predicate, Subject, as_text};
 use datafusion::logical_expr::Operator;
 use metlog_catalog::search::TEXT;
 use regex::Regex;
 
-/// Texts of which a payload has at least one, each with whether its case is ignored.
+/// Alternative substrings, at least one of which a payload contains. The flag is true if case is ignored.
 type Choice = Vec<(String, bool)>;
 
-/// A pattern without anchors that matches the payload of every row that satisfies all the predicates.
+/// Returns an unanchored pattern that matches the payload of every row that satisfies all the predicates.
 pub(crate) fn in_payload(predicates: &[Predicate]) -> Option<Regex> {
     let mut patterns = Vec::new();
     for (text, ignores_case) in rarest(predicates)? {
@@ -21,7 +21,8 @@ pub(crate) fn in_payload(predicates: &[Predicate]) -> Option<Regex> {
     Regex::new(&patterns.join("|")).ok()
 }
 
-/// Of the choices that the predicates require, the one whose shortest text is longest, and so probably the rarest.
+/// Among the choices that the predicates require, returns the one whose shortest text is longest. That choice is
+/// probably the most selective.
 fn rarest(predicates: &[Predicate]) -> Option<Choice> {
     predicates.iter().filter_map(required).max_by_key(|choice| choice.iter().map(|(text, _)| text.len()).min())
 }

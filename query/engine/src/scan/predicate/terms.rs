@@ -1,8 +1,8 @@
-//! The terms that a row must contain to satisfy some predicates, which indexes and pages can be searched for.
+//! Derives the terms that a row must contain to satisfy some predicates. Indexes and pages can be searched for terms.
 //!
-//! For example, `fields['app'] in ('shop', 'cart') and payload like '%refused%'` gives two clauses: one with a term
-//! for each of the two entries, and one with a term for the substring. This only chooses what is read, so a predicate
-//! that is not understood requires nothing.
+//! For example, `fields['app'] in ('shop', 'cart') and payload like '%refused%'` gives two clauses: one with a term for
+//! each of the two entries, and one with a term for the substring. Terms only choose what is read, so a predicate that
+//! is not understood simply gives no clause.
 use super::pattern::{Needle, Part};
 use super::{Op, Predicate, Subject, as_text};
 use crate::filter::has_case;
@@ -12,16 +12,17 @@ use metlog_catalog::search::TEXT;
 use metlog_catalog::search::keys::Keys;
 use serde::{Deserialize, Serialize};
 
-/// With more alternatives than this, looking up each costs as much as decoding.
+/// A clause with more terms is dropped, because looking up every term would cost as much as decoding the rows.
 const ALTERNATIVES_MAX: usize = 32;
-/// At most so many keys of a long text are looked up.
+/// The most index keys that are looked up for one substring.
 const TEXT_KEYS_MAX: usize = 6;
 
-/// Something that a column contains.
+/// A map entry, list item or substring that a column must contain.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Term {
     pub(crate) column: String,
-    /// The value, if the term is one of a map: of the column itself, or of the attributes of its events or links.
+    /// The wanted value, if the term is a map entry. The map is the column itself, or the attributes of the events or
+    /// links in the column.
     pub(crate) map_value: Option<String>,
     pub(crate) lookup: Lookup,
 }
@@ -31,28 +32,27 @@ pub(crate) struct Term {
 pub(crate) enum Lookup {
     /// A block with the term has all of these keys.
     Keys(Vec<u64>),
-    /// A block with the term has a text with these keys.
+    /// A block with the term has a payload with these keys.
     Text(TextKeys),
-    /// A map's exception text has these keys. The indexes of earlier releases lack them.
+    /// A block with the term has an exception text with these keys. Indexes from earlier releases lack such keys.
     Exception(TextKeys),
-    /// The map has the term's value under any of its keys.
+    /// The term's value may be under any key of the map, so the index keys depend on the object.
     AnyKey,
 }
 
-/// Some keys of a part of a text.
+/// A sample of the index keys of a substring.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TextKeys {
-    /// The keys to look up in an index that lies beside its object.
+    /// The keys to look up in a separate index, stored beside the object.
     pub(crate) all: Vec<u64>,
-    /// The keys to look up in an index inside its object, which has only those of IDs. It is empty if the part has no
-    /// ID.
+    /// The keys to look up in an embedded index, which has keys only for IDs. Empty if the substring contains no ID.
     pub(crate) of_ids: Vec<u64>,
 }
 
-/// Terms of which a matching row has at least one.
+/// Alternative terms. A matching row contains at least one of the terms.
 pub(crate) type Clause = Vec<Term>;
 
-/// The clauses that hold for every row that satisfies all the predicates.
+/// Returns clauses that hold for every row that satisfies all the predicates.
 pub(crate) fn clauses(predicates: &[Predicate]) -> Vec<Clause> {
     predicates.iter().flat_map(required).filter(|terms| terms.len() <= ALTERNATIVES_MAX).collect()
 }
@@ -72,7 +72,7 @@ fn required(predicate: &Predicate) -> Vec<Clause> {
     }
 }
 
-/// Terms of which a row that passes a test has every one.
+/// Returns terms that every row which passes the test contains.
 fn terms(subject: &Subject, op: &Op) -> Vec<Term> {
     match op {
         Op::Compare(Operator::Eq, constant) => Vec::from_iter(equal(subject, constant)),
@@ -108,7 +108,7 @@ fn item(list: &Subject, value: &str) -> Option<Term> {
             Some(Term { column: map.clone(), map_value: Some(value.to_owned()), lookup: Lookup::AnyKey })
         }
         Subject::AttributeValues { column, key: Some(key) } => Some(entry(column, key, value)),
-        // A text can be cast to a list, but the index has no items for it.
+        // The payload can be cast to a list, but the index has no list items for the payload.
         Subject::Column(column) if column != TEXT => {
             let lookup = Lookup::Keys(vec![Keys::of(column).item(value)]);
             Some(Term { column: column.clone(), map_value: None, lookup })
@@ -135,9 +135,9 @@ fn substring(of: &Subject, part: &str) -> Option<Term> {
     Some(Term { column: column.clone(), map_value: None, lookup })
 }
 
-/// The terms of a text that has this part.
+/// Returns the terms that a text must contain in order to have the substring `part`.
 fn substrings(of: &Subject, part: &str, ignores_case: bool) -> Vec<Term> {
-    // The index ignores the case of ASCII letters only.
+    // The index folds the case of ASCII letters only, so split the substring at other letters that have a case.
     let is_unknown = |letter: char| ignores_case && !letter.is_ascii() && has_case(letter);
     part.split(is_unknown).filter_map(|part| substring(of, part)).collect()
 }

@@ -1,4 +1,4 @@
-//! A query's store as an [`ObjectStore`], through which the catalog lists objects and reads manifests.
+//! Wraps a query's store as an [`ObjectStore`], through which the catalog lists objects and reads manifests.
 use super::gaps::Verb;
 use super::recent_listing::RecentListing;
 use super::{QueryStore, failure};
@@ -14,15 +14,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Objects taken from a listing per step, if available.
+/// The most objects that are taken from a listing under one timeout.
 const OBJECTS_A_STEP: usize = 1_000;
 
 /// A read-only store that applies the query's timeouts and records failures.
 #[derive(Debug)]
 pub(crate) struct Bounded {
     store: Arc<QueryStore>,
-    /// If set, listings come from this alone, and those that it does not cover fail. A listing of the store would be of
-    /// another time than the recent listing's, and so break the order on which the catalog's reader relies.
+    /// If set, all listings come from here, and listing a directory that is not covered fails. Mixing in a fresh
+    /// listing of the store would break the order of listings on which the catalog's reader relies.
     recent: Option<Arc<RecentListing>>,
 }
 
@@ -31,7 +31,7 @@ impl Bounded {
         Bounded { store, recent: None }
     }
 
-    /// The store as this recent listing shows it. Objects are still read from the store.
+    /// Returns a store that answers listings from `recent`. Objects are still read from the real store.
     pub(crate) fn with_recent_listing(store: Arc<QueryStore>, recent: Arc<RecentListing>) -> Bounded {
         Bounded { store, recent: Some(recent) }
     }

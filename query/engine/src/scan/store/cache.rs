@@ -1,6 +1,6 @@
-//! Bytes of stored objects, kept from one query to the next in memory and optionally on disk.
+//! Caches byte ranges of stored objects from one query to the next, in memory and optionally on disk.
 //!
-//! **Invariant.** Nothing here is ever stale: a key names one range of one version of an object, and queries learn of
+//! **Invariant.** No entry is ever stale. A key names one range of one version of an object, and queries learn about
 //! versions from listings and manifests, never from this cache.
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -22,17 +22,17 @@ pub(crate) const ENTRY_BYTES_MAX: usize = 4 << 20;
 /// The memory that an entry takes besides its bytes.
 const ENTRY_OVERHEAD_BYTES: u64 = 256;
 
-/// An entry takes at least this much of the file, which keeps the index in memory below 1 % of the file's size.
+/// The least space that an entry takes in the cache file. This keeps the in-memory index below 1 % of the file's size.
 const SLOT_BYTES: u64 = 16 << 10;
 
-/// An [`ObjectCache`], in this process or in the server. A cache that fails only misses.
+/// Access to an [`ObjectCache`], which is either in this process or in the server. A failure counts as a cache miss.
 #[async_trait]
 pub(crate) trait RangeCache: Send + Sync {
     async fn get(&self, key: Key) -> Option<Bytes>;
     async fn put(&self, key: Key, bytes: Bytes);
 }
 
-/// What the workers of a [`crate::Pool`] have fetched from a remote store.
+/// A cache of the bytes that the workers of a [`crate::Pool`] have fetched from a remote store.
 pub struct ObjectCache {
     memory: Mutex<Lru<Key, Arc<(Bytes, Reservation)>>>,
     budget: Budget,
@@ -44,16 +44,17 @@ impl std::panic::RefUnwindSafe for ObjectCache {}
 impl std::panic::UnwindSafe for ObjectCache {}
 
 impl ObjectCache {
-    /// Keeps the most recently used `bytes_max` in memory, and charges them to `budget`.
+    /// Creates a cache that keeps the most recently used `bytes_max` bytes in memory, and charges the memory to
+    /// `budget`.
     pub fn in_memory(bytes_max: u64, budget: Budget) -> ObjectCache {
         ObjectCache { memory: Mutex::new(Lru::new(bytes_max)), budget, disk: None }
     }
 
-    /// Also keeps the last `bytes_max` that were fetched in a file of this directory. The file has no name, so no copy
-    /// of the warehouse's rows outlives the process.
+    /// Adds a file in `directory` that keeps the last `bytes_max` bytes fetched. The file has no name, so no copy of
+    /// the warehouse's rows outlives the process.
     ///
     /// # Errors
-    /// If no file can be created there.
+    /// If no file can be created in `directory`.
     pub fn with_disk(self, directory: &std::path::Path, bytes_max: u64) -> io::Result<ObjectCache> {
         let disk = Disk { file: tempfile::tempfile_in(directory)?, bytes_max, index: Mutex::default() };
         Ok(ObjectCache { disk: Some(Arc::new(disk)), ..self })
@@ -94,15 +95,16 @@ impl RangeCache for ObjectCache {
     }
 }
 
-/// A file that is written round and round, so the oldest entries are overwritten first.
+/// A file that is used as a ring buffer, so the oldest entries are overwritten first.
 struct Disk {
     file: File,
     bytes_max: u64,
-    /// Also held while the file is used, so that no entry is overwritten while it is read.
+    /// The lock is also held during file I/O, so that no entry is overwritten while being read.
     index: Mutex<Index>,
 }
 
-/// Positions count all bytes since the start; an entry is in the file at its position modulo the file's size.
+/// Locates entries in the file. Positions grow without wrapping, and an entry's file offset is the position modulo the
+/// file's size.
 #[derive(Default)]
 struct Index {
     entries: HashMap<Key, Slot>,
@@ -110,7 +112,7 @@ struct Index {
     end: u64,
 }
 
-/// Where an entry's bytes are.
+/// The location of one entry's bytes.
 #[derive(Clone, Copy)]
 struct Slot {
     position: u64,

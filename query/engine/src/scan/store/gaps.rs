@@ -1,4 +1,6 @@
-//! What one query could not read, and when it stops trying.
+//! Tracks what one query could not read, and decides when the query stops making requests to a failing store.
+//!
+//! A gap fails a *strict* query. Any other query continues, and returns a partial result with a reason.
 use super::sides::FailedSides;
 use crate::error::ErrorKind;
 use datafusion::error::DataFusionError;
@@ -11,10 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Listeners that a partial result's reason names; the others are counted.
+/// The most listeners that the reason for a partial result names. Further listeners are only counted.
 const NAMES_MAX: usize = 10;
 
-/// What a query could not see.
+/// The gaps in one query's result. Clones share the same state.
 #[derive(Debug, Clone)]
 pub(crate) struct Gaps {
     /// True if gaps fail the query.
@@ -41,9 +43,9 @@ struct State {
     listeners: BTreeMap<String, String>,
     /// Why discovery failed, so that further listeners may be missing.
     discovery_error: Option<String>,
-    /// What the listener has yet to read.
+    /// Describes the rows that the listener has yet to read, and that the result therefore lacks.
     backlog: Option<String>,
-    /// The whole reason, from an evaluator that ran its own scans.
+    /// The complete reason, as reported by an evaluator that ran its own scans.
     of_evaluator: Option<String>,
 }
 
@@ -68,7 +70,7 @@ impl State {
     }
 }
 
-/// An error as a single line, since it goes into a header.
+/// Shortens an error to one line, because the reason is sent in an HTTP header.
 fn line(error: &dyn Display) -> String {
     error.to_string().lines().next().unwrap_or_default().chars().take(200).collect()
 }
@@ -89,34 +91,35 @@ impl Gaps {
         self.is_strict
     }
 
-    /// True once a scan has gone on without some rows of an object.
+    /// Returns true once a scan has skipped some rows of an object.
     pub(crate) fn has_skipped_objects(&self) -> bool {
         self.state.lock().has_skipped_objects
     }
 
-    /// Why a scan has gone on without some rows of an object, if one has.
+    /// Returns the store's first error, if a scan has skipped some rows of an object.
     pub(crate) fn skipped_object(&self) -> Option<String> {
         let state = self.state.lock();
         state.failure.clone().filter(|_| state.has_skipped_objects)
     }
 
-    /// True if the store has done nothing but fail since some request, or has refused every request.
+    /// Returns true if no request has succeeded since the store last failed, or if the store has refused every request.
     pub(crate) fn is_store_failing(&self) -> bool {
         let state = self.state.lock();
         state.failing_since.is_some() || (state.has_been_refused && !state.has_been_served)
     }
 
-    /// Records that the query makes do with the listing of an earlier one.
+    /// Records that the query uses an earlier query's listing, because listing the store failed.
     pub(crate) fn note_old_listing(&self) {
         self.state.lock().has_old_listing = true;
     }
 
-    /// False if the versions in the query's listings may be out of date: what is cached of them may have erased rows.
+    /// Returns false if the query's listings may name outdated versions of objects. The cached bytes of such a version
+    /// may contain rows that have since been erased.
     pub(crate) fn trusts_caches(&self) -> bool {
         !self.state.lock().has_old_listing
     }
 
-    /// Records an omission; the first description wins.
+    /// Records what is missing from the result. Only the first description is kept.
     pub(crate) fn leave_out(&self, what: &str) {
         self.state.lock().missing.get_or_insert_with(|| what.to_owned());
     }
@@ -126,22 +129,23 @@ impl Gaps {
         self.state.lock().of_evaluator = Some(reason.to_owned());
     }
 
-    /// Records why something is missing; the first cause wins.
+    /// Records why something is missing. Only the first cause is kept.
     pub(crate) fn note_cause(&self, cause: &dyn Display) {
         self.state.lock().fail(cause);
     }
 
-    /// Records that a scan goes on without an object.
+    /// Records that a scan continues without an object.
     pub(crate) fn skip_object(&self, cause: &dyn Display) {
         self.leave_out("some stored rows could not be read");
         self.note_cause(cause);
         self.state.lock().has_skipped_objects = true;
     }
 
-    /// Records listeners whose unstored rows are missing, each with the cause, and why there may be unknown ones.
+    /// Records the listeners whose unstored rows are missing, each with a cause. `discovery_error` says why further,
+    /// unknown listeners may be missing.
     ///
     /// # Errors
-    /// If anything is missing, and the query is strict.
+    /// If anything is missing and the query is strict.
     pub(crate) fn miss_listeners(
         &self,
         listeners: impl IntoIterator<Item = (String, String)>,
@@ -154,7 +158,7 @@ impl Gaps {
         Err(DataFusionError::External(Box::new(crate::error::Error::new(ErrorKind::Storage, reason))))
     }
 
-    /// Records what the listener has yet to read.
+    /// Records that the result lacks rows which the listener has yet to read.
     ///
     /// # Errors
     /// If the query is strict.
@@ -166,7 +170,7 @@ impl Gaps {
         Ok(())
     }
 
-    /// Why the result is partial; `None` if it is complete.
+    /// Returns why the result is partial, or `None` if the result is complete.
     pub(crate) fn reason(&self) -> Option<String> {
         let state = self.state.lock();
         let cause = state.failure.as_deref().unwrap_or("the store failed");
@@ -176,15 +180,15 @@ impl Gaps {
         reasons.reduce(|earlier, next| format!("{earlier}; {next}"))
     }
 
-    /// True if this operation is no longer attempted, because the store is down and a partial result is acceptable.
+    /// Returns true if `verb` is no longer attempted, because the store is down and a partial result is acceptable.
     pub(super) fn gives_up(&self, verb: Verb) -> bool {
         let state = self.state.lock();
         let has_failed = if verb == Verb::List { state.cannot_list } else { state.cannot_read };
         has_failed && !self.is_strict
     }
 
-    /// Records how a request ended. One object that fails says nothing about the others, so reads stop only once the
-    /// store has done nothing but fail for `patience`.
+    /// Records how a request ended. One failing object says nothing about other objects, so reads stop only after every
+    /// request has failed for `patience`.
     pub(super) fn note(&self, verb: Verb, error: Option<&Error>, patience: Duration) {
         let mut state = self.state.lock();
         let Some(error) = error.filter(|error| ErrorClass::from(*error) != ErrorClass::Gone) else {

@@ -1,4 +1,4 @@
-//! The keys of the object cache: digests that identify versions of objects.
+//! Computes the keys of the object cache, which are digests of an object's version and a byte range.
 use object_store::ObjectMeta;
 use sha2::{Digest, Sha256};
 use std::ops::Range;
@@ -6,7 +6,8 @@ use std::ops::Range;
 /// Identifies a range of a version of an object.
 pub(crate) type Key = [u8; 32];
 
-/// Adds what identifies a version of an object: a retried or recovered segment overwrites its objects.
+/// Adds the object's path and version to `digest`. The path alone is not enough, because a retried or recovered segment
+/// overwrites existing objects.
 pub(crate) fn digest_version(digest: &mut Sha256, object: &ObjectMeta) {
     for text in [object.location.as_ref(), object.e_tag.as_deref().unwrap_or_default()] {
         digest.update(text.len().to_le_bytes());

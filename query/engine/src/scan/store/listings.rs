@@ -1,14 +1,21 @@
 //! A short-lived cache of store listings.
 //!
-//! When can a listing be reused? A listener's hot rows start at some segment, and all its earlier segments are in the
-//! store. A listing made after those rows were taken includes the objects of all earlier segments, so it is complete
-//! for any query whose hot rows start at the same segments of the same listeners. When one of them stores another
-//! segment, the listing is refreshed. Other listeners' objects can appear at any time, and become visible within
-//! [`LISTING_REUSE_TIME`]. Without a listener in this process nothing is reused unless the store fails: then a stale
-//! listing is better than none, and the result says so.
+//! A listener's hot rows start at some segment, and all earlier segments are in the store. A listing made after the hot
+//! rows were taken includes the objects of all earlier segments. So the listing is complete for any query whose hot
+//! rows start at the same segments of the same listeners:
 //!
-//! The queries of a [`crate::Round`] need no rows from after it began. They reuse each other's listings, with or
-//! without a listener, for as long as they share a view.
+//! | query | hot rows start at | listing |
+//! |---|---|---|
+//! | first | segment 7 | made, and has segments up to 6 |
+//! | second | segment 7 | reused |
+//! | third | segment 8 | made again, because segment 7 may be missing |
+//!
+//! Objects of listeners that the query does not know can appear at any time, and become visible within
+//! [`LISTING_REUSE_TIME`]. Without a listener in this process, nothing is reused unless the store fails. A stale
+//! listing is then better than none, and the result is marked as partial.
+//!
+//! The queries of a [`crate::Round`] need no rows from after the round began. These queries reuse each other's
+//! listings, with or without a listener, for as long as they share a view.
 use metlog_catalog::tally::BUSY_OBJECTS_MIN;
 use metlog_catalog::{
     BusyHours, Contents, DailyPart, Day, FoundObjects, Hot, IndexDemands, Loss, Lru, Object, TableView,
@@ -27,7 +34,7 @@ use tokio::time::Instant;
 /// Maximum number of cached objects and directories across all listings.
 const ENTRIES_MAX: usize = 100_000;
 
-/// What a listing covers.
+/// What a listing covers, which is also the listing's key in the cache.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Of {
     /// The directories in a directory.
@@ -42,33 +49,34 @@ pub(crate) enum Of {
     IndexDemands,
 }
 
-/// The epoch of a table's moves. Listings of different epochs may show the same rows in different places.
+/// A table's epoch, which changes when rows are moved between partitions. Listings from different epochs may show the
+/// same rows in different places, and must not be combined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TableEpoch {
     pub(crate) table: Table,
     pub(crate) number: u64,
 }
 
-/// The entries found; which kind depends on [`Of`].
+/// The result of a listing. Which fields are filled depends on the kind of [`Of`].
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     pub(crate) directories: Vec<Path>,
     pub(crate) files: Vec<ObjectMeta>,
     pub(crate) objects: Vec<Arc<Object>>,
-    /// Those of `objects`, and of their side objects, that daily objects repeat.
+    /// The daily objects that duplicate some of `objects` or of their side objects.
     pub(crate) daily: Vec<DailyPart>,
     /// What the catalog knows about the rows of `objects`, if the hour is busy.
     pub(crate) contents: BTreeMap<ObjectPath, Contents>,
     pub(crate) busy: BusyHours,
-    /// The objects that should be among `objects`, and are missing or damaged.
+    /// The objects that belong in `objects`, but are missing or damaged.
     pub(crate) losses: Vec<Loss>,
     pub(crate) index_demands: Option<Arc<IndexDemands>>,
-    /// For a listing of a table, the `TableView::epoch` that it was made in.
+    /// For a listing of a table, the `TableView::epoch` at the time of the listing.
     pub(crate) epoch: Option<TableEpoch>,
 }
 
 impl Listing {
-    /// The size of the listing in the cache. An empty one takes room too.
+    /// Returns the listing's weight in the cache. An empty listing takes room too.
     fn entries(&self) -> usize {
         1 + self.directories.len() + self.files.len() + self.objects.len()
     }
@@ -76,7 +84,7 @@ impl Listing {
 
 /// The listings of some partitions of a table, from one view of the catalog.
 pub(crate) struct Partitions {
-    /// When the first request for them began.
+    /// When the first request for these listings began.
     pub(crate) made: Instant,
     pub(crate) epoch: u64,
     pub(crate) listings: HashMap<Partition, Listing>,
@@ -109,19 +117,20 @@ impl Partitions {
     }
 }
 
-/// What a query knows about the listeners' progress before it lists anything.
+/// How far each listener has stored its rows, as a query knows before listing anything.
 #[derive(Debug)]
 pub(crate) struct Progress {
-    /// The rows that it takes from listeners instead of the store.
+    /// The segments that the query reads from listeners instead of from the store.
     pub(crate) hot: Hot,
-    /// Equal for queries that may share listings; `None` if this one shares none.
+    /// Equal for queries that may share listings. `None` if this query shares no listings.
     pub(crate) digest: Option<u64>,
     view_number: Option<u64>,
 }
 
 impl Progress {
-    /// `own` is the listener of this process, and `others` is [`crate::peers::Coverage::others`].
-    /// `view_number` is that of the view which the query shares with others of its round.
+    /// `own` and `peers` give the name and the first hot segment of this process's listener and of the peers. `others`
+    /// changes when any other listener is known to have stored something; see [`crate::peers::Coverage::others`].
+    /// `view_number` identifies the view that the query shares with other queries of a round.
     pub(crate) fn new(
         own: Option<(String, u64)>,
         peers: impl Iterator<Item = (String, u64)>,
@@ -136,7 +145,7 @@ impl Progress {
         Arc::new(Progress { hot, digest, view_number })
     }
 
-    /// The digest, if the query belongs to a round.
+    /// Returns the digest, if the query belongs to a round.
     pub(super) fn digest_in_round(&self) -> Option<u64> {
         self.view_number.and(self.digest)
     }
@@ -150,7 +159,7 @@ struct Kept {
     listing: Arc<Listing>,
 }
 
-/// All cached listings.
+/// An LRU cache of listings, which all queries of an engine share.
 #[derive(Debug)]
 pub(crate) struct Listings(Mutex<Lru<Of, Kept>>);
 
@@ -161,7 +170,7 @@ impl Default for Listings {
 }
 
 impl Listings {
-    /// A listing that is still fresh for a query that has seen this progress.
+    /// Returns a cached listing that is still complete and recent enough for a query with this `progress`.
     pub(crate) fn fresh(&self, of: &Of, progress: &Progress, now: Instant) -> Option<Arc<Listing>> {
         let found = self.0.lock().get(of)?;
         let is_fresh = progress.digest.is_some() && found.progress.digest == progress.digest;
@@ -170,7 +179,8 @@ impl Listings {
         (is_fresh && (is_of_view || is_recent)).then_some(found.listing)
     }
 
-    /// The latest listing, however old, unless it may have rows that are hot for this query.
+    /// Returns the latest listing, however old. Returns `None` if that listing may have objects whose rows are hot for
+    /// this query, since these rows would be read twice.
     pub(crate) fn last(&self, of: &Of, progress: &Progress) -> Option<Arc<Listing>> {
         let found = self.0.lock().get(of)?;
         found.progress.hot.includes(&progress.hot).then_some(found.listing)

@@ -1,5 +1,5 @@
-//! Requests to the store: read-only, many at a time, with timeouts, and through the caches. Failures are recorded so
-//! that the result can be marked as partial.
+//! Makes a query's requests to the store. Requests are read-only and concurrent, have timeouts, and go through the
+//! caches. Failures are recorded so that the result can be marked as partial.
 mod bounded;
 pub(crate) mod cache;
 mod gaps;
@@ -34,27 +34,27 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Reads that one query has in flight.
+/// The most reads that one query has in flight.
 pub(crate) const REQUESTS_MAX: usize = 64;
 
-/// Timeout per MiB of an object, on top of the wait for its first byte.
+/// The extra timeout per MiB that a request reads, on top of the wait for the first byte.
 const WAIT_A_MIB: Duration = Duration::from_secs(1);
 
-/// The memory that a query needs for each object that it lists, roughly.
+/// The approximate memory that a query needs for each listed object.
 const LISTED_OBJECT_BYTES: usize = 512;
 
-/// The store, and what an engine remembers of it from one query to the next.
+/// The store, and the caches that an engine keeps from one query to the next.
 #[derive(Clone)]
 pub(crate) struct SharedStore {
     inner: Arc<dyn ObjectStore>,
-    /// Where the tables are in it.
+    /// The path of the warehouse within the store.
     pub(crate) prefix: Path,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) listings: Arc<Listings>,
     pub(crate) footers: Arc<FileMetadataCache>,
     pub(crate) ranges: Option<Arc<dyn RangeCache>>,
     pub(crate) listing_server: Option<Arc<dyn ListingServer>>,
-    /// Only a warehouse in a local directory has one.
+    /// Set only if the warehouse is a local directory.
     page_cache: Option<Arc<PageCache>>,
 }
 
@@ -72,19 +72,20 @@ impl SharedStore {
         self.ranges = None;
     }
 
-    /// True for a directory: the kernel caches its files, and a read costs no round trip.
+    /// Returns true if the warehouse is a local directory, where the kernel caches files and a read costs no round
+    /// trip.
     pub(crate) fn is_local(&self) -> bool {
         self.page_cache.is_some()
     }
 
-    /// Forgets which objects exist, because one of them no longer does.
+    /// Discards cached listings and catalog state. Called when a listed object turns out to be missing.
     pub(crate) fn invalidate(&self) {
         self.listings.clear();
         self.catalog.invalidate();
     }
 
-    /// The view of a new query, which waits for each request for at most `wait`, and whose listings take at most
-    /// `memory_bytes`.
+    /// Returns the store as a new query sees it. `wait` is the timeout for each request, and the query's listings may
+    /// take at most `memory_bytes`.
     pub(crate) fn for_query(&self, wait: Duration, memory_bytes: usize, gaps: Gaps) -> Arc<QueryStore> {
         let requests = Semaphore::new(REQUESTS_MAX);
         let listed_max = memory_bytes / LISTED_OBJECT_BYTES;
@@ -98,7 +99,7 @@ pub(crate) struct QueryStore {
     wait: Duration,
     pub(crate) gaps: Gaps,
     requests: Semaphore,
-    /// Objects listed so far.
+    /// The number of objects that the query has listed so far.
     listed: AtomicUsize,
     listed_max: usize,
 }
@@ -114,7 +115,7 @@ fn failure(message: String) -> Error {
 }
 
 impl QueryStore {
-    /// Fails once the query has listed more objects than its memory allows; its listings have then been cut off.
+    /// Fails if the query has listed more objects than fit in its memory, in which case the listings were cut short.
     pub(crate) fn check_listed(&self) -> Result<(), crate::error::Error> {
         if self.listed.load(Ordering::Relaxed) <= self.listed_max {
             return Ok(());
@@ -126,7 +127,7 @@ impl QueryStore {
         Err(crate::error::Error::new(ErrorKind::Limit, message))
     }
 
-    /// Fails if the query's memory cannot hold a list of so many merged objects.
+    /// Fails if the query's memory cannot hold a list of `objects` merged objects.
     pub(crate) fn check_planned(&self, objects: u64) -> Result<(), crate::error::Error> {
         if objects <= self.listed_max as u64 {
             return Ok(());
@@ -138,7 +139,7 @@ impl QueryStore {
         Err(crate::error::Error::new(ErrorKind::Limit, message))
     }
 
-    /// What the cache of footers has for this version of an object.
+    /// Returns the cached footer for exactly this version of an object, if the query trusts caches.
     pub(crate) fn cached_footer(&self, object: &ObjectMeta) -> Option<CachedFileMetadataEntry> {
         self.shared.footers.get(&object.location).filter(|entry| entry.meta == *object && self.gaps.trusts_caches())
     }

@@ -1,5 +1,7 @@
-//! Reads from a local warehouse what the kernel has cached, on the calling thread. A search makes a few small reads for
-//! each row group, and handing one to another thread takes longer than the read itself.
+//! Reads from a local warehouse on the calling thread, if the bytes are in the kernel's page cache.
+//!
+//! A search makes a few small reads for each row group, and handing a read to another thread takes longer than the read
+//! itself.
 use bytes::Bytes;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
@@ -10,7 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) struct PageCache {
     directory: PathBuf,
-    /// False for a file system that cannot read without waiting. If it is remote, even opening a file there can hang.
+    /// Becomes false if the file system does not support non-blocking reads. Such a file system may be remote, where
+    /// even opening a file can hang.
     is_supported: AtomicBool,
 }
 
@@ -19,7 +22,8 @@ impl PageCache {
         PageCache { directory, is_supported: AtomicBool::new(true) }
     }
 
-    /// Ranges of an object; `None` unless they are all in memory. The store then waits for them, or reports an error.
+    /// Returns the ranges of an object, or `None` unless all ranges are in the page cache. The caller then uses the
+    /// store, which waits for the bytes or reports an error.
     pub(super) fn read(&self, key: &str, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
         self.is_supported.load(Ordering::Relaxed).then_some(())?;
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;

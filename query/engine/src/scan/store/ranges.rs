@@ -1,4 +1,4 @@
-//! Reads ranges of an object, with few requests. Bytes are checked before they are used or cached.
+//! Reads byte ranges of an object with few requests. Bytes are verified before being used or cached.
 use super::cache::{self, ENTRY_BYTES_MAX, Key};
 use super::gaps::Verb;
 use super::{QueryStore, failure};
@@ -10,14 +10,15 @@ use parquet::errors::{ParquetError, Result};
 use std::fmt::Display;
 use std::ops::Range;
 
-/// Ranges that are at most this far apart are fetched together: the bytes between them cost less than a request.
+/// Ranges that are at most this far apart are fetched together, because the bytes in between cost less than another
+/// request.
 const GAP_BYTES_MAX: u64 = 256 << 10;
 
-/// A range that is at most as long as an entry of the cache.
+/// The bytes of a range that is short enough to be one cache entry.
 struct Part {
     bytes: Bytes,
     is_cached: bool,
-    /// Its key in the cache, if it belongs there.
+    /// The key under which to cache the bytes once they are verified, or `None` if they are not to be cached.
     key: Option<Key>,
 }
 
@@ -25,13 +26,13 @@ fn external(error: Error) -> ParquetError {
     ParquetError::External(Box::new(error))
 }
 
-/// The error on which a query lists its objects again.
+/// Returns the `NotFound` error that makes a query list the objects again.
 fn replaced(object: &ObjectMeta) -> Error {
     Error::NotFound { path: object.location.to_string(), source: "it was replaced by another".into() }
 }
 
 impl QueryStore {
-    /// Ranges of an object, which are compared with these checksums.
+    /// Reads ranges of an object, and verifies the bytes against `checksums`.
     pub(crate) async fn read_ranges(
         &self,
         object: &ObjectMeta,
@@ -82,7 +83,8 @@ impl QueryStore {
         Ok(fetched)
     }
 
-    /// One range of an object, and what `check` finds in it. A long one is fetched in parts, all at once.
+    /// Reads one range of an object, and returns the bytes with the result of `check`. A long range is fetched in
+    /// concurrent parts. The outer error is a failure of the store, and the inner error is damage that `check` found.
     pub(crate) async fn read<T>(
         &self,
         object: &ObjectMeta,
@@ -103,7 +105,7 @@ impl QueryStore {
                     self.keep(parts).await;
                     return Ok(Ok((bytes, found)));
                 }
-                // The cache on disk can be damaged too.
+                // The disk cache can be damaged too, so try again without the cache.
                 Err(_) if parts.iter().any(|part| part.is_cached) => uses_cache = false,
                 Err(damage) => return Ok(Err(damage)),
             }
@@ -142,8 +144,8 @@ impl QueryStore {
         Ok(Part { bytes, is_cached: false, key: cache.filter(|_| is_listed_version).map(|(_, key)| key) })
     }
 
-    /// The error for bytes that do not match checksums which were read earlier. If the object no longer has those, an
-    /// erasure has overwritten it.
+    /// Finds out why bytes do not match checksums that were read earlier. If the object's last block still matches, the
+    /// object is damaged. Otherwise an erasure has overwritten the object.
     async fn explain(&self, object: &ObjectMeta, checksums: &Checksums, damage: Damage) -> ParquetError {
         let last_block = checksums.cover(&(object.size - 1..object.size));
         match self.read_part(object, last_block.clone(), false).await {
@@ -156,7 +158,8 @@ impl QueryStore {
         }
     }
 
-    /// Names the object by its key, since the reason of a partial result is cut short.
+    /// Returns the error for a damaged object. The message omits the warehouse's prefix, because the reason for a
+    /// partial result is truncated.
     pub(crate) fn damaged(&self, object: &ObjectMeta, damage: &dyn Display) -> ParquetError {
         ParquetError::General(format!("{} is damaged: {damage}", self.key(object)))
     }
@@ -167,13 +170,14 @@ impl QueryStore {
     }
 }
 
-/// False if the object was overwritten after it was listed. Azure quotes the tag in responses but not in listings.
+/// Returns false if the object was overwritten after being listed. Quotes are ignored, because Azure quotes the ETag in
+/// responses but not in listings.
 fn is_same_version(found: &ObjectMeta, listed: &ObjectMeta) -> bool {
     let tags = found.e_tag.as_ref().zip(listed.e_tag.as_ref());
     tags.is_none_or(|(found, listed)| found.trim_matches('"') == listed.trim_matches('"'))
 }
 
-/// The fewest sorted, disjoint ranges that hold these, without gaps of more than `gap_bytes_max`.
+/// Sorts `spans`, and merges ranges that overlap or are at most `gap_bytes_max` apart.
 fn coalesce(mut spans: Vec<Range<u64>>, gap_bytes_max: u64) -> Vec<Range<u64>> {
     spans.sort_unstable_by_key(|range| range.start);
     spans.dedup_by(|next, span| {

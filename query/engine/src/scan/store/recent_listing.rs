@@ -1,17 +1,18 @@
-//! A *recent listing*: all that a reader needs to find a table's objects of the last hours, from two requests to the
-//! store.
+//! A *recent listing* finds all of a table's objects from the last few hours with two requests to the store.
 //!
-//! Most queries want those hours. Finding them one by one takes a listing for each, one for the unknown partition, and
-//! three of the catalog. But the keys of recent hours and of the unknown partition sort after all others of their
-//! table, so one listing from an offset has them all. A second listing then shows that the table's manifests are the
-//! same as at some time before the first, usually at the end of the previous recent listing.
+//! Most queries want these hours. Normally that takes one listing per hour, one for the unknown partition, and three
+//! for the catalog. But the keys of recent hours and of the unknown partition sort after all other keys of the table,
+//! so two requests are enough:
 //!
-//! **Invariant.** The manifests did not change while the objects were listed. So the catalog's reader, which lists the
-//! manifests before and after the objects, can be given the recent listing's entries in answer to all of those
-//! listings.
+//! 1. List the table from the offset of the first recent hour.
+//! 2. List the table's manifests, and check that they are the same as at some time before step 1. That time is usually
+//!    the end of the previous recent listing.
 //!
-//! A recent listing lacks the markers of late objects. They only tell which sealed hours must be listed all the same,
-//! so a reader that trusts no seal does not need them.
+//! **Invariant.** The manifests did not change while the objects were listed. The catalog's reader lists the manifests
+//! before and after the objects, and so a recent listing can answer all of the reader's listings.
+//!
+//! A recent listing lacks the markers of late objects. Markers only say which sealed hours must be listed despite the
+//! seal, so a reader that trusts no seal does not need markers.
 use super::key::{Key, digest_version};
 use chrono::DateTime;
 use futures::{StreamExt, TryStreamExt};
@@ -24,16 +25,16 @@ use object_store::{ObjectMeta, ObjectStore, Result};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The hours before the current one that a recent listing has: enough to compare the last 60 minutes with the 60
-/// before.
+/// How many hours before the current hour a recent listing covers. Two are enough to compare the last 60 minutes with
+/// the 60 before.
 const PAST_HOURS: i64 = 2;
-/// A table with this many recent objects gets no recent listing. It is cheaper to list only the hours that a query
-/// wants.
+/// A table with this many recent objects gets no recent listing, because listing only the hours that a query wants is
+/// cheaper.
 const OBJECTS_MAX: usize = 2_000;
-/// How often the objects are listed, if the manifests keep changing.
+/// The most times that the objects are listed while the manifests keep changing.
 const ATTEMPTS_MAX: usize = 3;
 
-/// The first hour that a recent listing made now would have.
+/// Returns the first hour that a recent listing made now would cover.
 pub(crate) fn first_recent_hour() -> Hour {
     Hour(Hour::of(chrono::Utc::now().timestamp_micros()).0 - PAST_HOURS)
 }
@@ -44,11 +45,11 @@ pub(crate) struct RecentListing {
     table_directory: String,
     manifest_directory: String,
     marker_directory: String,
-    /// The directory of its first hour. It has all objects of the table whose keys sort after this.
+    /// The directory of the first recent hour. `objects` has all objects of the table whose keys sort after this.
     offset: String,
     objects: Vec<Entry>,
     manifests: Vec<Entry>,
-    /// Identifies `manifests`.
+    /// A digest of `manifests`, which the next recent listing compares with its own.
     pub(super) manifests_digest: Key,
 }
 
@@ -83,9 +84,11 @@ impl Entry {
 }
 
 impl RecentListing {
-    /// Lists the recent objects of a table of the warehouse at `prefix`. `earlier_digest` is that of any recent listing
-    /// that has ended, and saves a listing. Returns `None` if the table has too many recent objects, or its manifests
-    /// keep changing.
+    /// Lists the recent objects of a table of the warehouse at `prefix`. Returns `None` if the table has too many
+    /// recent objects, or if the manifests keep changing.
+    ///
+    /// `earlier_digest` is the `manifests_digest` of any completed recent listing, and saves the first listing of the
+    /// manifests.
     ///
     /// # Errors
     /// If the store fails.
@@ -126,8 +129,8 @@ impl RecentListing {
         Ok(None)
     }
 
-    /// Everything below a directory, as it was when this listing was made; nothing for the markers of late objects.
-    /// `None` if the recent listing does not cover that directory.
+    /// Returns the objects that were below `directory` when this listing was made, or `None` if the listing does not
+    /// cover the directory. The directory of late markers always appears empty.
     pub(super) fn list(&self, directory: Option<&Path>) -> Option<Vec<ObjectMeta>> {
         let directory = directory?.to_string();
         if directory == self.marker_directory {
@@ -146,10 +149,10 @@ fn is_below(key: &str, directory: &str) -> bool {
     key.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// A table's manifests, as they were listed.
+/// The listed manifests of a table.
 struct Manifests {
     files: Vec<ObjectMeta>,
-    /// Changes with any of the files.
+    /// Changes whenever a manifest is added, removed or overwritten.
     digest: Key,
 }
 

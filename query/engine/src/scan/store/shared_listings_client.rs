@@ -1,4 +1,5 @@
-//! The worker's side of [shared listings](super::shared_listings): asks the server for a listing, and lists if told to.
+//! The worker's side of [shared listings](super::shared_listings). The worker asks the server for a listing, and makes
+//! the listing itself if told to.
 use super::key::Key;
 use super::listings::{Listing, Partitions, Progress};
 use super::recent_listing::{Entry, RecentListing};
@@ -15,13 +16,14 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 impl QueryStore {
-    /// `None` after an object was missing, since a shared listing may still name that object.
+    /// Returns the server to ask, or `None` after an object was found missing, since a shared listing may still name
+    /// that object.
     fn listing_server(&self) -> Option<&Arc<dyn ListingServer>> {
         self.shared.listing_server.as_ref().filter(|_| !self.shared.catalog.is_distrustful())
     }
 
-    /// A recent listing that is fresh for a query that has seen this progress, and when the listing began. After
-    /// `None`, the query lists what it needs by itself, and reports any failure of the store.
+    /// Returns a recent listing that is fresh for a query with this `progress`, and the time when the listing began. On
+    /// `None`, the caller lists the store directly, and reports any failure then.
     pub(crate) async fn recent_listing(
         self: &Arc<Self>,
         table: Table,
@@ -43,8 +45,8 @@ impl QueryStore {
         }
     }
 
-    /// The result of `find`, unless another query of the same round has found these partitions. This serves where
-    /// recent listings do not: for hours that are older, or have many objects.
+    /// Runs `find`, unless another query of the same round has already listed these partitions. This covers what recent
+    /// listings do not: older hours, and hours with many objects.
     pub(crate) async fn once_in_round<E>(
         &self,
         table: Table,
@@ -53,7 +55,7 @@ impl QueryStore {
         find: impl Future<Output = Result<Partitions, E>>,
     ) -> Result<Partitions, E> {
         let Some((server, progress)) = self.listing_server().zip(progress.digest_in_round()) else { return find.await };
-        // With the progress in the subject, a query with other progress does not replace this listing.
+        // Including the progress in the key keeps a query with different progress from replacing this listing.
         let key: Key = Sha256::digest(format!("{} {partitions:?} {progress}", table.name())).into();
         let answer = server.ask(Request { subject: Subject::InRound(key), progress }).await;
         if let Answer::Ready { json, .. } = &answer
@@ -85,13 +87,14 @@ struct Sent {
 struct SentObject {
     path: String,
     meta: Entry,
-    /// Each side object, with the name of its kind.
+    /// The object's side objects, such as summaries and rollups, each with the name of its kind.
     sides: Vec<(String, Entry)>,
     rows: Option<u64>,
     times: Option<(i64, i64)>,
 }
 
-/// `None` if the listings are too large, or have losses or daily objects, which is rare for alert rules.
+/// Serialises listings for other workers. Returns `None` if the listings are too large, or have losses or daily
+/// objects. These cases are rare for alert rules, which are what rounds run.
 fn encode(found: &Partitions) -> Option<Arc<str>> {
     if found.listings.values().any(|listing| !listing.losses.is_empty() || !listing.daily.is_empty()) {
         return None;
@@ -127,7 +130,8 @@ fn decode(json: &str, partitions: &[Partition]) -> Option<Partitions> {
         }
         listing.objects.push(Arc::new(Object { path, meta: sent.meta.meta()?, sides, is_summary: false }));
     }
-    // The view of the catalog may predate the attempt, so queries outside the round must not reuse the listings.
+    // The catalog view behind these listings may be older than the attempt. Backdate the listings, so that queries
+    // outside the round do not reuse them.
     let made = Instant::now().checked_sub(LISTING_REUSE_TIME)?;
     Some(Partitions { made, epoch, listings })
 }

@@ -1,24 +1,26 @@
-//! The rollups and summaries that one query could not read. They only stand in for rows, so the query starts again and
-//! reads the rows instead.
+//! Tracks the *side objects*, such as rollups and summaries, that one query could not read.
+//!
+//! A side object only stands in for rows that are stored elsewhere, so after a failure the query starts again and reads
+//! these rows instead.
 use object_store::path::Path;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// How far a query has got.
+/// How far a query has got, which decides whether the query can still start again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// It can start again.
+    /// The query can start again.
     #[default]
     Early,
-    /// It has started for the last time.
+    /// The query is making its last attempt.
     LastAttempt,
-    /// It has returned rows.
+    /// The query has returned rows, and so cannot start again.
     Returning,
 }
 
-/// The side objects that could not be read. All attempts of a query share this.
+/// The side objects that could not be read. All attempts of a query share this state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FailedSides(Arc<Mutex<State>>);
 
@@ -38,7 +40,8 @@ impl FailedSides {
         self.state().stage = stage;
     }
 
-    /// Enters [`Stage::Returning`], unless a scan has already failed so that the query starts again.
+    /// Enters [`Stage::Returning`] and returns true, unless a scan has already asked for a restart that is still
+    /// possible.
     pub(crate) fn may_return(&self) -> bool {
         let mut state = self.state();
         if state.stage != Stage::Early || !state.wants_restart {
@@ -47,8 +50,8 @@ impl FailedSides {
         state.stage == Stage::Returning
     }
 
-    /// True if the query may read this side object. An attempt ends at its first failure, so others may be bad too:
-    /// after any failure, the last attempt reads no side objects.
+    /// Returns true if the query may read this side object. An attempt ends at the first failure, so more side objects
+    /// may be damaged than are known. After any failure, the last attempt therefore reads no side objects.
     pub(crate) fn allows(&self, side: &Path) -> bool {
         let state = self.state();
         state.failed.is_empty() || (state.stage == Stage::Early && !state.failed.contains(side))
@@ -65,7 +68,7 @@ impl FailedSides {
         state.wants_restart
     }
 
-    /// True if a scan has asked to start again since the last call.
+    /// Returns true if a scan has asked for a restart since the last call.
     pub(crate) fn take_restart(&self) -> bool {
         std::mem::take(&mut self.state().wants_restart)
     }

@@ -1,6 +1,7 @@
-//! Four bytes of each id of a small index object, cached with the footers, so that later lookups skip the object.
+//! Caches four bytes of each trace id in a small index object, so that later lookups can skip the object.
 //!
-//! Up to fifteen objects of each listener wait to be merged, and a lookup of twenty traces touches most of their pages.
+//! Each listener has up to fifteen index objects that wait to be merged. Without digests, a lookup of twenty traces
+//! would read most pages of these objects. Digests are kept in the footer cache.
 use datafusion::common::HashMap;
 use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileMetadata, FileMetadataCache};
 use metlog_model::trace_summary::outline::id_number;
@@ -9,7 +10,7 @@ use object_store::path::Path;
 use std::any::Any;
 use std::sync::Arc;
 
-/// The last eight digits of an id.
+/// Returns the last eight hexadecimal digits of an id, as a number.
 pub(super) fn ending(id: &str) -> u32 {
     id_number(id.get(id.len().saturating_sub(8)..).unwrap_or_default()) as u32
 }
@@ -31,7 +32,7 @@ impl FileMetadata for Endings {
     }
 }
 
-/// The place in the cache for the digest of one object.
+/// A handle to the cache entry for one index object's digest.
 pub(super) struct Digest {
     pub(super) cache: Arc<FileMetadataCache>,
     pub(super) object: ObjectMeta,
@@ -42,14 +43,14 @@ impl Digest {
         self.object.location.clone().join("digest")
     }
 
-    /// Those of the ids that the object may have; `None` if there is no digest of it.
+    /// Returns the `ids` that the object may contain, or `None` if no digest of the object is cached.
     pub(super) fn candidates(&self, ids: &[String]) -> Option<Arc<[String]>> {
         let entry = self.cache.get(&self.key()).filter(|entry| entry.meta == self.object)?;
         let Endings(endings) = entry.file_metadata.as_any().downcast_ref::<Endings>()?;
         Some(ids.iter().filter(|id| endings.binary_search(&ending(id)).is_ok()).cloned().collect())
     }
 
-    /// Keeps the [`ending`] of every id of the object.
+    /// Caches the digest. `endings` must have the [`ending`] of every id in the object.
     pub(super) fn keep(self, mut endings: Vec<u32>) {
         endings.sort_unstable();
         let key = self.key();

@@ -1,5 +1,9 @@
-//! Finds the `spans` objects that contain a trace, using the index stored alongside them. This avoids listing the table
-//! and reading unrelated objects.
+//! Finds the objects of `spans` that contain a trace, by looking in the trace index. This avoids listing the table and
+//! reading unrelated objects.
+//!
+//! The index consists of Parquet objects whose rows are sorted by trace id. Each row names a listener's segment and an
+//! hour, and the catalog knows which object holds these spans now. If the index is unusable, the query scans all spans
+//! instead.
 mod digest;
 mod rows;
 
@@ -32,9 +36,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const COLUMN: &str = "trace_id";
-/// An index object of up to this many rows is read whole, for its digest, by a lookup that needs a quarter of it anyway.
+/// The most rows in an index object that gets a digest. A lookup that needs at least a quarter of such an object reads
+/// the whole object, to build the digest.
 const DIGEST_ROWS_MAX: usize = 128 * 1024;
-/// Index rows decoded at a time; the rest of a page is left once the last id has been passed.
+/// The number of index rows decoded at a time. Small batches let decoding stop soon after the last wanted id.
 const BATCH_ROWS: usize = 512;
 /// Maximum number of traces to look up; beyond that, the table is listed.
 const TRACES_MAX: usize = 1_000;
@@ -43,12 +48,13 @@ const ATTEMPTS_MAX: usize = 8;
 /// Maximum number of concurrent object requests.
 const REQUESTS_AT_ONCE: usize = 32;
 
-/// The traces that the predicates restrict rows to, if any: `trace_id = '…'` or `trace_id in (…)`.
+/// Returns the traces to which the predicates restrict the rows, by `trace_id = '…'` or `trace_id in (…)`. Returns
+/// `None` if there is no such restriction, or if there are too many traces.
 pub(crate) fn wanted(predicates: &[Predicate]) -> Option<BTreeSet<String>> {
     predicates.iter().find_map(named_ids).filter(|ids| ids.len() <= TRACES_MAX)
 }
 
-/// True for a predicate that does nothing but name traces, and so cannot fail.
+/// Returns true for a predicate that only names traces, and so cannot fail.
 pub(crate) fn is_only_ids(predicate: &Predicate) -> bool {
     match predicate {
         Predicate::Or(sides) => sides.iter().all(is_only_ids),
@@ -57,7 +63,7 @@ pub(crate) fn is_only_ids(predicate: &Predicate) -> bool {
     }
 }
 
-/// The IDs of which a row must have one to satisfy the predicate; `None` if it may have any.
+/// Returns the ids that a row may have if it satisfies the predicate, or `None` if any id is possible.
 fn named_ids(predicate: &Predicate) -> Option<BTreeSet<String>> {
     let id = |constant: &ScalarValue| as_text(constant).map(str::to_owned);
     match predicate {
@@ -86,7 +92,7 @@ fn is_trace_id(subject: &Subject) -> bool {
 }
 
 impl Warehouse {
-    /// The objects with spans from these traces; `None` if the index is missing, incomplete or unreadable.
+    /// Returns the objects with spans of these traces, or `None` if the index is missing, incomplete or unreadable.
     ///
     /// # Errors
     /// Store errors, if the query is strict.
@@ -122,13 +128,14 @@ impl Warehouse {
                 tracing::warn!("warehouse: cannot use the trace index, so all spans are searched: {error}");
                 return Ok(None);
             }
-            // Objects are deleted after being merged, so the next listing has their replacement.
+            // Index objects are deleted after a merge, so the next listing will have the replacement.
             self.forget_files(trace_index::FOLDER);
             previous = Some(paths);
         }
     }
 
-    /// Fails unless the listing has all that a lookup needs. `before` is what the catalog said before it was made.
+    /// Fails unless `listed` has every index object that the lookup needs. `before` is what the catalog said before the
+    /// listing was made.
     async fn check_listing(&self, before: &IndexedSegments, listed: &[IndexPath], scope: &IndexScope) -> Result<()> {
         if before.misses_object(listed, scope) {
             return Err(exec_datafusion_err!("one of its objects is missing; run `metlog verify --repair`"));
@@ -139,7 +146,8 @@ impl Warehouse {
         Ok(())
     }
 
-    /// Fails if some of these originals may have been moved to their hours since the index was listed in `epoch`.
+    /// Finds the objects that now hold the rows of `originals`. Fails if rows may have been moved out of the unknown
+    /// partition since `epoch`, in which the index was listed.
     async fn locate_within(&self, epoch: u64, originals: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
         let may_move = originals.iter().any(|path| path.partition == Partition::Unknown);
         let objects = self.locate(originals).await?;
@@ -149,7 +157,7 @@ impl Warehouse {
         Ok(objects)
     }
 
-    /// All objects of the index.
+    /// Lists all objects of the trace index.
     async fn indexes(&self) -> Result<Vec<(IndexPath, ObjectMeta)>> {
         let files = self.files(&[trace_index::FOLDER.to_owned()]).await?;
         let parsed = files.iter().filter_map(|meta| {
@@ -183,7 +191,8 @@ impl Warehouse {
     }
 }
 
-/// The objects that one index object names for these sorted ids. Only pages whose bounds include an id are read.
+/// Returns the objects of `spans` that one index object names for the sorted `ids`. Unless a digest is built, only
+/// pages whose bounds include an id are read.
 async fn search(
     index: IndexPath,
     mut file: Box<dyn AsyncFileReader>,
@@ -215,10 +224,10 @@ async fn search(
         && let Some(rows) = batches.try_next().await?
     {
         let number = |column: usize, row| rows.column(column).as_primitive::<Int64Type>().value(row);
-        // Only the objects of shards have this column.
+        // Only index shards have this column. Any other index object belongs to a single listener.
         let listeners = rows.column_by_name("listener").and_then(|column| column.as_string_opt::<i32>());
         for (row, id) in rows.column(0).as_string::<i32>().iter().flatten().enumerate() {
-            // Both are sorted.
+            // The rows and the wanted ids are both sorted, so one pass over each is enough.
             left = &left[left.iter().take_while(|wanted| wanted.as_str() < id).count()..];
             endings.extend(digest.is_some().then(|| digest::ending(id)));
             if left.first().is_some_and(|next| next == id) {
@@ -238,12 +247,14 @@ async fn search(
     Ok(found)
 }
 
-/// Runs work on any thread of the query, from when it is first polled until it is dropped.
+/// Runs `work` as a task on any of the query's threads. The task starts on the first poll, and is cancelled when the
+/// future is dropped.
 async fn spawned<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     SpawnedTask::spawn(work).await.map_err(|error| DataFusionError::ExecutionJoin(error.into()))?
 }
 
-/// For each page of a row group, whether it may hold one of the sorted ids; `None` without a page index.
+/// Returns a selector for each page of a row group, which skips the page unless the page may hold one of the sorted
+/// `ids`. Returns `None` without a page index.
 fn pages_with(footer: &ParquetMetaData, group: usize, ids: &[String]) -> Option<Vec<RowSelector>> {
     let ColumnIndexMetaData::BYTE_ARRAY(bounds) = footer.column_index()?.get(group)?.first()? else { return None };
     let pages = footer.offset_index()?.get(group)?.first()?.page_locations();

@@ -1,8 +1,9 @@
-//! The rows of some traces within objects of `spans`, found before the scan, which then needs no predicate.
+//! Finds the rows of given traces within objects of `spans` before the scan starts, so that the scan needs no
+//! predicate.
 //!
-//! A pushed-down `trace_id in (…)` copies and hashes the id of every row, and is planned again for each file. Here ids are
-//! views into their dictionary page, and their last digits rule out nearly all of them. Only the blocks that the object's
-//! search index leaves are looked at.
+//! A pushed-down `trace_id in (…)` copies and hashes the id of every row, and is planned again for each file. Here, ids
+//! are views into the dictionary page, and the last digits rule out nearly all ids. Only the blocks that the object's
+//! search index selects are examined.
 use super::spawned;
 use crate::scan::objects::search::rows_of_traces;
 use crate::scan::objects::{Object, Reading};
@@ -29,8 +30,10 @@ const ROW_GROUPS_AT_ONCE: usize = 2;
 const BATCH_ROWS: usize = 8 * 1024;
 
 impl Warehouse {
-    /// The plan that reads the rows of these traces. An object in which they cannot be located is scanned whole, which
-    /// reports any failure of the store; so the rows must still be filtered.
+    /// Returns a plan that reads the rows of the traces `ids`.
+    ///
+    /// If the rows cannot be located in an object, the whole object is scanned, and that scan reports any failure of
+    /// the store. So the caller must still filter the rows.
     pub(crate) async fn scan_traces(
         &self,
         state: &dyn Session,

@@ -1,7 +1,15 @@
-//! Conditions that can be tested on a dictionary of values instead of on each row.
+//! Recognises and evaluates conditions that can be tested on a dictionary of values instead of on each row.
 //!
-//! DataFusion evaluates them, so any operator works here as long as it depends on a single [`Input`]. Only searches in
-//! long texts have to be recognised, because their dictionaries are replaced by something smaller.
+//! For `fields['app'] = 'shop'`, the comparison runs once per distinct value, and each row looks up the outcome by its
+//! *code*, which is an index into the dictionary:
+//!
+//! ```text
+//! dictionary   cart   shop         codes   0      1     1     0
+//! outcome      false  true         rows    false  true  true  false
+//! ```
+//!
+//! DataFusion evaluates the expression, so any operator works as long as the condition depends on a single [`Input`].
+//! Only searches in long texts have to be recognised specially, because smaller stand-ins replace the real texts.
 use crate::scan::predicate::pattern::{Needle, Part};
 use crate::scan::predicate::{Op, Predicate, Subject, physical};
 use crate::walk::Walk;
@@ -23,29 +31,31 @@ pub(super) type Expression = Arc<dyn PhysicalExpr>;
 /// The only label whose values are lists.
 pub(super) const TOKENS: &str = "tokens";
 
-/// Values that a condition is tested on.
+/// A value that each row has, and that a search can load as a dictionary and codes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Input {
     /// `column['key']`.
     Field { column: String, key: String },
-    /// `column['key']` as a number, which only an index has.
+    /// `column['key']` as a number. Only an index provides this input.
     Number { column: String, key: String },
-    /// `log_pattern(column)`, which only an index has.
+    /// `log_pattern(column)`. Only an index provides this input.
     Pattern { column: String },
-    /// `exception_text(column)`, of a map.
+    /// `exception_text(column)`, where the column is a map.
     Exceptions { column: String },
-    /// A part of the projection that was [derived](super::derived) from another input. No condition has it.
+    /// A part of the projection that was [derived](super::derived) from another input. Conditions never use this input.
     Derived { column: String, nth: usize },
     /// Whether a map has this value under any key.
     HasValue { column: String, value: String },
     /// A column with few distinct values, which are texts, lists of texts, or numbers.
     Label { column: String, is_text: bool },
-    /// A column that is searched for a pattern. Other texts with the same outcome may stand in for its own: their
-    /// shapes, if `fits_shapes`; and, if the pattern is only a `needle`, that or the empty text.
+    /// A text column that is searched for a pattern. The real texts may be replaced by stand-ins that give the same
+    /// outcome. If `fits_shapes`, a text's shape will do. If the pattern is just a substring (`needle`), the stand-in
+    /// can be the substring itself or the empty text.
     Text { column: String, fits_shapes: bool, needle: Option<Needle> },
 }
 
-/// The inputs that are at hand, for the rows in a selection's range. A field that no row has needs no codes.
+/// The inputs that have been loaded, with a code for each row in a selection's range. A field that no row has may have
+/// no codes.
 pub(super) type Columns = HashMap<Input, Column>;
 
 impl Input {
@@ -70,7 +80,8 @@ impl Input {
         labels.contains(&column.name()).then(|| Input::Label { column: column.name().to_owned(), is_text })
     }
 
-    /// The input that an expression is, if it takes a text from a map, or the pattern from a text.
+    /// Returns the input for `expr`, if `expr` is a text entry of a map, `exception_text(map)` or
+    /// `log_pattern(column)`.
     pub(super) fn of_field(expr: &Expression, schema: &Schema) -> Option<Input> {
         let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
         let first = call.args().first()?.downcast_ref::<ColumnExpr>()?;
@@ -87,7 +98,7 @@ impl Input {
         }
     }
 
-    /// The input that `array_has(map_values(column), 'value')` is.
+    /// Returns the input for a predicate of the form `array_has(map_values(column), 'value')`.
     fn of_value(predicate: &Predicate, schema: &Schema) -> Option<Input> {
         let Predicate::Test(Subject::MapValues { map }, Op::HasItem(value)) = predicate else { return None };
         let field = schema.field_with_name(map).ok()?;
@@ -95,7 +106,8 @@ impl Input {
             .then(|| Input::HasValue { column: map.clone(), value: value.clone() })
     }
 
-    /// The input of a search for a pattern in a column, whether it is negated or not.
+    /// Returns the input for a predicate that searches a text column for a pattern, or for the negation of such a
+    /// predicate.
     fn of_text(predicate: &Predicate, schema: &Schema) -> Option<Input> {
         let (column, op) = match predicate {
             Predicate::Not(test) => return Input::of_text(test, schema),
@@ -128,8 +140,10 @@ impl Input {
     }
 }
 
-/// Replaces the fields and columns of an expression: `place` gives the index of each in the batch that it will be
-/// evaluated on, or `None` for a field that is to be taken from its map.
+/// Rewrites `expr` to read fields and columns from another batch.
+///
+/// `place` is called with `Ok` for each field and `Err` for each plain column, and returns the index in that batch. If
+/// `place` returns `None` for a field, the field is still taken from the map.
 pub(super) fn relocate(
     expr: &Expression,
     schema: &Schema,
@@ -140,7 +154,7 @@ pub(super) fn relocate(
     })
 }
 
-/// Replaces the largest parts of an expression that have a `place` by the columns with those indices.
+/// Replaces each outermost subexpression for which `place` returns an index by the column with that index.
 pub(super) fn replace_by_columns(
     expr: &Expression,
     mut place: impl FnMut(&Expression) -> Option<usize>,
@@ -156,11 +170,11 @@ pub(super) fn replace_by_columns(
     Ok(relocated?.data)
 }
 
-/// An expression whose only column is the input.
+/// A test of a single input. In `expr`, the input is column 0.
 pub(super) struct Leaf {
     pub(super) input: Input,
     expr: Expression,
-    /// The expression on the field as a number, if it only ever casts the field to one.
+    /// The same test on the field's numeric form, if the expression uses the field only in casts to a number.
     pub(super) of_number: Option<Box<Leaf>>,
 }
 
@@ -176,7 +190,8 @@ impl Leaf {
         Leaf { input, expr, of_number }
     }
 
-    /// For each value, true if the outcome is `wanted`, and so is not null.
+    /// Returns, for each value, whether the test evaluates to `wanted`. A null outcome gives false. Returns `None` if
+    /// the evaluation fails.
     fn outcomes(&self, values: ArrayRef, wanted: bool) -> Option<Vec<bool>> {
         let count = values.len();
         let batch = RecordBatch::try_from_iter([("0", values)]).ok()?;
@@ -184,12 +199,12 @@ impl Leaf {
         Some(outcomes.as_boolean_opt()?.iter().map(|outcome| outcome == Some(wanted)).collect())
     }
 
-    /// True if none of these values passes.
+    /// Returns true if none of `values` passes the test.
     pub(super) fn rules_out(&self, values: ArrayRef) -> bool {
         self.outcomes(values, true).is_some_and(|outcomes| !outcomes.contains(&true))
     }
 
-    /// True if it is a comparison that no number between these passes.
+    /// Returns true if the test is an ordering comparison that no number within `bounds` passes.
     pub(super) fn rules_out_between(&self, bounds: [f64; 2]) -> bool {
         let is_monotonic = self.expr.downcast_ref::<BinaryExpr>().is_some_and(|it| {
             matches!(it.op(), Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq)
@@ -220,16 +235,18 @@ impl Leaf {
     }
 }
 
-/// The outcomes of up to 64 codes, from the lowest bit.
+/// Packs the outcomes of up to 64 codes into a word, with the first code in the lowest bit.
 fn outcome_bits(codes: &[u32], outcomes: &[bool]) -> u64 {
     let mut bytes = [0; 64];
     bytes.iter_mut().zip(codes).for_each(|(byte, code)| *byte = u8::from(outcomes[*code as usize]));
-    // The product has the lowest bit of each of eight bytes in its top byte. Shifting them in one by one takes longer.
+    // The multiplication gathers the lowest bit of each of the eight bytes into the top byte, which is faster than
+    // shifting the bits in one by one.
     let pack = |eight: &[u8; 8]| u64::from_le_bytes(*eight).wrapping_mul(0x0102_0408_1020_4080) >> 56;
     bytes.as_chunks().0.iter().rev().fold(0, |word, eight| word << 8 | pack(eight))
 }
 
-/// The expression with its column in place of that column's casts to `double`; `None` if it has the column otherwise.
+/// Replaces each cast of the column to `double` by the column itself. Returns `None` if the expression also uses the
+/// column without such a cast.
 fn without_casts(expr: &Expression) -> Option<Expression> {
     let mut needs_text = false;
     let replaced = Arc::clone(expr).rewrite_down(|node| {
@@ -247,7 +264,7 @@ fn without_casts(expr: &Expression) -> Option<Expression> {
     replaced.ok().filter(|_| !needs_text).map(|replaced| replaced.data)
 }
 
-/// A condition, as tests of single inputs.
+/// A condition, expressed as a Boolean combination of tests on single inputs.
 pub(super) enum Test {
     Of(Leaf),
     Not(Box<Test>),
@@ -256,7 +273,8 @@ pub(super) enum Test {
 }
 
 impl Test {
-    /// `None` if the condition needs anything else of a row. `labels` are the columns with few distinct values.
+    /// Splits a condition into tests on single inputs. Returns `None` if the condition needs a value that is not an
+    /// [`Input`]. `labels` are the columns with few distinct values.
     pub(super) fn of(expr: &Expression, schema: &Schema, labels: &[&str]) -> Option<Test> {
         let predicate = physical::predicate(expr);
         if let Some(input) = Input::of_value(&predicate, schema) {
@@ -293,8 +311,10 @@ impl Test {
         }
     }
 
-    /// The selected rows whose outcome is `wanted`, and so is not null. `None` if an input is missing, or the test fails
-    /// for some value: whether that fails the query depends on the other conditions.
+    /// Returns the `selected` rows for which the condition evaluates to `wanted`, which excludes null outcomes.
+    ///
+    /// Returns `None` if an input is missing, or if evaluation fails for some value. Such a failure is not reported
+    /// here, because other conditions may exclude the rows that have the value.
     pub(super) fn select(&self, columns: &Columns, selected: &BooleanBuffer, wanted: bool) -> Option<BooleanBuffer> {
         let of = |test: &Test, selected: &BooleanBuffer| test.select(columns, selected, wanted);
         match (self, wanted) {

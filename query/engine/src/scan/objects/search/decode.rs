@@ -1,6 +1,8 @@
-//! Decodes the selected rows of columns that are stored with the table's types, once no condition is left for DataFusion.
+//! Decodes selected rows directly with Arrow's Parquet reader. This works when no condition is left for DataFusion to
+//! apply, and the columns are stored with the table's types.
 //!
-//! DataFusion's reader adapts schemas, prunes and filters. For a small object, preparing that costs more than decoding.
+//! DataFusion's reader adapts schemas, prunes and filters. For a small object, preparing for that work costs more than
+//! the decoding.
 use super::selection::{Selection, groups};
 use crate::scan::objects::metrics::Rows;
 use arrow::array::BooleanBufferBuilder;
@@ -12,12 +14,13 @@ use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
 use parquet::file::metadata::ParquetMetaData;
 use std::sync::Arc;
 
-/// Below this mean length of the runs of selected and other rows, decoding all rows and dropping some is faster than
-/// skipping: for columns of numbers, and for any others.
+/// If runs of selected and unselected rows are shorter than this on average, decoding all rows and dropping some is
+/// faster than skipping. The first threshold applies if all columns are numeric, and the second otherwise.
 const NUMBER_RUN_ROWS: usize = 32;
 const TEXT_RUN_ROWS: usize = 4;
 
-/// These columns of the selected rows, in order; `None` if the object lacks one, or it would need a cast.
+/// Decodes `fields` of the selected rows, in the order given. Returns `None` if the object lacks a column or stores one
+/// with another type.
 pub(super) fn rows(
     file: Box<dyn AsyncFileReader>,
     footer: Arc<ParquetMetaData>,
@@ -46,7 +49,7 @@ pub(super) fn rows(
         .with_batch_size(batch_rows)
         .build()
         .ok()?;
-    // Columns are decoded in the object's order.
+    // The reader returns columns in the object's order, so restore the order of `fields`.
     let order: Vec<usize> = columns.iter().map(|own| columns.iter().filter(|other| *other < own).count()).collect();
     Some(batches.map(move |batch| Ok(batch?.project(&order)?)).boxed())
 }

@@ -1,8 +1,8 @@
-//! Computes the parts of a scan's output that depend on one field, or on the tokens, once for each distinct value.
+//! Computes a part of a scan's output once per distinct value, if the part depends only on one field or on `tokens`.
 //!
-//! For `try_cast(fields['ms'] as double)`, the field's dictionary is parsed, and a row only looks up its number.
+//! For `try_cast(fields['ms'] as double)`, the field's dictionary is parsed, and each row only looks up the result.
 //!
-//! **Invariant.** This is optional. A part that is not at hand is evaluated for each row, with the same result.
+//! **Invariant.** This step is optional. A part that was not derived is evaluated for each row, with the same result.
 use super::condition::{Columns, Expression, Input, TOKENS, relocate};
 use super::depends_only_on_row;
 use super::rows::{Reader, RowRange};
@@ -17,22 +17,22 @@ use datafusion::error::Result;
 use metlog_catalog::search::Column;
 use std::sync::Arc;
 
-/// Each part holds a code for every row.
+/// The most parts that are derived. Each part needs memory for a code per row.
 const PARTS_MAX: usize = 8;
 
-/// A part of the projection.
+/// A subexpression of the projection that can be computed on a dictionary.
 pub(super) struct Derived {
     pub(super) original: Expression,
-    /// What it is computed from.
+    /// The input that the part is computed from.
     pub(super) input: Input,
-    /// Its name among the columns at hand.
+    /// The key under which the result is added to the loaded columns.
     pub(super) output: Input,
     /// The same as `original`, with the input as its only column.
     on_values: Expression,
 }
 
 impl Derived {
-    /// The largest parts of a projection that can be computed on a dictionary.
+    /// Finds the outermost subexpressions of a projection that can be computed on a dictionary.
     pub(super) fn find_all(projection: &[Expression], table: &Schema) -> Result<Vec<Derived>> {
         let mut parts = Vec::new();
         for expr in projection {
@@ -47,7 +47,7 @@ impl Derived {
     }
 
     fn new(expr: &Expression, nth: usize, table: &Schema) -> Option<Derived> {
-        // Texts and lists could take any amount of memory.
+        // Accept only fixed-size results, because texts and lists could take any amount of memory.
         expr.data_type(table).ok().filter(|kind| kind.is_primitive() || *kind == DataType::Boolean)?;
         let mut inputs = Vec::new();
         let on_values = relocate(expr, table, |leaf| {
@@ -56,7 +56,8 @@ impl Derived {
         });
         inputs.dedup();
         let input = inputs.pop().flatten().filter(|_| inputs.is_empty())?;
-        // A dictionary also has the values of rows that a condition guards the expression from.
+        // A dictionary also has the values of rows that the conditions exclude, and these values must not fail the
+        // query.
         if can_fail_physical(expr, table) || !depends_only_on_row(expr) {
             return None;
         }
@@ -77,7 +78,8 @@ impl Derived {
 }
 
 impl Reader {
-    /// Adds those parts to `columns` that cost less this way. The fields must have been loaded.
+    /// Adds each derived part to `columns`, if the dictionary is no larger than the selection. The fields must have
+    /// been loaded.
     pub(super) async fn derive(
         &self,
         row_range: &RowRange,

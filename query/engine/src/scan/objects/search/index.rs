@@ -1,4 +1,7 @@
-//! Reads an object's search index. Whatever is missing or damaged is left out, so that the object itself is read.
+//! Reads an object's search index.
+//!
+//! A missing or damaged part of the index gives `None` instead of an error, and the caller then reads the object
+//! itself.
 use super::selection::Selection;
 use crate::scan::objects::Object;
 use crate::scan::objects::reader::{OpenObject, spawn_if_pending};
@@ -17,13 +20,14 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The end of an index that is fetched for its directory.
+/// How many bytes are fetched from the end of a separate index, to find the directory.
 const TAIL_BYTES: u64 = 16 << 10;
 
-/// Keys of the index. A block that has a matching row has all the keys of one of these sets.
+/// Alternative sets of index keys. A block with a matching row has all the keys of at least one set.
 pub(super) type KeySets = Vec<Vec<u64>>;
 
-/// The index of one object: the sections inside it, or the object that an earlier release wrote beside it.
+/// The index of one object. The index is either embedded in the object, or is a separate object that an earlier release
+/// wrote.
 pub(super) struct Index {
     pub(super) store: Arc<QueryStore>,
     pub(super) object: Object,
@@ -31,7 +35,7 @@ pub(super) struct Index {
     pub(super) bytes_scanned: Count,
 }
 
-/// A directory in the cache of footers.
+/// An index directory, as stored in the footer cache.
 struct CachedDirectory {
     directory: Arc<Directory>,
     stored_bytes: usize,
@@ -59,7 +63,7 @@ impl Index {
         } else {
             let store = Arc::clone(&self.store);
             let meta = self.object.side(Side::Search)?.clone();
-            // Each part has its own checksum.
+            // Each part of an index has its own checksum, so no checksums are passed here.
             spawn_if_pending(async move { store.read_ranges(&meta, &ranges, &Checksums::default()).await }).await
         };
         parts.ok().inspect(|parts| self.bytes_scanned.add(parts.iter().map(Bytes::len).sum()))
@@ -69,7 +73,8 @@ impl Index {
         self.read(is_embedded, vec![range]).await?.pop()
     }
 
-    /// `load` gives a directory and its stored size.
+    /// Returns the directory that is cached for `meta`, or else awaits `load` and caches the result. `load` yields a
+    /// directory and its stored size.
     async fn cached(
         &self,
         meta: &ObjectMeta,
@@ -85,7 +90,7 @@ impl Index {
         Some(directory)
     }
 
-    /// The directory of the index beside the object.
+    /// Returns the directory of the separate index beside the object, if there is one.
     pub(super) async fn beside(&self) -> Option<Arc<Directory>> {
         let meta = self.object.side(Side::Search)?;
         let load = async {
@@ -101,10 +106,10 @@ impl Index {
         self.cached(meta, load).await
     }
 
-    /// The directory of the row group with these rows.
+    /// Returns the directory of the embedded index at `place`, which covers the row group with `rows`.
     pub(super) async fn embedded(&self, place: &Place, rows: Range<usize>) -> Option<Arc<Directory>> {
         let object = &self.object.meta;
-        // No object has this path, so it serves as a key in the cache.
+        // No object has this path, so the cache key cannot collide with the key of a footer.
         let location = format!("{}/{}", object.location, place.section.start).into();
         let load = async {
             let bytes = self.read_one(true, place.directory.clone()).await?;
@@ -113,7 +118,7 @@ impl Index {
         self.cached(&ObjectMeta { location, ..object.clone() }, load).await
     }
 
-    /// The rows of a section that may satisfy the clauses; `None` for all.
+    /// Returns the rows of a section that may satisfy the clauses, or `None` if the index rules out nothing.
     pub(super) async fn candidates(&self, section: &Section, clauses: &[KeySets]) -> Option<Selection> {
         if clauses.is_empty() {
             return None;
@@ -130,7 +135,8 @@ impl Index {
         Some(Selection::of_blocks(section, &Vec::from_iter((0..section.blocks()).map(may_match))))
     }
 
-    /// The column at `bytes`, and at `streams` if it is by stream.
+    /// Reads the index column at `bytes`. If the column has one value per stream instead of per row, `streams` locates
+    /// the column that gives each row's stream.
     pub(super) async fn column(
         &self,
         section: &Section,

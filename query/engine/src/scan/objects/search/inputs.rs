@@ -1,4 +1,5 @@
-//! Chooses the cheapest source for each input of a search: a column of the index, the object's pages, or neither.
+//! Loads each input of a search from the cheapest source: a column of the index, or the object's pages. If decoding the
+//! selected rows is cheaper than either, the input is not loaded.
 use super::condition::{Columns, Input, Leaf, Test};
 use super::rows::{Reader, RowRange};
 use super::selection::{Selection, groups};
@@ -12,17 +13,18 @@ use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
 use std::sync::Arc;
 
-/// Reading any rows of a block means decompressing its pages, which costs about as much as reading this many bytes of an
-/// index's column.
+/// Reading any rows of a block means decompressing the block's pages, which costs about as much as reading this many
+/// bytes of an index column.
 const COLUMN_BYTES_PER_BLOCK: usize = 32 << 10;
 /// Decoding a row costs about as much as reading the pages of this many rows.
 const PAGE_ROWS_PER_ROW: f64 = 4.0;
-/// The pages of so few blocks are searched as fast as the shapes of a section.
+/// Searching the pages of up to this many blocks is as fast as searching the shapes of a whole section.
 const FEW_BLOCKS: usize = 4;
-/// The most values between a label's bounds that are tried.
+/// An integer label is tested against the footer's bounds only if the bounds span at most this many values.
 const LABELS_MAX: u32 = 64;
 
-/// All values that a column may have in a row group, if its bounds leave only a few, as for `hostname` in an original.
+/// Returns all values that a column may have in a row group, if the footer's bounds leave only a few. For example,
+/// `hostname` usually has a single value in an object that has not been merged.
 fn possible_labels(group: &RowGroupMetaData, column: &str) -> Option<ArrayRef> {
     let chunk = group.columns().iter().find(|chunk| chunk.column_path().parts() == [column])?;
     match chunk.statistics().filter(|statistics| statistics.null_count_opt() == Some(0))? {
@@ -44,7 +46,7 @@ fn empty_texts(selection: &Selection) -> Column {
 }
 
 impl Reader {
-    /// The selected rows that pass a test; `None` if they have to be decoded for it.
+    /// Returns the selected rows that pass `test`, or `None` if the rows must be decoded to apply the test.
     pub(super) async fn apply(
         &self,
         test: &Test,
@@ -82,8 +84,10 @@ impl Reader {
         Ok(bounds.is_some_and(|bounds| of_number.rules_out_between(bounds)))
     }
 
-    /// Adds an input to `columns`, unless decoding the selected rows is cheaper. Returns true if it is there. It may be
-    /// wrong for rows that are not selected, which holds for the rest of the search, since a selection only shrinks.
+    /// Adds an input to `columns`, unless decoding the selected rows is cheaper. Returns true if `columns` now has the
+    /// input.
+    ///
+    /// The loaded values may be wrong for unselected rows. That is safe, because a selection only shrinks.
     pub(super) async fn load(
         &self,
         input: &Input,
@@ -127,7 +131,8 @@ impl Reader {
         };
         let blocks = selection.blocks();
         let is_small = (bytes.end - bytes.start) as usize <= (blocks + 1) * COLUMN_BYTES_PER_BLOCK;
-        // The pages of a map have the values of its column too, and those of all other keys.
+        // Reading a field from pages means reading the values of all keys of the map. So if most rows are selected,
+        // even a large index column is cheaper.
         let is_most_of_map = matches!(input, Input::Field { .. }) && 2 * blocks * BLOCK_ROWS > section.rows.len();
         if !is_small && !is_most_of_map {
             return None;
@@ -152,7 +157,8 @@ impl Reader {
         Some(column)
     }
 
-    /// For a substring with numbers, the selected rows whose shapes have its longest part without one.
+    /// Narrows the selection for a substring that contains numbers, which shapes do not preserve. Returns the selected
+    /// rows whose shape contains the longest fragment of the substring that has no number.
     async fn with_possible_shapes(
         &self,
         input: &Input,
@@ -171,7 +177,7 @@ impl Reader {
         Some(Selection { first: selection.first, bits: &bits & &selection.bits })
     }
 
-    /// Adds a text from the pages of the rows that may have its substring. The others get the empty text.
+    /// Loads a text input from the pages of the `possible` rows. All other rows are marked as lacking the substring.
     async fn read_possible(
         &self,
         input: &Input,
@@ -190,7 +196,8 @@ impl Reader {
         Ok(())
     }
 
-    /// An input and, if it is a field, the other fields of its map that the search needs and lacks.
+    /// Returns `input` and, if `input` is a field, the other fields of the same map that the search needs and has not
+    /// loaded.
     fn with_missing_fields<'i>(&'i self, input: &'i Input, columns: &Columns) -> Vec<&'i Input> {
         let is_field_of_map = |it: &Input| matches!(it, Input::Field { column, .. } if column == input.column());
         let mut inputs = vec![input];
@@ -207,8 +214,11 @@ impl Reader {
         inputs
     }
 
-    /// Adds the fields of an input's map that no row has, and returns true if the input is one of them. Queries try
-    /// many keys for a version or a service, and the dictionary of keys rules most of them out without reading any row.
+    /// Adds a column of nulls for each needed field of the input's map that no row has. Returns true if `input` is such
+    /// a field.
+    ///
+    /// Queries try many keys to find a version or a service, and the dictionary of keys rules most keys out without
+    /// reading any row.
     async fn add_absent_fields(&self, input: &Input, selection: &Selection, columns: &mut Columns) -> Result<bool> {
         if !matches!(input, Input::Field { .. }) || selection.blocks() <= FEW_BLOCKS {
             return Ok(false);
@@ -223,7 +233,8 @@ impl Reader {
         Ok(columns.contains_key(input))
     }
 
-    /// Adds an input and, since they are in the same pages, the other fields of its map that the search needs.
+    /// Loads an input from the object's pages. The other needed fields of the same map are loaded too, because they are
+    /// in the same pages.
     async fn read_pages(
         &self,
         input: &Input,

@@ -1,5 +1,11 @@
-//! Works out what a query can tell rows apart by: labels, fields, and periods of time. Rows that agree in these can be
-//! [tallied](super::tally).
+//! Works out which properties of a row a query depends on: labels, fields, and the period of time. Rows that agree in
+//! all these *keys* can be [tallied](super::tally).
+//!
+//! ```text
+//! select logger, date_trunc('minute', timestamp), count(*) … where fields['app'] = 'shop'
+//!
+//! keys: logger, fields['app'], and periods of one minute
+//! ```
 use super::condition::{Expression, Input, TOKENS};
 use super::times::Window;
 use crate::functions::duration::DURATION_BUCKET;
@@ -17,14 +23,14 @@ pub(super) const TIME: &str = "timestamp";
 /// The columns of messages and spans that have few distinct values.
 pub(super) const LABELS: [&str; 9] =
     ["logger", "type", "severity", "hostname", TOKENS, "service", "name", "kind", "status"];
-/// The further columns of spans that a stored tally has.
+/// Columns of spans that are not labels, but that a stored tally also covers.
 const DURATION: &str = "duration_nanos";
 const PARENT: &str = "parent_span_id";
 const PROBABILITY: &str = "sampling_probability";
-/// Buckets count from 1970-01-01, or from the Monday that is so much later.
+/// Monday 1970-01-05, in µs. Time buckets are aligned either to this time or to 1970-01-01.
 const FIRST_MONDAY: i64 = 4 * 24 * HOUR;
 
-/// A label or a field, and how much of its value matters.
+/// A label or a field, and how much of the value the query depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Key {
     pub(super) input: Input,
@@ -32,12 +38,12 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// The bucket of a span's duration.
+    /// Returns the key for the histogram bucket of a span's duration.
     pub(super) fn of_duration() -> Key {
         Key { input: Input::Label { column: DURATION.to_owned(), is_text: false }, detail: Detail::Bucket }
     }
 
-    /// The key that an expression is, if it is one.
+    /// Returns the key that `expr` computes, or `None` if `expr` is not itself a key.
     fn of(expr: &Expression, table: &Schema) -> Option<Key> {
         let whole = |input| Key { input, detail: Detail::Whole };
         if is_column(expr, PROBABILITY) {
@@ -59,7 +65,8 @@ impl Key {
         }
     }
 
-    /// The key of a test for equality with a constant, if that needs less than a whole column.
+    /// Returns the key for an `=` or `<>` comparison with a constant, if the comparison needs less than the column's
+    /// whole value.
     fn of_comparison(comparison: &BinaryExpr) -> Option<Key> {
         matches!(comparison.op(), Operator::Eq | Operator::NotEq).then_some(())?;
         let column = comparison.left().downcast_ref::<Column>()?.name();
@@ -73,26 +80,26 @@ impl Key {
     }
 }
 
-/// All that some expressions can tell rows apart by.
+/// All the properties of a row that a set of expressions depends on.
 #[derive(Default)]
 pub(super) struct Keys {
     pub(super) values: Vec<Key>,
-    /// The length of the periods, counted from 1970, that no bucket of time divides.
+    /// A period length in µs. With periods counted from 1970, every time bucket starts at the start of a period.
     grain: Option<i64>,
-    /// The times at which a comparison with the time changes its outcome.
+    /// The times at which a comparison of the time column changes outcome.
     cuts: Vec<i64>,
 }
 
 impl Keys {
-    /// `None` if an expression needs more of a row than labels, fields and its time's bucket. The expressions must
-    /// depend on nothing but the row.
+    /// Collects the keys of `expressions`, which must depend on nothing but the row. Returns `None` if an expression
+    /// needs more than labels, fields and the time bucket.
     pub(super) fn of<'e>(expressions: impl IntoIterator<Item = &'e Expression>, table: &Schema) -> Option<Keys> {
         let mut keys = Keys::default();
         expressions.into_iter().try_for_each(|expr| keys.add(expr, table))?;
         Some(keys)
     }
 
-    /// True if all rows are alike.
+    /// Returns true if the expressions give the same result for every row.
     pub(super) fn is_empty(&self) -> bool {
         self.values.is_empty() && !self.has_time()
     }
@@ -122,7 +129,7 @@ impl Keys {
         }
     }
 
-    /// The times that cannot be told from this one.
+    /// Returns the range of times that the expressions cannot distinguish from `time`.
     pub(super) fn period_of(&self, time: i64) -> RangeInclusive<i64> {
         let mut first = i64::MIN;
         let mut last = i64::MAX;
@@ -161,7 +168,7 @@ pub(crate) fn is_duration(expr: &Expression) -> bool {
     cast.is_some_and(|cast| *cast.cast_type() == DataType::Float64 && is_column(cast.expr(), DURATION))
 }
 
-/// For a call that rounds the time down, the µs between the times at which its result may change.
+/// If `expr` rounds the time down, returns the interval in µs at which the result may change.
 fn bucket_length(expr: &Expression) -> Option<i64> {
     let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
     let [length, time] = call.args() else { return None };

@@ -1,5 +1,7 @@
-//! Turns the terms that a scan requires into keys of the index. Some terms name no key of their map, so its keys are
-//! taken from the index or, if an earlier release wrote that, from the object's dictionaries.
+//! Turns the terms that a scan requires into keys of the search index.
+//!
+//! Some terms ask for a value under any key of a map. The map's keys are then taken from the index or, if an earlier
+//! release wrote the index, from the object's dictionaries.
 use super::index::KeySets;
 use super::pages;
 use super::rows::{Reader, RowRange};
@@ -12,11 +14,12 @@ use metlog_catalog::search::fields::{is_exception_key, is_id};
 use metlog_catalog::search::keys::Keys;
 use std::collections::BTreeSet;
 
-/// Each lookup may select a block by mistake, so more than these would rule out little.
+/// The most map keys that are tried for one term. Each lookup may give false positives, so more lookups would rule out
+/// few blocks.
 const LOOKUPS_MAX: usize = 256;
 
 impl Reader {
-    /// The clauses for which a section of an index has keys.
+    /// Translates the `required` clauses into index keys. A clause that the index cannot answer is left out.
     pub(super) async fn key_sets(
         &self,
         required: &[Clause],
@@ -38,7 +41,7 @@ impl Reader {
         Ok(clauses)
     }
 
-    /// `None` if any block may have the term.
+    /// Returns the index keys for one term, or `None` if any block may contain the term.
     async fn key_sets_of(&self, term: &Term, row_range: &RowRange) -> Result<Option<KeySets>> {
         let summary = row_range.section().and_then(|section| section.map(&term.column));
         let all_rows = || Selection { first: row_range.rows.start, bits: BooleanBuffer::new_set(row_range.rows.len()) };
@@ -63,7 +66,7 @@ impl Reader {
         })
     }
 
-    /// True if it is known that no selected row has an exception in this map.
+    /// Returns true if the index or the dictionaries prove that no selected row has an exception in the map `column`.
     pub(super) async fn lacks_exceptions(
         &self,
         column: &str,
@@ -77,7 +80,7 @@ impl Reader {
         Ok(keys.is_some_and(|keys| !keys.iter().any(|key| is_exception_key(key.as_bytes()))))
     }
 
-    /// The keys that the selected rows may have in a map; `None` if its dictionaries do not tell.
+    /// Returns the keys that the selected rows may have in a map, or `None` if the dictionaries do not list all keys.
     pub(super) async fn map_keys(&self, column: &str, selection: &Selection) -> Result<Option<BTreeSet<String>>> {
         let footer = self.footer(None).await?;
         Ok(pages::keys(&mut self.file(), &footer, column, selection).await?)

@@ -1,15 +1,19 @@
-//! Finds the rows that conditions on texts, maps and labels select, before anything is decoded.
+//! Finds the rows that match conditions on texts, maps and labels, before any row is decoded.
 //!
-//! 1. The search [`index`] rules out blocks of rows. Without one, pages that lack a wanted map value are skipped. Messages
-//!    are then chosen by their [`times`].
-//! 2. Each [`condition`] that can be is tested on a dictionary, from the index's columns or from the object's [`pages`].
-//! 3. The remaining rows are decoded, unless the [`output`] needs nothing more: by DataFusion if it has conditions left to
-//!    apply, or else [directly](decode). Below an aggregate, a [`tally`] of their codes may take the place of that.
-//!    Parts of the output may be [`derived`] from dictionaries.
+//! A *label* is a column with few distinct values, such as `logger`. A *field* is a map entry, such as `fields['app']`.
+//! A search has three steps:
 //!
-//! If the index has a [stored tally](stored_tally) that is fine enough for the aggregate, no step is needed.
+//! 1. The search [`index`] rules out blocks of rows. Without an index, pages that lack a wanted map value are skipped.
+//!    Messages are then chosen by [`times`].
+//! 2. Where possible, each [`condition`] is tested on a dictionary, which comes from the index's columns or from the
+//!    object's [`pages`].
+//! 3. The remaining rows are decoded, unless the [`output`] needs no further columns. DataFusion decodes the rows if
+//!    conditions are left to apply; otherwise the rows are decoded [directly](decode). Below an aggregate, a [`tally`]
+//!    of dictionary codes may replace the decoding. Parts of the output may be [`derived`] from dictionaries.
 //!
-//! **Invariant.** Steps 1 and 2 are optional: whatever they cannot do is left to step 3, with the same result.
+//! If the index has a [stored tally](stored_tally) that is detailed enough for the aggregate, all steps are skipped.
+//!
+//! **Invariant.** Steps 1 and 2 are optional. Step 3 applies any condition that is left, with the same result.
 mod condition;
 mod decode;
 mod derived;
@@ -49,16 +53,18 @@ use rows::Reader;
 use std::sync::Arc;
 use tally::Totals;
 
-/// The columns of `messages` that are tested on their dictionaries. In other tables such columns give the rows their order,
-/// and DataFusion skips more by their bounds.
+/// The columns of `messages` that are tested on dictionaries. Other tables are sorted by such columns, so there
+/// DataFusion skips more rows by using the bounds in the footer.
 const LABELS: [&str; 5] = ["logger", "type", "severity", "hostname", TOKENS];
 
-/// False for `random()`, and for the filters that sorts and joins tighten while they run.
+/// Returns false for volatile expressions such as `random()`, and for the dynamic filters that sorts and joins tighten
+/// at run time.
 pub(super) fn depends_only_on_row(expr: &Expression) -> bool {
     !is_volatile(expr) && snapshot_generation(expr) == 0
 }
 
-/// The fields that expressions take from maps, except from those maps that they also need whole.
+/// Returns the fields that `expressions` read from maps. A map that is also needed whole is left out, since that map
+/// must be decoded anyway.
 fn fields_of(expressions: &[Expression], schema: &Schema) -> Result<Vec<Input>> {
     let mut fields = Vec::new();
     let mut whole = Vec::new();
@@ -75,7 +81,7 @@ fn fields_of(expressions: &[Expression], schema: &Schema) -> Result<Vec<Input>> 
     Ok(fields)
 }
 
-/// True if a scan that evaluates these expressions may be spared decoding a map.
+/// Returns true if `expressions` need only some fields of a map, so that a scan may avoid decoding the map.
 pub(crate) fn takes_fields(expressions: &[Expression], schema: &Schema) -> Result<bool> {
     Ok(!fields_of(expressions, schema)?.is_empty())
 }
@@ -83,13 +89,15 @@ pub(crate) fn takes_fields(expressions: &[Expression], schema: &Schema) -> Resul
 struct Condition {
     expr: Expression,
     test: Option<Test>,
-    /// True if DataFusion has pushed it into its Parquet reader, which can then apply it while decoding.
+    /// Whether DataFusion has pushed the condition into the Parquet reader, which can then filter while decoding.
     is_pushed_to_parquet: bool,
-    /// True for the filter of a sort by a field. It tightens while the scan runs, so it is tested as it is at the time.
+    /// Whether this is the dynamic filter of a sort by a field. The filter tightens while the scan runs, so each range
+    /// of rows is tested against the current version.
     is_sort_by_field: bool,
-    /// True if it needs [`ObjectSearch::time`].
+    /// Whether the condition reads the column [`ObjectSearch::time`].
     uses_time: bool,
-    /// True if choosing rows by [`times`] leaves nothing of it to apply. A sort checks its rows itself.
+    /// Whether the condition can be dropped once rows have been chosen by [`times`]. This includes the dynamic filter
+    /// of a sort by time, because the sort checks the rows again.
     is_settled_by_time: bool,
 }
 
@@ -98,7 +106,8 @@ impl Condition {
         self.test.iter().flat_map(Test::leaves)
     }
 
-    /// The rank of its most costly input, from 0 for labels. `None` if it has no test.
+    /// Ranks the condition by its most costly input, from 0 for labels to 2 for texts. Returns `None` if the condition
+    /// cannot be tested on dictionaries.
     fn cost(&self) -> Option<u8> {
         let cost = |leaf: &Leaf| match leaf.input {
             Input::Label { .. } | Input::Derived { .. } => 0,
@@ -109,7 +118,7 @@ impl Condition {
     }
 }
 
-/// What a scan searches for.
+/// The conditions and output of a scan, analysed once for all the pieces that a partition searches.
 pub(super) struct ObjectSearch {
     conditions: Vec<Condition>,
     projection: Vec<Expression>,
@@ -120,11 +129,11 @@ pub(super) struct ObjectSearch {
     totals: Option<Totals>,
     /// Set if a stored tally may answer for a row group.
     stored_tally: Option<stored_tally::Wanted>,
-    /// False if an index would only cost requests.
+    /// Whether to read search indexes. False if reading them would cost requests and save nothing.
     uses_index: bool,
-    /// The time column, in a table whose rows are chosen by it first.
+    /// The time column, if the table's rows are chosen by time before other conditions are tested.
     time: Option<&'static str>,
-    /// The schemas that expressions refer to, and of the output.
+    /// The schema that the expressions refer to. `schema` is the schema of the output.
     table: SchemaRef,
     schema: SchemaRef,
     counters: Counters,
@@ -164,7 +173,7 @@ impl Counters {
 }
 
 impl ObjectSearch {
-    /// `None` if DataFusion does as well by itself.
+    /// Prepares a search for `scan`. Returns `None` if DataFusion's reader would do as well without one.
     pub(super) fn of(scan: &ObjectScan) -> Result<Option<ObjectSearch>> {
         let source = &scan.config.file_source;
         let table = Arc::clone(source.table_schema().table_schema());
@@ -194,13 +203,13 @@ impl ObjectSearch {
         conditions.sort_by_key(|condition| condition.cost().unwrap_or(u8::MAX));
         let projection: Vec<_> = source.projection().into_iter().flat_map(|columns| columns.expr_iter()).collect();
         let fields = fields_of(&projection, &table)?;
-        // A sort for the newest rows decodes only a few of those that are selected.
+        // A sort for the newest rows decodes only a few of the selected rows, so deriving would not pay.
         let is_for_newest = scan.reading.newest_first_by.is_some();
         let derived = if is_for_newest { Vec::new() } else { Derived::find_all(&projection, &table)? };
         let is_helped =
             |condition: &Condition| condition.is_sort_by_field || condition.cost().is_some_and(|cost| cost > 0);
         let is_searched = conditions.iter().any(is_helped) || !scan.reading.required.is_empty() || !fields.is_empty();
-        // Metrics are sorted by name, whose bounds rule out more than the index does.
+        // Metrics are sorted by name, so the footer's bounds on `name` rule out more than the index does.
         let is_by_name = stored == Some(Table::Metrics)
             && filter.iter().flat_map(collect_columns).any(|column| column.name() == "name");
         let totals = scan.reading.totals;
@@ -225,7 +234,7 @@ impl ObjectSearch {
         }))
     }
 
-    /// True if the projection, or a condition from this one on, needs an input.
+    /// Returns true if `input` is needed by the projection, or by a condition from index `first_condition` on.
     fn needs(&self, input: &Input, first_condition: usize) -> bool {
         let mut leaves = self.conditions[first_condition..].iter().flat_map(Condition::leaves);
         self.fields.contains(input)
@@ -233,12 +242,12 @@ impl ObjectSearch {
             || leaves.any(|leaf| leaf.input == *input || leaf.of_number.as_ref().is_some_and(|it| it.input == *input))
     }
 
-    /// True if a piece may hold whole columns while it waits for the store.
+    /// Returns true if a piece may hold whole columns while waiting for the store.
     pub(super) fn holds_columns(&self) -> bool {
         !self.fields.is_empty()
     }
 
-    /// The matching rows of a piece.
+    /// Searches a piece, and streams the matching rows.
     pub(super) fn read(self: &Arc<Self>, partition: &Arc<Partition>, piece: Piece) -> Rows {
         let output_rows = self.counters.output_rows.clone();
         let totals = self.totals;

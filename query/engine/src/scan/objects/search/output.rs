@@ -1,4 +1,4 @@
-//! Makes a scan's output from decoded columns and from the fields that a search has at hand.
+//! Builds a scan's output from decoded columns and from the inputs that the search has already loaded as dictionaries.
 use super::condition::{Columns, Expression, Input, replace_by_columns};
 use crate::functions::short_circuit::guards_first;
 use crate::scan::objects::piece::ROW_NUMBER;
@@ -16,19 +16,19 @@ use std::sync::Arc;
 /// Where a column that the expressions need comes from.
 #[derive(PartialEq)]
 enum Source {
-    /// A column of the table, by its index.
+    /// A decoded column, identified by its index in the table.
     Decoded(usize),
-    /// A field, or a part that was derived.
+    /// A field or a derived part, which the search has already loaded.
     Field(Input),
 }
 
 pub(super) struct Output {
-    /// These and `projection` refer to `sources`.
+    /// The conditions that are still to be applied. Column indices here and in `projection` refer to `sources`.
     conditions: Vec<Expression>,
     projection: Vec<Expression>,
     sources: Vec<Source>,
     columns: Columns,
-    /// The place in the object of the first row of `columns`.
+    /// The row number in the object at which the codes of `columns` start.
     first_row: usize,
     table: SchemaRef,
     schema: SchemaRef,
@@ -38,7 +38,8 @@ fn batch(schema: SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Result<Recor
     Ok(RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows)))?)
 }
 
-/// The values of `count` rows of a column. Their places are needed only if it has codes.
+/// Expands a dictionary column into `count` values. `rows` are indices into the codes, and are not needed if all values
+/// are null.
 pub(super) fn values_of(Column { values, codes }: &Column, rows: &[usize], count: usize) -> Result<ArrayRef> {
     if values.null_count() == values.len() {
         return Ok(new_null_array(values.data_type(), count));
@@ -47,7 +48,7 @@ pub(super) fn values_of(Column { values, codes }: &Column, rows: &[usize], count
 }
 
 impl Output {
-    /// `conditions` are those that are still to be applied to decoded rows.
+    /// Prepares the output of `search`. `conditions` are still to be applied to the decoded rows.
     pub(super) fn new(
         search: &super::ObjectSearch,
         conditions: &[&Expression],
@@ -78,12 +79,13 @@ impl Output {
         Ok(Output { conditions, projection, sources, columns, first_row, table, schema })
     }
 
-    /// The columns of the table that are to be decoded.
+    /// Returns the indices of the table's columns that must be decoded.
     pub(super) fn decoded(&self) -> impl Iterator<Item = usize> {
         self.sources.iter().filter_map(|source| if let Source::Decoded(at) = source { Some(*at) } else { None })
     }
 
-    /// The columns that [`Output::of_numbered`] takes.
+    /// Returns the projection that yields the input of [`Output::of_numbered`]: the decoded columns, and the row number
+    /// if loaded inputs must be looked up.
     pub(super) fn to_decode(&self) -> ProjectionExprs {
         let decoded = self.decoded().map(|at| (self.table.field(at).name().as_str(), at));
         let row_number = (!self.columns.is_empty()).then(|| (ROW_NUMBER, self.table.fields().len()));
@@ -97,8 +99,10 @@ impl Output {
         self.combine(decoded.columns(), &rows.collect::<Vec<_>>(), decoded.num_rows(), &[])
     }
 
-    /// The output for the next `count` of the `selected` rows, given their [`Output::decoded`] columns. Takes those rows
-    /// off `selected`, which starts as all rows of the columns at hand, if it has to look at them.
+    /// Builds the output for the next `count` selected rows, given the [`Output::decoded`] columns of these rows.
+    ///
+    /// `selected` is a cursor that at first covers all rows of the loaded inputs. If any input has codes, this call
+    /// advances the cursor past the rows used.
     pub(super) fn of_next(
         &self,
         decoded: &[ArrayRef],
@@ -115,8 +119,10 @@ impl Output {
         self.combine(decoded, &rows, count, &[])
     }
 
-    /// The output for `count` rows, given their [`Output::decoded`] columns and their places in the columns at hand.
-    /// `given` are columns of the output, by their indices, that replace what the projection would compute.
+    /// Builds the output for `count` rows from the [`Output::decoded`] columns and the loaded inputs.
+    ///
+    /// `rows` are indices into the codes of the loaded inputs. `given` holds ready output columns by index, which
+    /// replace what the projection would compute.
     pub(super) fn combine(
         &self,
         decoded: &[ArrayRef],

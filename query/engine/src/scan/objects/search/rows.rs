@@ -1,4 +1,4 @@
-//! Searches one piece, a range of rows at a time.
+//! Runs the steps of a search on one piece of an object, one range of rows at a time.
 use super::condition::{Columns, Expression, TOKENS, Test};
 use super::index::Index;
 use super::output::Output;
@@ -29,21 +29,23 @@ use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// So few rows are not worth preparing DataFusion's reader for a sort's filter that may tighten in the meantime.
+/// For up to this many rows, a sort's dynamic filter that still passes everything is dropped. The filter may tighten
+/// later, but preparing DataFusion's reader would cost more than the filter can save.
 const UNFILTERED_ROWS_MAX: usize = 256;
 
 /// One section of a search index.
 struct IndexSection {
     directory: Arc<Directory>,
-    /// Its position among the directory's sections.
+    /// The section's index in `directory.sections`.
     at: usize,
 }
 
-/// Consecutive rows of an object: a section of its index, or else some row groups.
+/// Consecutive rows of an object: one section of the search index or, without an index, one or more row groups.
 pub(super) struct RowRange {
     pub(super) rows: Range<usize>,
     section: Option<IndexSection>,
-    /// Where an embedded section is. It is read only if the times of the rows do not rule them out.
+    /// The location of the embedded index section. The section is read only if the time filter does not rule out the
+    /// rows.
     place: Option<Place>,
     /// True once the conditions on times have been applied.
     pub(super) is_chosen_by_time: bool,
@@ -85,7 +87,8 @@ impl Reader {
         self.partition.batch_rows
     }
 
-    /// The footer for reading some rows of a range, or for choosing them. Only skipping pages needs the page index.
+    /// Returns the footer. `wanted` names the rows that are about to be read, if any. The page index is loaded only if
+    /// pages can be skipped.
     pub(super) async fn footer(&self, wanted: Option<(&RowRange, &Selection)>) -> Result<Arc<ParquetMetaData>> {
         let beside = wanted.and_then(|(row_range, _)| row_range.section.as_ref().filter(|_| row_range.place.is_none()));
         let directory = beside.map(|section| &section.directory);
@@ -95,7 +98,8 @@ impl Reader {
         let footer = self.file().get_metadata(without_page_index.as_ref()).await?;
         let indexed_rows = directory.and_then(|directory| directory.sections.last()).map(|last| last.rows.end as i64);
         if indexed_rows.is_some_and(|rows| rows != footer.file_metadata().num_rows()) {
-            // It was rewritten after the catalog was read, so the query must look again.
+            // The object was rewritten after the catalog was read. Report the object as missing, so that the query
+            // lists the objects again.
             let path = self.piece.object.meta.location.to_string();
             let source = "its index has other rows".into();
             return Err(ParquetError::External(Box::new(object_store::Error::NotFound { path, source })).into());
@@ -124,8 +128,8 @@ impl Reader {
                 if !bytes.contains(&first.byte_range().0.min(object.meta.size - 1)) {
                     continue;
                 }
-                // Each range costs a decoder, so row groups without an index are kept apart only to bound what is
-                // taken from pages.
+                // Each range costs a decoder, so adjacent row groups without an index are joined. Large groups stay
+                // separate if pages are read, to limit the memory of the loaded inputs.
                 let is_apart = place.is_some() || (reads_pages && rows.len() >= BLOCK_ROWS);
                 match row_ranges
                     .last_mut()
@@ -142,8 +146,9 @@ impl Reader {
         Ok(row_ranges)
     }
 
-    /// False if DataFusion has conditions by which it may skip most pages. One on tokens rarely lets it: they have no
-    /// bounds, and rows are not sorted by them.
+    /// Returns false if DataFusion has conditions that may let it skip most pages, which is cheaper than reading the
+    /// pages here. A condition on `tokens` rarely skips pages, because tokens have no bounds and rows are not sorted by
+    /// tokens.
     pub(super) fn may_read_pages(&self, is_chosen_by_time: bool) -> bool {
         let time = self.partition.scan.reading.times.map(|times| times.column);
         let left = self.search.conditions.iter().filter(|it| !(is_chosen_by_time && it.is_settled_by_time));
@@ -155,7 +160,8 @@ impl Reader {
         })
     }
 
-    /// The share of a row group's time that the scan wants; `None` if it wants no row.
+    /// Returns the fraction of a row group's time span that lies in the scan's time range, or `None` if the two do not
+    /// overlap.
     pub(super) fn share_in_time(&self, group: &RowGroupMetaData) -> Option<f64> {
         let Some(TimeBounds { column: time, first: from, last: to }) = self.partition.scan.reading.times else {
             return Some(1.0);
@@ -165,7 +171,8 @@ impl Reader {
         (first <= to && from <= last).then(|| length(from.max(first), to.min(last)) / length(first, last))
     }
 
-    /// The rows that may match.
+    /// Returns the rows that may match, according to the index or, without an index, to a search for map values in the
+    /// pages.
     async fn candidates(&self, row_range: &RowRange) -> Result<Selection> {
         let required = &self.partition.scan.reading.required;
         let first = row_range.rows.start;
@@ -196,7 +203,7 @@ impl Reader {
         Ok(Selection { first, bits: found.finish() })
     }
 
-    /// The matching rows of a range.
+    /// Searches one range, and streams the output for the matching rows.
     pub(super) async fn read(self: Arc<Self>, mut row_range: RowRange) -> Result<Rows> {
         let window = self.window();
         let overlap = self.overlap(&row_range, window).await?;
@@ -236,7 +243,7 @@ impl Reader {
             let passed = match &condition.test {
                 Some(test) => self.apply(test, &row_range, &selection, &mut columns).await?,
                 None if condition.is_sort_by_field => {
-                    // The sort checks its rows itself, so whatever cannot be tested here is left to it.
+                    // The sort checks the rows again, so a filter that cannot be tested here can be ignored.
                     let current = snapshot_physical_expr(Arc::clone(&condition.expr))?;
                     let passed = match Test::of(&current, &self.search.table, &[]) {
                         Some(test) => self.apply(&test, &row_range, &selection, &mut columns).await?,
@@ -258,7 +265,7 @@ impl Reader {
                 return Ok(stream::empty().boxed());
             }
         }
-        // A condition on a map that is still left needs that map decoded anyway.
+        // If a remaining condition reads a map, the map must be decoded anyway, so loading fields would save nothing.
         if !others.iter().any(|condition| self.reads_map(condition)) {
             for field in &self.search.fields {
                 self.load(field, &row_range, &selection, &mut columns).await?;
@@ -299,7 +306,7 @@ impl Reader {
         collect_columns(condition).iter().any(|column| is_map(column.index()))
     }
 
-    /// The output for the selected rows that pass the conditions.
+    /// Decodes the selected rows, and streams the output for the rows that pass `conditions`.
     async fn decode(
         &self,
         row_range: &RowRange,
@@ -340,7 +347,8 @@ impl Reader {
     }
 }
 
-/// True for the filter of a sort that has not seen enough rows yet.
+/// Returns true for a sort's dynamic filter that is still the constant `true`, because the sort has not seen enough
+/// rows.
 fn passes_all(condition: &Expression) -> bool {
     let is_true = |literal: &Literal| *literal.value() == ScalarValue::Boolean(Some(true));
     snapshot_physical_expr(Arc::clone(condition)).is_ok_and(|current| current.downcast_ref().is_some_and(is_true))

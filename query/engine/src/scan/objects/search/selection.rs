@@ -5,15 +5,15 @@ use metlog_catalog::search::{BLOCK_ROWS, Section};
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::ops::Range;
 
-/// Some of a range of rows. Rows are named by their places in the object.
+/// A subset of a range of rows. `first` and all arguments are row numbers in the object.
 #[derive(Clone)]
 pub(super) struct Selection {
     pub(super) first: usize,
-    /// One for each row of the range.
+    /// One bit for each row of the range, which is set if the row is selected.
     pub(super) bits: BooleanBuffer,
 }
 
-/// The row groups, each with its rows.
+/// Returns each row group with the range of row numbers that the group covers.
 pub(super) fn groups(footer: &ParquetMetaData) -> impl Iterator<Item = (&RowGroupMetaData, Range<usize>)> {
     footer.row_groups().iter().scan(0, |end: &mut usize, group| {
         let start = std::mem::replace(end, end.saturating_add(group.num_rows().max(0) as usize));
@@ -22,7 +22,8 @@ pub(super) fn groups(footer: &ParquetMetaData) -> impl Iterator<Item = (&RowGrou
 }
 
 impl Selection {
-    /// The rows of some blocks of a section. The range ends where they do, since much of a search's work grows with it.
+    /// Selects the rows of the chosen blocks of a section. The range is trimmed to the first and last chosen block,
+    /// because much of a search's work grows with the length of the range.
     pub(super) fn of_blocks(section: &Section, is_selected: &[bool]) -> Selection {
         let start = is_selected.iter().position(|it| *it).unwrap_or(0);
         let end = is_selected.iter().rposition(|it| *it).map_or(0, |last| last + 1);
@@ -41,13 +42,13 @@ impl Selection {
         self.bits.count_set_bits()
     }
 
-    /// Those of these rows that are in the range.
+    /// Returns the part of `rows` that lies in the selection's range.
     pub(super) fn clip(&self, rows: &Range<usize>) -> Range<usize> {
         let clamp = |row: usize| row.clamp(self.first, self.first + self.bits.len());
         clamp(rows.start)..clamp(rows.end)
     }
 
-    /// The bits of [`Selection::clip`].
+    /// Returns the bits for the rows that [`Selection::clip`] returns.
     pub(super) fn slice(&self, rows: &Range<usize>) -> BooleanBuffer {
         let rows = self.clip(rows);
         self.bits.slice(rows.start - self.first, rows.len())
@@ -57,7 +58,8 @@ impl Selection {
         !self.clip(rows).is_empty() && self.slice(rows).has_true()
     }
 
-    /// Appends a bit for each of these rows, some of which are in the range.
+    /// Appends a bit for each of `rows`, which must overlap the selection's range. Rows outside the range are
+    /// unselected.
     pub(super) fn append_to(&self, bits: &mut BooleanBufferBuilder, rows: &Range<usize>) {
         let clipped = self.clip(rows);
         bits.append_n(clipped.start - rows.start, false);
@@ -70,7 +72,8 @@ impl Selection {
         self.range().step_by(BLOCK_ROWS).filter(|start| self.has_any(&(*start..start + BLOCK_ROWS))).count()
     }
 
-    /// True if it leaves out enough consecutive ones of these rows, which include its range, to skip a page.
+    /// Returns true if a whole block of `rows` is unselected, so that a page may be skipped. `rows` must include the
+    /// selection's range.
     pub(super) fn has_gaps_in(&self, rows: &Range<usize>) -> bool {
         self.blocks() < rows.len().div_ceil(BLOCK_ROWS)
     }

@@ -1,7 +1,7 @@
-//! Answers for a row group from the [`Tally`] in its index, so that none of its rows is read.
+//! Answers an aggregate for a row group from the [`Tally`] in the search index, without reading any rows.
 //!
-//! That is possible if the tally has all that the query tells rows apart by, and no bucket or end of the query's time
-//! range divides one of its groups. Otherwise the rows are read, with the same result.
+//! The tally must have every key that the query depends on, and no time bucket or end of the query's time range may
+//! split one of the tally's groups. Otherwise the rows are read, with the same result.
 use super::condition::{Columns, Expression, Input, TOKENS};
 use super::keys::{Key, Keys};
 use super::rows::{Reader, RowRange};
@@ -15,16 +15,16 @@ use datafusion::error::Result;
 use metlog_catalog::search::Column;
 use metlog_catalog::search::tally::{Detail, Tally, TallyColumn, Value};
 
-/// What a scan needs of a stored tally.
+/// What a stored tally must provide to answer a scan.
 pub(super) struct Wanted {
     totals: Totals,
     keys: Keys,
-    /// Those of the conditions alone.
+    /// The keys that the conditions depend on, without the keys of the projection.
     of_conditions: Keys,
 }
 
 impl Wanted {
-    /// `None` if no tally can answer the scan.
+    /// Works out the scan's requirements. Returns `None` if no stored tally can answer the scan.
     pub(super) fn of(
         totals: Totals,
         columns: &[Expression],
@@ -42,16 +42,17 @@ impl Wanted {
     }
 }
 
-/// The column of a tally that has enough of a key's values.
+/// Returns the tally's column for `key`, if the column is detailed enough.
 fn find<'t>(tally: &'t Tally, key: &Key) -> Option<&'t TallyColumn> {
     let map_key = if let Input::Field { key, .. } = &key.input { Some(key) } else { None };
     let mut columns = tally.columns.iter().filter(|it| it.name == key.input.column() && it.key.as_ref() == map_key);
-    // A column may be there twice, the second time in more detail. All keys of one input must get the same.
+    // A tally may have a column twice, the second time in more detail. Always take the last, because all keys of one
+    // input must use the same column.
     let column = columns.next_back()?;
     [Detail::Whole, key.detail].contains(&column.detail).then_some(column)
 }
 
-/// A column of a tally with so many groups, in the type that expressions expect. Unknown values become nulls.
+/// Converts a column of a tally with `groups` groups to the type that expressions expect. Unknown values become nulls.
 fn decode(column: &TallyColumn, groups: usize, table: &Schema) -> Option<Column> {
     let texts = column.values.iter().map(|value| if let Value::Text(text) = value { Some(text) } else { None });
     let data_type = match column.key {
@@ -67,16 +68,17 @@ fn decode(column: &TallyColumn, groups: usize, table: &Schema) -> Option<Column>
     Some(Column { values, codes })
 }
 
-/// A tally as the input of a scan's expressions.
+/// A stored tally, converted to inputs for the scan's expressions.
 struct Decoded {
     columns: Columns,
     known: Vec<Group>,
-    /// The groups for which the tally lacks a value. It has all that the conditions need.
+    /// The groups for which the tally lacks a value that the projection needs. The conditions can still be evaluated
+    /// for these groups.
     unknown: Vec<Group>,
 }
 
 impl Decoded {
-    /// `None` if the tally does not tell rows apart as the scan does.
+    /// Decodes `tally`, or returns `None` if the tally is too coarse for the scan.
     fn of(tally: &Tally, wanted: &Wanted, table: &Schema) -> Option<Decoded> {
         let count = tally.counts.len();
         let mut columns = Columns::new();
@@ -105,7 +107,8 @@ impl Decoded {
 }
 
 impl Reader {
-    /// The output for a range of rows, with a row for each group of its stored tally. `None` if the rows must be read.
+    /// Returns the output for a range of rows, with one row per group of the stored tally. Returns `None` if the rows
+    /// must be read instead.
     pub(super) async fn stored_tally(&self, row_range: &RowRange) -> Result<Option<Rows>> {
         let Some(wanted) = &self.search.stored_tally else { return Ok(None) };
         let Some((index, section)) = self.index.as_ref().zip(row_range.section()) else { return Ok(None) };
@@ -113,7 +116,8 @@ impl Reader {
         let Some(Decoded { columns, known, unknown }) = decoded else { return Ok(None) };
         let conditions = Vec::from_iter(self.search.conditions.iter().map(|condition| &condition.expr));
         let tallied = Tallied::new(&self.search, wanted.totals, &conditions, columns, 0)?;
-        // What is unknown of a group does not matter if the conditions leave it out, as those of calls do with servers.
+        // Unknown values do not matter in groups that the conditions exclude. For example, a query for outgoing calls
+        // excludes server spans.
         if !unknown.is_empty() && !tallied.batch(&unknown).is_ok_and(|passed| passed.num_rows() == 0) {
             return Ok(None);
         }

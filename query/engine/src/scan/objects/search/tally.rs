@@ -1,12 +1,12 @@
-//! Tallies rows that a query cannot tell apart, so that its expressions are evaluated once for all of them.
+//! Groups rows that a query cannot tell apart, so that the query's expressions are evaluated once per group.
 //!
 //! A chart of messages by service and minute reads `logger`, a field and the time. A row group of 100,000 messages has
-//! only a few hundred combinations of those. Each becomes one row, which says how many it stands for. Labels and fields
-//! are compared by their codes in a dictionary, so no text is decoded for a row.
+//! only a few hundred combinations of these keys. Each combination becomes one output row with a count. Labels and
+//! fields are compared by dictionary code, so no text is decoded per row.
 //!
-//! The commonest of these tallies are [stored](super::stored_tally) in the index. This module makes all others.
+//! The most common tallies are [stored](super::stored_tally) in the index. This module computes all others.
 //!
-//! **Invariant.** Tallying is optional. A row that is not tallied stands for itself alone, which gives the same result.
+//! **Invariant.** Tallying is optional. A row that is not tallied has a count of 1, which gives the same result.
 use super::ObjectSearch;
 use super::condition::{Columns, Expression, Input};
 use super::keys::{Key, Keys, LABELS, TIME, is_duration, is_time};
@@ -21,11 +21,11 @@ use futures::{StreamExt, stream};
 use hashbrown::HashMap;
 use std::sync::Arc;
 
-/// With more combinations in a range of rows, tallying would only repeat the work of the aggregate.
+/// The most groups in a range of rows. With more, tallying would only repeat the work of the aggregate.
 const GROUPS_MAX: usize = 16 << 10;
 
-/// The columns of a scan's output that describe all the rows which one of its rows stands for. Without tallying, they
-/// are the constant 1, and the row's own time and duration.
+/// The indices of the output columns that summarise a group of rows. For a row that is not tallied, these columns hold
+/// the constant 1, and the row's own time and duration.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     pub(crate) count: usize,
@@ -36,14 +36,15 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    /// True if a scan with these columns and conditions has rows to tally, and these totals would describe them.
+    /// Returns true if a scan with `columns` and `conditions` has keys to group by, and the columns at these indices
+    /// are the time and the duration.
     pub(crate) fn can_describe(self, columns: &[Expression], conditions: &[Expression], table: &Schema) -> bool {
         self.earliest.iter().chain(&self.latest).all(|at| is_time(&columns[*at]))
             && self.duration.is_none_or(|at| is_duration(&columns[at]))
             && self.keys(columns, conditions, table).is_some_and(|keys| !keys.is_empty())
     }
 
-    /// What a scan with these columns and conditions tells rows apart by.
+    /// Returns the keys that the conditions and the columns other than the totals depend on.
     pub(super) fn keys<'e>(
         self,
         columns: &'e [Expression],
@@ -53,7 +54,7 @@ impl Totals {
         let totals = [Some(self.count), self.earliest, self.latest, self.duration];
         let others = columns.iter().enumerate().filter(|(at, _)| !totals.contains(&Some(*at)));
         let mut keys = Keys::of(others.map(|(_, column)| column).chain(conditions), table)?;
-        // An average must not count the rows without a duration, and they have a bucket of their own.
+        // An average must not count rows without a duration. Grouping by duration bucket keeps such rows separate.
         if self.duration.is_some() {
             keys.add_key(Key::of_duration());
         }
@@ -61,9 +62,9 @@ impl Totals {
     }
 }
 
-/// Rows that are alike.
+/// Rows that agree in all keys.
 pub(super) struct Group {
-    /// The place of their labels and fields in the columns at hand.
+    /// An index into the codes of the loaded inputs, at which the group's labels and fields are found.
     pub(super) row: usize,
     pub(super) count: i64,
     pub(super) earliest: i64,
@@ -71,8 +72,8 @@ pub(super) struct Group {
     pub(super) duration: Option<f64>,
 }
 
-/// For each of `rows`, a number that is the same only where the codes of all inputs are. `None` if an input is
-/// missing or has too many values.
+/// Combines the codes of all keys into one number per row, so that equal numbers mean equal codes. Returns `None` if an
+/// input is missing or has too many values.
 fn combinations(keys: &Keys, columns: &Columns, rows: usize) -> Option<Vec<u64>> {
     let mut combinations = vec![0_u64; rows];
     let mut possible = 1_u64;
@@ -89,7 +90,8 @@ fn combinations(keys: &Keys, columns: &Columns, rows: usize) -> Option<Vec<u64>>
     Some(combinations)
 }
 
-/// The groups of the selected rows; `None` if there are too many. `times` has one for each selected row, or none.
+/// Groups the selected rows, or returns `None` if there are too many groups. `times` has the time of each selected row,
+/// or is empty if the time does not matter.
 fn groups(keys: &Keys, combinations: &[u64], selection: &Selection, times: &[i64]) -> Option<Vec<Group>> {
     let mut groups: Vec<Group> = Vec::new();
     let mut places: HashMap<(u64, i64), usize> = HashMap::new();
@@ -101,7 +103,7 @@ fn groups(keys: &Keys, combinations: &[u64], selection: &Selection, times: &[i64
         if !period.contains(&time) {
             period = keys.period_of(time);
         }
-        // Rows are stored with their like, so most belong to the group of the one before.
+        // Similar rows are stored together, so most rows belong to the previous row's group and need no hash lookup.
         let key = (combinations[row], *period.start());
         if previous != Some(key) {
             previous = Some(key);
@@ -119,7 +121,7 @@ fn groups(keys: &Keys, combinations: &[u64], selection: &Selection, times: &[i64
     Some(groups)
 }
 
-/// Makes a scan's output from groups. Each is represented by its labels and fields, and its earliest time.
+/// Builds a scan's output from groups. Expressions see each group's labels and fields, and the group's earliest time.
 pub(super) struct Tallied {
     labels: Columns,
     output: Output,
@@ -128,7 +130,7 @@ pub(super) struct Tallied {
 }
 
 impl Tallied {
-    /// `columns` has all keys of the projection and of the `conditions`, which are still to be applied.
+    /// `conditions` are still to be applied. `columns` must have all keys of the projection and of the conditions.
     pub(super) fn new(
         search: &ObjectSearch,
         totals: Totals,
@@ -141,7 +143,7 @@ impl Tallied {
         Ok(Tallied { labels, output, table: Arc::clone(&search.table), totals })
     }
 
-    /// A row for each group that passes the conditions.
+    /// Returns one row for each group that passes the conditions.
     pub(super) fn batch(&self, groups: &[Group]) -> Result<RecordBatch> {
         let Tallied { labels, output, table, totals } = self;
         let time_type = table.field_with_name(TIME)?.data_type();
@@ -167,8 +169,10 @@ impl Tallied {
 }
 
 impl Reader {
-    /// The output for the selected rows that pass the conditions, with a row for each group. `None` if the scan does
-    /// not allow that, or it would not pay. `columns` must have the fields that are needed, and is then emptied.
+    /// Tallies the selected rows, and returns one row for each group that passes the conditions. Returns `None` if the
+    /// scan cannot be tallied, or tallying would not pay.
+    ///
+    /// `columns` must already have the needed fields, and is emptied on success.
     pub(super) async fn tally(
         &self,
         row_range: &RowRange,
@@ -181,7 +185,7 @@ impl Reader {
         let Some(keys) = keys else { return Ok(None) };
         let inputs = keys.values.iter().map(|key| &key.input);
         let labels = Vec::from_iter(inputs.filter(|input| matches!(input, Input::Label { .. })));
-        // The other columns, such as durations, have no codes.
+        // Other keys, such as duration buckets, have no dictionary codes, and so can only come from a stored tally.
         if !labels.iter().all(|label| LABELS.contains(&label.column())) {
             return Ok(None);
         }

@@ -1,5 +1,7 @@
-//! Chooses messages by their times, before other pages are read. Within a row group they are not in the order of time,
-//! so the bounds of pages rule out little.
+//! Chooses messages by time, before the pages of other columns are read.
+//!
+//! The messages in a row group are not sorted by time, so page bounds rule out little. The time column is therefore
+//! decoded first, and narrows the selection.
 use super::condition::Expression;
 use super::decode;
 use super::rows::{Reader, RowRange};
@@ -18,15 +20,15 @@ use parquet::basic::ConvertedType;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::sync::Arc;
 
-/// The least of the newest rows that are decoded first, which are enough for a page of the web UI.
+/// The minimum number of newest rows in the first round of decoding. This is enough for a page of the web UI.
 const NEWEST_ROWS: usize = 256;
 
-/// The first and the last µs that a condition allows.
+/// The inclusive range of times, in µs, that a condition allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Window {
     first: i64,
     last: i64,
-    /// True if every row within it passes.
+    /// Whether every row in the range passes the condition.
     pub(super) is_exact: bool,
 }
 
@@ -35,7 +37,8 @@ impl Window {
     const NONE: Window = Window { first: i64::MAX, last: i64::MIN, is_exact: true };
     const UNKNOWN: Window = Window { is_exact: false, ..Window::ALL };
 
-    /// The window of a condition as it is now. The column `time` has no nulls.
+    /// Returns the window that `condition` currently allows, which may shrink if the filter is dynamic. The column
+    /// `time` must have no nulls.
     pub(super) fn of(condition: &Expression, time: &str) -> Window {
         snapshot_physical_expr(Arc::clone(condition))
             .map_or(Window::UNKNOWN, |current| Window::of_fixed(&current, time))
@@ -74,7 +77,7 @@ impl Window {
         Window { first: self.first.max(other.first), last: self.last.min(other.last), is_exact }
     }
 
-    /// The times at which the condition's outcome changes; `None` if they are unknown.
+    /// Returns the times at which the condition's outcome changes, or `None` if the window is not exact.
     pub(super) fn cuts(self) -> Option<impl Iterator<Item = i64>> {
         self.is_exact.then(|| [Some(self.first), self.last.checked_add(1)].into_iter().flatten())
     }
@@ -100,14 +103,14 @@ pub(super) enum Overlap {
     Whole,
 }
 
-/// The selected rows, each with its time.
+/// A selection, with the time of each selected row.
 pub(super) struct Timed {
     rows: Selection,
     times: Vec<i64>,
 }
 
 impl Timed {
-    /// The rows within a window.
+    /// Returns the selected rows whose time is in `window`.
     pub(super) fn within(&self, window: Window) -> Selection {
         let mut bits = BooleanBufferBuilder::new(self.rows.bits.len());
         bits.append_n(self.rows.bits.len(), false);
@@ -116,8 +119,8 @@ impl Timed {
         Selection { first: self.rows.first, bits: bits.finish() }
     }
 
-    /// Windows that divide the rows, newest first. A sort for `wanted` rows that has seen the first usually wants no
-    /// other.
+    /// Divides the rows into up to three windows, newest first, to be decoded in turn. After the first window, a sort
+    /// for the newest `wanted` rows has usually tightened its filter enough to exclude the other windows.
     pub(super) fn rounds(&self, wanted: usize) -> Vec<Window> {
         let mut times = self.times.clone();
         let mut rounds = Vec::new();
@@ -133,18 +136,20 @@ impl Timed {
         rounds
     }
 
-    /// The rows of a round that the conditions allow by now.
+    /// Returns the rows in both `round` and `allowed`, the window that the conditions currently allow.
     pub(super) fn of_round(&self, round: Window, allowed: Window) -> Selection {
         self.within(round.and(allowed))
     }
 }
 
-/// False if DataFusion does as well: the rows are few, or the bounds of their pages are narrow.
+/// Returns true for a large, unsorted row group. For other groups DataFusion does as well, because the rows are few or
+/// the page bounds are narrow.
 fn is_out_of_order(group: &RowGroupMetaData) -> bool {
     group.sorting_columns().is_none() && group.num_rows() >= ROWS_MIN as i64
 }
 
-/// Another program may have stored times in another unit, and their bounds too.
+/// Returns true if the column `time` is stored as non-null µs. Another program may have rewritten the object with
+/// another unit, which also affects the bounds.
 fn is_in_micros(footer: &ParquetMetaData, time: &str) -> bool {
     let mut leaves = footer.file_metadata().schema_descr().columns().iter();
     leaves.any(|leaf| {
@@ -155,7 +160,7 @@ fn is_in_micros(footer: &ParquetMetaData, time: &str) -> bool {
 }
 
 impl Reader {
-    /// What all conditions allow by now.
+    /// Returns the window that all conditions together currently allow.
     pub(super) fn window(&self) -> Window {
         let Some(time) = self.search.time else { return Window::ALL };
         let of_time = self.search.conditions.iter().filter(|condition| condition.uses_time);
@@ -176,7 +181,7 @@ impl Reader {
         Ok(overlaps.reduce(|a, b| if a == b { a } else { Overlap::Part }).unwrap_or(Overlap::Part))
     }
 
-    /// The selected rows with their times; `None` if choosing by time is left to DataFusion.
+    /// Returns the selected rows with their times, or `None` if choosing by time is left to DataFusion.
     pub(super) async fn timed(&self, row_range: &RowRange, selection: &Selection) -> Result<Option<Timed>> {
         let Some(time) = self.search.time else { return Ok(None) };
         let footer = self.footer(Some((row_range, selection))).await?;
@@ -187,7 +192,7 @@ impl Reader {
         Ok(times.map(|times| Timed { rows: selection.clone(), times }))
     }
 
-    /// The column `time` of the selected rows; `None` if it is stored with another type.
+    /// Decodes the column `time` for the selected rows. Returns `None` if the column is stored with another type.
     pub(super) async fn times(
         &self,
         row_range: &RowRange,
@@ -205,7 +210,7 @@ impl Reader {
         Ok(Some(times))
     }
 
-    /// The selected rows with their times, if a sort wants the newest of many rows.
+    /// Like [`Reader::timed`], but only if a sort wants the newest rows and many rows are selected.
     pub(super) async fn timed_for_sort(&self, row_range: &RowRange, selection: &Selection) -> Result<Option<Timed>> {
         let is_sort_filter = |it: &super::Condition| it.is_settled_by_time && !super::depends_only_on_row(&it.expr);
         let is_sorted = self.search.conditions.iter().any(is_sort_filter);

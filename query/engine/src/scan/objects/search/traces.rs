@@ -1,4 +1,4 @@
-//! Looks traces up in the index inside an object of spans.
+//! Looks up trace IDs in the search index that is embedded in an object of spans.
 use super::index::Index;
 use super::selection::groups;
 use crate::scan::objects::Object;
@@ -14,12 +14,13 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// More traces are in most blocks.
+/// With more traces than this, most blocks would match, so the index is not used.
 const TRACES_MAX: usize = 32;
-/// Reading the IDs of so few row groups takes no more rounds of requests than looking them up first.
+/// The fewest row groups for which a remote object's index is used. With fewer, reading the ID column takes no more
+/// round trips than reading the index first.
 const REMOTE_GROUPS_MIN: usize = 5;
 
-/// For each row group, the rows that may belong to these traces; `None` if any may.
+/// Returns, for each row group, the rows that may belong to the traces `ids`, or `None` if no row can be ruled out.
 pub(crate) async fn rows_of_traces(
     object: &Object,
     open: &Arc<OpenObject>,

@@ -1,8 +1,17 @@
-//! The directory of an object's series: the rows of each one that a scan wants, and the text that names it.
+//! Finds the rows of each wanted series in an object, and the text that identifies the series, without decoding rows.
 //!
-//! Rows are sorted by series, and Parquet stores repeats of a text as a run of its place in a dictionary. So the merged
-//! objects of every release hold this directory, and reading it takes time by the series, not by the row. Other encodings,
-//! and damage, give `None`: Arrow's reader then decodes the rows, or reports why it cannot.
+//! Rows are sorted by series, and Parquet stores a repeated text as a run of one dictionary index:
+//!
+//! ```text
+//! name     cpu × 500                      mem × 200
+//! labels   host=a × 300   host=b × 200    host=a × 200
+//!
+//! wanted: name = cpu and labels = host=b   →   rows 300..500
+//! ```
+//!
+//! So the merged objects of every release implicitly hold this *directory*, and the time to read it depends on the
+//! number of series, not of rows. Another encoding, or damage, gives `None`. Arrow's reader then decodes the rows, or
+//! reports the error.
 use crate::scan::map_values::{dictionary_and_data, pages};
 use crate::scan::objects::search::pages::map_texts;
 use crate::scan::text_condition::TextCondition;
@@ -20,33 +29,34 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A directory is whole in memory. Beyond these limits, series are so many or so short that it would save little.
+/// A directory is held in memory whole. Beyond these limits, series are so many or so short that a directory would save
+/// little.
 const UNPACKED_BYTES_MAX: i64 = 4 << 20;
 const RUNS_MAX: usize = 64 * 1024;
 
 /// Consecutive rows of a row group that have the same text.
 struct Run {
     rows: Range<usize>,
-    /// The place of the text in a dictionary.
+    /// The index of the text in the column's dictionary.
     place: usize,
 }
 
 pub(super) struct Directory {
     /// The wanted rows of the row groups.
     pub(super) selection: RowSelection,
-    /// For each run of them that is not decoded yet, its place in `texts`, and its length.
+    /// The runs of wanted rows that are not decoded yet, each as an index into `texts` and a length.
     runs: VecDeque<(i32, usize)>,
     texts: ArrayRef,
 }
 
-/// One column of a row group.
+/// The dictionary and the runs of one column in one row group.
 struct Runs {
     dictionary: Bytes,
     runs: Vec<Run>,
 }
 
 impl Directory {
-    /// Finds the rows of some row groups that meet the conditions, and their texts in the column `naming`.
+    /// Finds the rows of `groups` that meet the conditions, and the text that each such row has in the column `naming`.
     pub(super) async fn read(
         reader: &mut impl AsyncFileReader,
         footer: &ParquetMetaData,
@@ -70,7 +80,8 @@ impl Directory {
         Ok(Directory::of(rows, chunks.into_iter().zip(bytes), &columns, conditions))
     }
 
-    /// `chunks` has those of `columns` for each row group in turn.
+    /// Builds the directory. `chunks` yields the chunk of each of `columns` for the first row group, then for the
+    /// second, and so on. The last column is the one whose texts are kept.
     fn of<'f>(
         group_rows: impl Iterator<Item = usize>,
         mut chunks: impl Iterator<Item = (&'f ColumnChunkMetaData, Bytes)>,
@@ -109,7 +120,7 @@ impl Directory {
         Some(Directory { selection: selectors.into(), runs, texts: Arc::new(texts.finish()) })
     }
 
-    /// The texts of the next rows of its selection.
+    /// Returns the texts of the next `rows` selected rows, as a dictionary array.
     pub(super) fn next_texts(&mut self, rows: usize) -> Result<ArrayRef, ArrowError> {
         let mut keys = Vec::with_capacity(rows);
         while let Some((key, left)) = self.runs.front_mut().filter(|_| keys.len() < rows) {
@@ -124,7 +135,7 @@ impl Directory {
     }
 }
 
-/// True for texts that are never null, and all in a dictionary.
+/// Returns true for a non-nullable text column whose pages are all dictionary-encoded.
 pub(super) fn has_runs(chunk: &ColumnChunkMetaData) -> bool {
     let leaf = chunk.column_descr();
     leaf.converted_type() == ConvertedType::UTF8
@@ -157,7 +168,8 @@ impl Runs {
         (end == rows).then_some(Runs { dictionary, runs })
     }
 
-    /// The parts of its runs that are within `wanted`, and have an accepted text. Each text is tested at most once.
+    /// Returns the parts of this column's runs that lie within `wanted` and have an accepted text. Each text is tested
+    /// at most once.
     fn narrow(&self, wanted: &[Run], accepts: impl Fn(&str) -> bool) -> Option<Vec<Run>> {
         let mut texts = map_texts(&self.dictionary, |text| (text, None))?;
         let mut narrowed = Vec::new();

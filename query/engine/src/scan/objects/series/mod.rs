@@ -1,5 +1,7 @@
-//! Decodes the rows of some series from an object. The bounds of row groups rule out most rows, and the `directory` the
-//! others; without one, the bounds of pages and the dictionaries of the sort columns do. No text is copied for each row.
+//! Decodes the rows of chosen time series from an object, without copying a text for each row.
+//!
+//! The bounds of row groups rule out most rows, and the object's `directory` of series rules out the rest. Without a
+//! directory, page bounds and the dictionaries of the sort columns are used instead.
 mod directory;
 
 use super::metrics::Rows;
@@ -25,19 +27,19 @@ use parquet::file::page_index::column_index::ColumnIndexMetaData;
 use parquet::file::statistics::Statistics;
 use std::sync::Arc;
 
-/// About the most that a column of a batch may take. A series' labels can have 16 KiB.
+/// The approximate size limit for one column of a batch. A limit is needed because a series' labels can take 16 KiB.
 const COLUMN_BYTES_MAX: usize = 1 << 20;
 
 /// The rows that a scan of series wants.
 #[derive(Debug)]
 pub(crate) struct SeriesFilter {
     pub(crate) time: &'static str,
-    /// The first and last µs.
+    /// The inclusive time range, in µs.
     pub(crate) times: (i64, i64),
     pub(crate) conditions: Vec<TextCondition>,
 }
 
-/// A text column as a dictionary.
+/// Returns `field` with a dictionary type instead of the plain text type.
 pub(crate) fn as_dictionary(field: &FieldRef) -> FieldRef {
     let dictionary = DataType::Dictionary(Box::new(DataType::Int32), Box::new(field.data_type().clone()));
     Arc::new(field.as_ref().clone().with_data_type(dictionary))
@@ -47,12 +49,12 @@ fn column<'r>(rows: &'r RecordBatch, name: &str) -> Result<&'r ArrayRef, ArrowEr
     rows.column_by_name(name).ok_or_else(|| ArrowError::SchemaError(format!("rows without the column `{name}`")))
 }
 
-/// Those of the rows in `mask` that meet the conditions.
+/// Returns the rows in `mask` that meet the conditions.
 fn test(rows: &RecordBatch, conditions: &[TextCondition], mask: BooleanBuffer) -> Result<BooleanArray, ArrowError> {
     conditions.iter().try_fold(mask.into(), |mask, it| and(&mask, &it.test(column(rows, it.column)?)?))
 }
 
-/// The rows with the columns of `output`. Old objects lack the newer ones.
+/// Converts `rows` to the schema `output`. A column that an old object lacks is filled with nulls.
 fn conform(rows: &RecordBatch, output: &SchemaRef) -> Result<RecordBatch> {
     let columns = output.fields().iter().map(|field| match rows.column_by_name(field.name()) {
         Some(column) => cast(column, field.data_type()),
@@ -61,7 +63,7 @@ fn conform(rows: &RecordBatch, output: &SchemaRef) -> Result<RecordBatch> {
     Ok(RecordBatch::try_new(Arc::clone(output), columns.collect::<Result<_, _>>()?)?)
 }
 
-/// The mean size of a row's text in the widest column that is not all in a dictionary.
+/// Returns the mean bytes per row of the widest column that is not fully dictionary-encoded.
 fn text_bytes(group: &RowGroupMetaData) -> usize {
     let plain = group.columns().iter().filter(|chunk| !directory::has_runs(chunk));
     let bytes = plain.map(unpacked_bytes).max().unwrap_or_default();
@@ -74,7 +76,7 @@ fn with_column(rows: &RecordBatch, field: &FieldRef, column: ArrayRef) -> Result
 }
 
 impl SeriesFilter {
-    /// The rows within its times that meet the conditions, with the columns of `output`.
+    /// Returns the rows that are in the filter's time range and meet `conditions`, converted to the schema `output`.
     pub(crate) fn select(
         &self,
         rows: &RecordBatch,
@@ -88,7 +90,7 @@ impl SeriesFilter {
         conform(&filter_record_batch(rows, &test(rows, conditions, in_time)?)?, output)
     }
 
-    /// The first and last µs of a row group, if its footer says.
+    /// Returns the earliest and latest time of a row group in µs, if the footer records them.
     fn times_of(&self, footer: &ParquetMetaData, group: usize) -> Option<(i64, i64)> {
         let chunk = footer.row_group(group).columns().iter().find(|it| it.column_path().parts() == [self.time])?;
         // Another tool may have rewritten the object with another unit.
@@ -97,7 +99,8 @@ impl SeriesFilter {
         Some((*times.min_opt()?, *times.max_opt()?))
     }
 
-    /// The rows of a row group that its bounds and those of its pages leave; `None` if there are none.
+    /// Returns the rows of a row group that the bounds of the group and of the pages do not rule out, or `None` if no
+    /// row is left.
     fn candidates(&self, footer: &ParquetMetaData, group: usize) -> Option<RowSelection> {
         let chunks = footer.row_group(group).columns();
         let rows = footer.row_group(group).num_rows().max(0) as usize;
@@ -126,7 +129,7 @@ impl SeriesFilter {
         selection.selects_any().then_some(selection)
     }
 
-    /// The wanted rows of a piece.
+    /// Streams the rows of a piece that pass the filter.
     pub(super) fn read(self: &Arc<Self>, partition: &Partition, piece: Piece, output: &SchemaRef) -> Rows {
         let mut reader: Box<dyn AsyncFileReader> = partition.readers(&piece, true).reader(Count::new());
         let filter = Arc::clone(self);
@@ -135,7 +138,7 @@ impl SeriesFilter {
         let open = async move {
             let footer = reader.get_metadata(None).await?;
             let start = |group: usize| footer.row_group(group).columns().first().map(|chunk| chunk.data_page_offset());
-            // Even by a damaged footer, each row group is in exactly one piece.
+            // Clamp the offset, so that each row group falls in exactly one piece even if the footer is damaged.
             let place = |group: usize| start(group).map_or(0, i64::cast_unsigned).min(piece.object.meta.size - 1);
             let groups = (0..footer.num_row_groups()).filter(|group| piece.bytes.contains(&place(*group)));
             let (groups, selections): (Vec<usize>, Vec<RowSelection>) =
@@ -143,7 +146,8 @@ impl SeriesFilter {
             if groups.is_empty() {
                 return Ok::<Rows, DataFusionError>(stream::empty().boxed());
             }
-            // A summary has one row for each series, and an original a few, which the sink does not store as runs.
+            // Only merged objects have runs. A summary has one row per series, and an object written by the sink has a
+            // few, which are not stored as runs.
             let naming = output.fields().iter().find(|field| matches!(field.data_type(), DataType::Dictionary(..)));
             let mut directory = None;
             if let Some(field) = naming.filter(|_| piece.object.is_merged() && !piece.object.is_summary) {

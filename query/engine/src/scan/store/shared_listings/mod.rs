@@ -17,25 +17,26 @@ use tokio::time::{Instant, timeout_at};
 
 /// A larger listing is not shared.
 pub(crate) const LISTING_BYTES_MAX: usize = 4 << 20;
-/// The limit on all listings in one [`SharedListings`].
+/// The most bytes of all listings in one [`SharedListings`] together.
 const BYTES_MAX: usize = 2 * LISTING_BYTES_MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Subject {
-    /// The [recent listing](super::recent_listing) of the table with this index. It is reused by the same rule as a
-    /// worker's [own listings](super::listings).
+    /// The [recent listing](super::recent_listing) of the table with this index. The rule for reuse is the same as for
+    /// a worker's [own listings](super::listings).
     Recent(usize),
     /// The objects of some partitions, identified by a digest. The queries of a [`crate::Round`] reuse the result for
     /// as long as they share a view.
     InRound(Key),
 }
 
-/// The ages of an attempt at which its effects end.
+/// Time limits, each measured from the start of an attempt to list.
 struct Limits {
-    /// Requests are no longer held for an attempt that is still running.
+    /// After this time, requests no longer wait for an attempt that is still running.
     wait: Duration,
+    /// After this time, a successful attempt's listing is no longer reused.
     reuse: Duration,
-    /// A failed attempt no longer prevents a new one.
+    /// After this time, a failed attempt no longer prevents a new attempt.
     pause: Duration,
 }
 
@@ -60,7 +61,8 @@ pub(crate) struct Request {
 pub(crate) enum Answer {
     /// Another query's listing, which was begun at most `age` before the request arrived.
     Ready { json: Arc<str>, age: Duration },
-    /// The query must list, and deliver with this ticket. `earlier_digest` is from an earlier [`Delivery`].
+    /// The query must make the listing, and deliver the result with this ticket. `earlier_digest` comes from an earlier
+    /// [`Delivery`].
     List { ticket: u64, earlier_digest: Option<Key> },
     /// The query must manage without a shared listing.
     Unavailable,
@@ -69,19 +71,20 @@ pub(crate) enum Answer {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Delivery {
     pub(super) ticket: u64,
-    /// `None` if the attempt failed.
+    /// The serialised listing, or `None` if the attempt failed.
     pub(super) json: Option<Arc<str>>,
     pub(super) manifests_digest: Option<Key>,
 }
 
-/// A [`ListingSession`], in this process or in the server.
+/// Access to a [`ListingSession`], which is either in this process or in the server.
 #[async_trait]
 pub(crate) trait ListingServer: Send + Sync {
     async fn ask(&self, request: Request) -> Answer;
     async fn deliver(&self, delivery: Delivery);
 }
 
-/// The latest attempt to list each subject. The server has one for recent listings, and each view of a round has one.
+/// The latest attempt to list each subject. The server has one instance for recent listings, and one for each view of a
+/// round.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct SharedListings(Arc<Mutex<HashMap<Subject, Attempt>>>);
 
@@ -90,7 +93,7 @@ struct Attempt {
     progress: u64,
     started: Instant,
     earlier_digest: Option<Key>,
-    /// Closed without a value if the query that was listing has ended.
+    /// Receives the result. The channel closes without a value if the listing query ends before delivering.
     delivery: watch::Receiver<Option<Delivery>>,
 }
 
@@ -118,7 +121,7 @@ impl Attempt {
 pub(crate) struct ListingSession {
     recent: SharedListings,
     round: Option<SharedListings>,
-    /// By ticket.
+    /// The listings that the query was told to make and has not delivered yet, by ticket.
     owed: Mutex<HashMap<u64, OwedListing>>,
 }
 

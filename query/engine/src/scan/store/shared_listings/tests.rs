@@ -1,4 +1,4 @@
-//! Random requests, deliveries and deaths of queries, checked against a plain model.
+//! Checks shared listings against a simple model, with random requests, deliveries and deaths of queries.
 use super::*;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -6,7 +6,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-/// What the model knows of a query that was told to list. The listing's text and digest are its index in the log.
+/// The model's record of a query that was told to list. The record's index in the log serves as both the listing's text
+/// and the digest.
 struct Logged {
     request: Request,
     started: Instant,
@@ -26,7 +27,7 @@ struct Asker {
     awaited: Option<usize>,
 }
 
-/// The answer that is due now, with 0 for a ticket. `None` if the request must be held.
+/// Returns the answer that the model expects now, with 0 as the ticket, or `None` if the request must be held.
 fn expected(log: &[Logged], asker: &mut Asker) -> Option<Answer> {
     let Limits { wait, reuse, pause } = asker.request.subject.limits();
     let is_abandoned = |at: usize| log[at].session.is_none() && log[at].has_succeeded.is_none();
@@ -50,7 +51,7 @@ fn expected(log: &[Logged], asker: &mut Asker) -> Option<Answer> {
     }
 }
 
-/// Checks the server's answer against the model's. True if the request is still held.
+/// Checks the server's answer against the model's. Returns true if the request is still held.
 fn check(log: &mut Vec<Logged>, asker: &mut Asker, seed: u64) -> bool {
     let expected = expected(log, asker);
     let mut answer = tokio::task::coop::unconstrained(&mut asker.answer).now_or_never();

@@ -1,4 +1,12 @@
-//! Chooses the pages of a column that hold selected rows, and decodes their levels.
+//! Chooses the pages of a column that hold selected rows, and decodes Parquet's repetition and definition levels.
+//!
+//! A page has one *level* for each value, null, and empty map or list. For three rows of a list column:
+//!
+//! ```text
+//! rows     [a, b]   []          [c]
+//! starts   0        2           3    (4)     the first level of each row, then the number of levels
+//! places   0  1     UNDEFINED   2            the index of each level's value
+//! ```
 use crate::scan::map_values::{PageExtent, dictionary_and_data, page_rows, pages};
 use crate::scan::objects::search::selection::{Selection, groups};
 use bytes::Bytes;
@@ -8,20 +16,20 @@ use parquet::column::page::Page as StoredPage;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 use std::ops::Range;
 
-/// Stands for the place of a value that is null.
+/// Marks a level whose value is null.
 const NULL: u32 = u32::MAX;
-/// The same where nothing at all is defined, as in an empty list.
+/// Marks a level with definition level 0, such as an empty list.
 const UNDEFINED: u32 = NULL - 1;
 
 /// Consecutive pages of a column chunk.
 pub(super) struct Part<'f> {
     pub(super) chunk: &'f ColumnChunkMetaData,
-    /// `None` for the dictionary, which comes before the chunk's other parts.
+    /// The rows that the pages cover, or `None` for the dictionary page, which comes before the chunk's other parts.
     pub(super) rows: Option<Range<usize>>,
     pub(super) bytes: Range<u64>,
 }
 
-/// The parts of a leaf column that hold all selected rows: whole chunks, unless the footer has its page index.
+/// Returns the parts of a leaf column that hold the selected rows. Without a page index, the parts are whole chunks.
 pub(super) fn parts<'f>(footer: &'f ParquetMetaData, leaf: usize, selection: &Selection) -> Option<Vec<Part<'f>>> {
     let mut parts: Vec<Part<'f>> = Vec::new();
     for (at, (group, rows)) in groups(footer).enumerate().filter(|(_, (_, rows))| selection.has_any(rows)) {
@@ -46,30 +54,30 @@ pub(super) fn parts<'f>(footer: &'f ParquetMetaData, leaf: usize, selection: &Se
     Some(parts)
 }
 
-/// A decompressed page. It has a *level* for each value, null, and empty map.
+/// A decompressed data page.
 pub(super) struct Page<'p, D> {
     pub(super) rows: Range<usize>,
-    /// The first level of each row, and the number of levels. Empty if each row has one.
+    /// The first level of each row, followed by the number of levels. Empty if each row has exactly one level.
     starts: &'p [u32],
-    /// For each level, the place of its value. Empty if all have one.
+    /// For each level, the index of the level's value. Empty if every level has a value.
     places: &'p [u32],
     pub(super) values: Values<'p, D>,
 }
 
 pub(super) enum Values<'p, D> {
     Plain(&'p [u8]),
-    /// Places in the dictionary, and what the caller has made of that.
+    /// Dictionary codes, and the result of the caller's `of_dictionary` for the dictionary.
     Coded(&'p [u32], &'p D),
 }
 
 impl<D> Page<'_, D> {
-    /// The levels of one of its rows, in a column of maps or lists.
+    /// Returns the levels of a row of this page. The column must hold maps or lists.
     pub(super) fn levels(&self, row: usize) -> Range<usize> {
         let at = row - self.rows.start;
         self.starts[at] as usize..self.starts[at + 1] as usize
     }
 
-    /// The place of a level's value among the page's values.
+    /// Returns the index of a level's value among the page's values, or `None` if the level has no value.
     pub(super) fn place(&self, level: usize) -> Option<usize> {
         match self.places.get(level) {
             None => Some(level),
@@ -84,8 +92,8 @@ impl<D> Page<'_, D> {
     }
 }
 
-/// Visits the data pages of some parts. A dictionary is decompressed, and passed to `of_dictionary`, only when a page
-/// refers to it.
+/// Calls `visit` for each data page in `parts`. A dictionary is decompressed, and passed to `of_dictionary`, only when
+/// a page refers to the dictionary.
 pub(super) fn read<D>(
     parts: Vec<(Part<'_>, Bytes)>,
     mut of_dictionary: impl FnMut(&Bytes) -> Option<D>,
@@ -112,9 +120,9 @@ pub(super) fn read<D>(
                 };
                 let mut rest = &page.buffer()[..];
                 let levels = page.num_values() as usize;
-                // A damaged header must not size the buffers.
+                // Check the count, so that a damaged page header cannot cause a huge allocation.
                 (levels as i64 <= chunk.num_values()).then_some(())?;
-                // Levels are stored like a text, or not at all if they can only be 0.
+                // Levels have a length prefix, like a text. Parquet omits levels whose maximum is 0.
                 if is_repeated {
                     hybrid::find_zeros(next_text(&mut rest)?, levels, &mut starts)?;
                     starts.push(levels as u32);
@@ -151,7 +159,7 @@ pub(super) fn decompress_dictionary((part, bytes): &(Part<'_>, Bytes)) -> Option
     }
 }
 
-/// Replaces `places` with those of [`Page`], and returns the number of values.
+/// Decodes definition levels into `places`, in the form that [`Page`] uses. Returns the number of values.
 fn find_places(definitions: &[u8], width: usize, levels: usize, defined: u32, places: &mut Vec<u32>) -> Option<usize> {
     places.clear();
     if hybrid::repeats(definitions, width, levels, defined)? {
@@ -168,7 +176,7 @@ fn find_places(definitions: &[u8], width: usize, levels: usize, defined: u32, pl
     Some(count as usize)
 }
 
-/// Takes a length and that many bytes.
+/// Reads one plain-encoded text, a 4-byte length followed by that many bytes, and advances `bytes`.
 pub(super) fn next_text<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
     let (length, rest) = bytes.split_first_chunk()?;
     let text;
@@ -176,7 +184,7 @@ pub(super) fn next_text<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
     Some(text)
 }
 
-/// What `of_text` makes of each text of a page.
+/// Applies `of_text` to each text of a plain-encoded page. Returns `None` if the page is malformed.
 pub(crate) fn map_texts<'b, T>(mut bytes: &'b [u8], mut of_text: impl FnMut(&'b [u8]) -> T) -> Option<Vec<T>> {
     let mut all = Vec::new();
     while !bytes.is_empty() {

@@ -1,4 +1,6 @@
-//! Takes some fields from the pages of a map.
+//! Extracts chosen fields from the pages of a map column, without building the maps.
+//!
+//! The key pages are read first, to find the wanted entries. Only these entries are then taken from the value pages.
 use super::Fetched;
 use super::chunks::{Values, map_texts, next_text, read};
 use crate::scan::objects::search::selection::Selection;
@@ -10,29 +12,29 @@ use metlog_catalog::search::fields::{SEPARATOR, is_exception_key};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-/// Longer columns are decoded a batch at a time instead.
+/// If the extracted texts exceed this size, extraction gives up, and the maps are decoded a batch at a time instead.
 const TEXT_BYTES_MAX: usize = 16 << 20;
-/// The values that a column remembers, so as not to repeat them.
+/// The most slots in the hash table that a column uses to recognise repeated values.
 const RECENT_MAX: usize = 16 << 10;
 
 /// The fields that become columns.
 pub(in super::super) enum Wanted<'k> {
-    /// A column for each, with a row's first value.
+    /// One column per key. If a row has a key twice, the first value counts.
     Keys(Vec<&'k str>),
-    /// One column, with all of a row's exception fields.
+    /// A single column, in which all exception fields of a row are joined.
     Exceptions,
 }
 
 /// An entry of a map that has a wanted key.
 struct Pick {
-    /// From the start of the selection's range.
+    /// The row, counted from the start of the selection's range.
     row: u32,
-    /// Its place in the map.
+    /// The entry's position in the row's map.
     entry: u32,
     key: u32,
 }
 
-/// The columns, which are null in the rows that are not selected.
+/// Returns the wanted columns, given the map's key pages and value pages. Unselected rows are null.
 pub(super) fn find(
     of_keys: Fetched<'_>,
     of_values: Fetched<'_>,
@@ -53,8 +55,8 @@ pub(super) fn find(
     columns.into_iter().map(Builder::finish).collect()
 }
 
-/// The entries of the selected rows whose keys have a `column`. Given the number of `distinct` keys, only a row's first
-/// entry with each.
+/// Finds the entries of the selected rows for whose key `column` returns an output column. If `distinct`, the number of
+/// wanted keys, is given, only a row's first entry with each key is picked.
 fn pick(
     parts: Fetched<'_>,
     column: impl Fn(&[u8]) -> Option<usize>,
@@ -93,7 +95,7 @@ fn pick(
     Some(picks)
 }
 
-/// Enters the values of the picked entries in their columns, joined where a row has several for one.
+/// Copies the values of the picked entries into `columns`. Several values for the same row and column are joined.
 fn take(parts: Fetched<'_>, mut picks: &[Pick], first_row: usize, columns: &mut [Builder]) -> Option<()> {
     let of_dictionary = |page: &Bytes| {
         let range = |text: &[u8]| {
@@ -113,7 +115,7 @@ fn take(parts: Fetched<'_>, mut picks: &[Pick], first_row: usize, columns: &mut 
             let level = page.levels(first_row + pick.row as usize).nth(pick.entry as usize)?;
             let is_last = own.get(at + 1).is_none_or(|next| (next.row, next.key) != (pick.row, pick.key));
             let Some(place) = page.place(level) else {
-                // metlog writes no nulls, so joining around them is left to the decoder.
+                // metlog writes no null values, so a null among values to be joined is left to the general decoder.
                 (is_last && joined.is_none()).then_some(())?;
                 continue;
             };
@@ -140,17 +142,18 @@ fn take(parts: Fetched<'_>, mut picks: &[Pick], first_row: usize, columns: &mut 
 
 #[derive(Clone, Copy, Default)]
 struct Recent {
-    /// The high bits of the hash, which spare most new values a comparison of texts.
+    /// The high bits of the value's hash, which avoid a text comparison for most new values.
     check: u32,
-    /// 0 for none.
+    /// The value's code, or 0 if the slot is empty.
     code: u32,
 }
 
-/// A column whose dictionary has few repetitions. Having none would cost too much for keys whose values are IDs.
+/// Builds a dictionary column that may contain a few duplicates. Exact deduplication would cost too much for keys whose
+/// values are unique IDs.
 struct Builder {
     values: BinaryBuilder,
     codes: Vec<u32>,
-    /// By the low bits of a value's hash.
+    /// Recently added values, indexed by the low bits of the hash.
     recent: Vec<Recent>,
     hasher: DefaultHashBuilder,
 }

@@ -1,4 +1,4 @@
-//! Takes a column of lists of texts from its pages, as the distinct lists and a code for each row.
+//! Reads a column of text lists straight from Parquet pages, as a dictionary of distinct lists and a code per row.
 use super::Fetched;
 use super::chunks::{Values, map_texts, read};
 use crate::scan::objects::search::selection::Selection;
@@ -12,12 +12,13 @@ use metlog_catalog::search::Column;
 use metlog_model::table::list_type;
 use std::sync::Arc;
 
-/// Lists that vary more than this are decoded a batch at a time instead. It counts the items of all distinct ones.
+/// The most items in all distinct lists together. A column with more is decoded a batch at a time instead.
 const ITEMS_MAX: usize = 16 << 10;
-/// So are those with a longer text, since each list has a copy of it.
+/// The longest item. Each distinct list holds a copy of its items, so a column with a longer item is also decoded a
+/// batch at a time.
 const TEXT_BYTES_MAX: usize = 1 << 10;
 
-/// The column, which has the empty list in the rows that are not selected.
+/// Returns the column, or `None` if the column must be decoded normally. Unselected rows get the empty list.
 pub(super) fn find(parts: Fetched<'_>, selection: &Selection) -> Option<Column> {
     let mut texts = BinaryBuilder::new();
     let mut lists = DistinctLists::default();
@@ -41,7 +42,7 @@ pub(super) fn find(parts: Fetched<'_>, selection: &Selection) -> Option<Column> 
             }
             list.clear();
             for level in levels {
-                // metlog writes no nulls, so those are left to the decoder.
+                // metlog writes no null items, so a null is left to the general decoder.
                 list.push(own.start + coded[page.place(level)?]);
             }
             codes[row - selection.first] = lists.code(&list);
@@ -53,7 +54,7 @@ pub(super) fn find(parts: Fetched<'_>, selection: &Selection) -> Option<Column> 
     Some(Column { values: Arc::new(lists.into_array(&texts)?), codes })
 }
 
-/// Lists in the order in which they were met. An item is the place of its text.
+/// The distinct lists, in order of first appearance. Each item is an index into the array of texts.
 #[derive(Default)]
 struct DistinctLists {
     codes: HashMap<Vec<u32>, u32>,

@@ -1,8 +1,10 @@
-//! Takes what a search needs straight from the pages that hold its selected rows: which texts have a substring, which
-//! maps have a value, some fields of a map, or a column's dictionary and codes. That costs little more than decompressing them.
+//! Loads the inputs of a search straight from the Parquet pages that hold the selected rows.
 //!
-//! Only the encodings that metlog writes are understood. Anything else, and damage to what is parsed, gives `None`:
-//! DataFusion then decodes the rows, or reports why it cannot.
+//! The pages can tell which texts contain a substring and which maps contain a value, and can provide fields of a map
+//! or a column's dictionary and codes. This costs little more than decompressing the pages.
+//!
+//! Only the encodings that metlog writes are understood. Another encoding, or a damaged page, gives `None`. DataFusion
+//! then decodes the rows, or reports the error.
 mod chunks;
 mod fields;
 mod lists;
@@ -27,31 +29,32 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The code of a text that lacks a substring.
+/// The dictionary code that `find_substring` gives to a text that lacks the substring.
 pub(super) const WITHOUT_SUBSTRING: u32 = 1;
 
-/// The highest definition level in a list that cannot be null, although its items can.
+/// The maximum definition level of a non-nullable list with nullable items.
 const LIST_DEFINITIONS: i16 = 2;
 
-/// Parts of one leaf column, with their bytes.
+/// Parts of one leaf column, each with the fetched bytes.
 type Fetched<'f> = Vec<(Part<'f>, Bytes)>;
 
 /// What to take from the pages of a column.
 pub(super) enum Request<'i> {
     /// Some fields of a map.
     Fields(Wanted<'i>),
-    /// Which maps have it, under any key.
+    /// For each row, whether the map has this value under any key.
     Value(&'i str),
-    /// Which texts have it.
+    /// For each row, whether the text contains this substring.
     Substring(&'i Needle),
-    /// All values, which are texts or else 32-bit integers.
+    /// The dictionary and codes of a column of texts, or of 32-bit integers if `is_text` is false.
     Labels { is_text: bool },
-    /// All values, which are lists of texts.
+    /// The dictionary and codes of a column of text lists.
     Lists,
 }
 
 impl<'i> Request<'i> {
-    /// For one input, or several fields of a map. `None` if pages do not have them.
+    /// Returns the request for one input, or for several fields of one map. Returns `None` if the inputs cannot be read
+    /// from pages.
     pub(super) fn of(inputs: &[&'i Input]) -> Option<Request<'i>> {
         let key = |input: &&'i Input| if let Input::Field { key, .. } = input { Some(key.as_str()) } else { None };
         match inputs {
@@ -65,7 +68,7 @@ impl<'i> Request<'i> {
     }
 }
 
-/// One column, or one for each requested field. Only the selected rows have their right values.
+/// Loads one column, or one column for each requested field. The values are correct only for selected rows.
 pub(super) async fn load(
     file: &mut impl AsyncFileReader,
     footer: &ParquetMetaData,
@@ -75,7 +78,7 @@ pub(super) async fn load(
 ) -> Result<Option<Vec<Column>>> {
     let Some(mut parts) = parts(footer, column, request, selection) else { return Ok(None) };
     if let Request::Value(_) = request {
-        // A map's keys are its first leaf.
+        // The first leaf of a map holds the keys, which this request does not need.
         parts.remove(0);
     }
     let ranges = parts.iter().flatten().map(|part| part.bytes.clone()).collect();
@@ -92,7 +95,7 @@ pub(super) async fn load(
     })
 }
 
-/// The keys of a map in the row groups that have selected rows; `None` unless their dictionaries have them all.
+/// Returns the keys of a map in the row groups that have selected rows, or `None` if some keys are not in a dictionary.
 pub(super) async fn keys(
     file: &mut impl AsyncFileReader,
     footer: &ParquetMetaData,
@@ -115,7 +118,7 @@ pub(super) async fn keys(
     Ok(keys.map(|keys| keys.into_iter().flatten().collect()))
 }
 
-/// What to fetch of a column, or of the keys and of the values of a map.
+/// Returns the parts to fetch for each leaf of a column. A map has two leaves: keys, then values.
 fn parts<'f>(
     footer: &'f ParquetMetaData,
     column: &str,
@@ -145,7 +148,8 @@ fn parts<'f>(
     (is_usable && parts.len() == 1 + usize::from(is_map)).then_some(parts)
 }
 
-/// Sets the codes of a page's rows in a column without maps, given the code for each place among its values.
+/// Sets the codes of a page's rows in a flat column. `code` maps the index of a value in the page to a code, and nulls
+/// get code 0.
 fn set_codes<D>(codes: &mut [u32], selection: &Selection, page: &Page<'_, D>, code: impl Fn(usize) -> u32) {
     let rows = selection.clip(&page.rows);
     let own = &mut codes[rows.start - selection.first..rows.end - selection.first];
@@ -154,7 +158,7 @@ fn set_codes<D>(codes: &mut [u32], selection: &Selection, page: &Page<'_, D>, co
     }
 }
 
-/// For each row, a stand-in for its text: the substring if the text has it, or else the empty text.
+/// Returns a stand-in for each row's text: the substring if the text contains it, and otherwise the empty text.
 fn find_substring(parts: Fetched<'_>, needle: &Needle, selection: &Selection) -> Option<Column> {
     let finder = Finder::new(&needle.text);
     let regex = if needle.ignores_case { Some(needle.regex(false)?) } else { None };
@@ -185,7 +189,8 @@ fn find_substring(parts: Fetched<'_>, needle: &Needle, selection: &Selection) ->
     Some(Column { values: Arc::new(StringArray::from(vec![None, Some(""), Some(needle.text.as_str())])), codes })
 }
 
-/// Which texts of a page have a match and pass a test, up to the last that may. The page is searched as a whole.
+/// Returns, for each text of a plain page, whether `find` matches and `passes` is true. The page is searched as one
+/// buffer, so the result ends at the last text with a possible match.
 fn matches(
     page: &[u8],
     find: impl Fn(&[u8]) -> Option<Range<usize>>,
@@ -200,16 +205,16 @@ fn matches(
             matches.push(false);
             text = next_text(&mut rest)?;
         }
-        // A match that takes in a length belongs to no text.
+        // A match that overlaps a length prefix is not real, so the text is then searched alone.
         let is_within = (found.len()..=text.len()).contains(&(left_at_match - rest.len()));
         matches.push((is_within || find(text).is_some()) && passes(text));
     }
     Some(matches)
 }
 
-/// For each row, whether its map has the value.
+/// Returns, for each row, whether the map contains `value`.
 fn find_value(parts: Fetched<'_>, value: &str, selection: &Selection) -> Option<Column> {
-    // With its length in front, a value is found only whole.
+    // Searching with the length prefix avoids matches inside longer values.
     let stored = [&(value.len() as u32).to_le_bytes(), value.as_bytes()].concat();
     let finder = Finder::new(&stored);
     let mut codes = vec![0; selection.bits.len()];
@@ -237,7 +242,7 @@ fn find_value(parts: Fetched<'_>, value: &str, selection: &Selection) -> Option<
     Some(Column { values: Arc::new(BooleanArray::from(vec![false, true])), codes })
 }
 
-/// A column all of whose pages refer to dictionaries.
+/// Returns the dictionary and codes of a column, or `None` if any page is not dictionary-encoded.
 fn find_labels(parts: Fetched<'_>, is_text: bool, selection: &Selection) -> Option<Column> {
     let mut texts = BinaryBuilder::new();
     let mut numbers = Int32Builder::new();
