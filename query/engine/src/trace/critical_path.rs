@@ -1,32 +1,39 @@
-//! The critical path: at each moment, the one span that the trace's completion was waiting on.
+//! Computes a trace's critical path: for each moment, the one span that the trace's completion was waiting on.
 //!
-//! Works backwards from the root's end: the parent was blocked by the child that ended last, and before that child
-//! started, by the last sibling to end before it. Time not covered by any child belongs to the span itself.
+//! The algorithm works backwards from the root's end. A parent was blocked by the child that ended last, and before
+//! that child's start by the last sibling to end earlier. Time that no such child covers belongs to the parent.
+//!
+//! ```text
+//! root   0 ................................ 10
+//! a         1 ....... 4
+//! b                        6 ....... 9
+//! path   root 0-1, a 1-4, root 4-6, b 6-9, root 9-10
+//! ```
 use super::Trace;
 use super::tree::Children;
 
-/// A section of the path: a span and a time range.
+/// A stretch of time during which one span is on the critical path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Section {
     /// The span's index in the trace.
     pub span: usize,
-    /// In nanoseconds since 1970.
+    /// When the section begins, in nanoseconds since 1970.
     pub start: u64,
-    /// In nanoseconds since 1970.
+    /// When the section ends, in nanoseconds since 1970.
     pub end: u64,
 }
 
-/// A span being visited, clipped to its ancestors.
+/// A span that is being visited, clipped to the time range of its ancestors.
 struct Frame {
     span: usize,
     start: u64,
-    /// The end of its unassigned time; moves towards `start`.
+    /// The end of the time that is not yet assigned to a section. Moves towards `start`.
     cursor: u64,
-    /// Its children, clipped and sorted by ascending end time.
+    /// The unvisited children as (end, start, index), clipped to this span and sorted by end.
     left: Vec<(u64, u64, usize)>,
 }
 
-/// The path under the trace's root, from start to end; empty for a trace without spans.
+/// Returns the critical path under the trace's root, in order of time. The path is empty for a trace without spans.
 pub fn of(trace: &Trace) -> Vec<Section> {
     let Some(root) = trace.root() else { return Vec::new() };
     let spans = &trace.spans;
@@ -35,7 +42,7 @@ pub fn of(trace: &Trace) -> Vec<Section> {
     let mut frame = |span: usize, start: u64, end: u64| {
         let mut left: Vec<(u64, u64, usize)> = Vec::new();
         for child in &children.of_span[span] {
-            // A parent cycle is walked only once.
+            // Visit each span only once, in case the parent ids form a cycle.
             if !is_seen[*child] && *child != root {
                 let clipped = (spans[*child].end.min(end), spans[*child].start.max(start), *child);
                 if clipped.1 < clipped.0 {

@@ -1,16 +1,25 @@
-//! Span halves: in Milo and Zipkin, client and server each report their side of a span under the same id. Readers see a
-//! single span.
+//! Joins span *halves*. In Milo and Zipkin, client and server each report their side of a call under the same span id,
+//! and users should see a single span.
+//!
+//! | | id | service | kind | times |
+//! |---|---|---|---|---|
+//! | half | 7 | web | client | 0 to 20 |
+//! | half | 7 | db | server | 2,001 to 2,019, by another clock |
+//! | joined | 7 | db | server | 0 to 20 |
 use super::{Attribute, Span, SpanId, SpanKind, Status, Trace, value_of};
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
-/// Most rows that become one span: each join goes through all that was joined before.
+/// The most rows that are joined into one span. Each join copies everything joined so far, so the cost is quadratic.
 const PIECES_MAX: usize = 16;
 
-/// Joins halves for which `is_half` holds: spans with the same id, one client and one server, or without a kind. The
-/// joined span takes the client's times if present, the server's service (it did the work), and everything that either
-/// reported. A span without a kind or a duration, as Milo's roots are, lasts as long as its children.
+/// Joins the spans for which `is_half` holds and that have the same id and parent. The spans must be one client and one
+/// server, or have neither kind.
+///
+/// The joined span takes the client's times if there are any, the service of the server, which did the work, and
+/// everything that either half reported. A span without a kind or a duration, such as a root from Milo, is stretched to
+/// cover its children.
 pub fn join(trace: &mut Trace, is_half: impl Fn(&Span) -> bool) {
     let mut places: HashMap<SpanId, (usize, usize)> = HashMap::new();
     let mut whole: Vec<Span> = Vec::with_capacity(trace.spans.len());
@@ -35,7 +44,7 @@ pub fn join(trace: &mut Trace, is_half: impl Fn(&Span) -> bool) {
     trace.spans = whole;
 }
 
-/// Such a span has only the time at which it was received.
+/// Gives each untimed span the time range of its children. An untimed span has only the time at which it was received.
 fn cover_children(spans: &mut [Span], places: &HashMap<SpanId, (usize, usize)>) {
     let mut covered: HashMap<usize, Range<u64>> = HashMap::new();
     for child in spans.iter().filter(|span| !is_untimed(span)) {
@@ -58,7 +67,8 @@ fn is_untimed(span: &Span) -> bool {
     is_open(span) && span.duration() == 0
 }
 
-/// The times of the piece that knows best. Those of two hosts are never mixed, because their clocks differ.
+/// Returns the times of the more reliable piece: one with a duration first, then the client, then the server. The times
+/// of client and server are never mixed, because the hosts' clocks differ.
 ///
 /// Searches rank traces without loading them, so `joined_summaries` in `find/sql.rs` has this rule in SQL.
 fn times(one: &Span, other: &Span) -> Range<u64> {
@@ -105,7 +115,7 @@ fn add(whole: &mut Span, half: Span) {
     let known: HashSet<_> = joined.attributes.iter().map(pair).collect();
     joined.attributes.extend(client.attributes.into_iter().filter(|attribute| !known.contains(&pair(attribute))));
     joined.events.extend(client.events);
-    // Both are already sorted; on a tie, the server's events come first.
+    // The sort is stable, so on a tie the server's events come first.
     joined.events.sort_by_key(|event| event.time);
     joined.links.extend(client.links);
     joined.warnings.extend(client.warnings);
@@ -115,7 +125,7 @@ fn add(whole: &mut Span, half: Span) {
 /// The attribute that names the caller on a joined span.
 pub const CLIENT: &str = "client.service";
 
-/// An unset time must not count as the earliest.
+/// Maps the unset time 0 to the maximum, so that an unset time never counts as the earliest.
 fn or_max(time: u64) -> u64 {
     if time == 0 { u64::MAX } else { time }
 }

@@ -45,7 +45,7 @@ impl TraceId {
         matches!(bytes.len(), 8 | 16).then(|| TraceId(number(&bytes)))
     }
 
-    /// As Jaeger and Zipkin print it: 16 digits if the high half is zero, otherwise 32.
+    /// Formats the id as Jaeger and Zipkin do: 16 digits if the high half is zero, and otherwise 32.
     pub fn short(self) -> String {
         match u64::try_from(self.0) {
             Ok(low) => format!("{low:016x}"),
@@ -66,7 +66,7 @@ impl SpanId {
         }
     }
 
-    /// True if the id is unset.
+    /// Returns true if the id is zero, which means unset.
     pub fn is_none(self) -> bool {
         self.0 == 0
     }

@@ -1,7 +1,7 @@
-//! Traces: spans as values, between the rows of `spans` and the interfaces that show them.
+//! Traces and spans as Rust values, between the rows of `spans` and the interfaces that show traces.
 //!
-//! Everything here is pure: a trace is assembled from spans, adjusted on request ([`adjust`]), and viewed as a tree
-//! ([`tree`]) or by its critical path ([`critical_path`]). Only `find` queries rows.
+//! A trace is assembled from spans, adjusted on request ([`adjust`]), and viewed as a tree ([`tree`]) or by its
+//! critical path ([`critical_path`]). Only `find` queries rows. Everything else here is pure computation.
 pub mod adjust;
 pub mod critical_path;
 pub mod find;

@@ -1,4 +1,4 @@
-//! The span model shared by all interfaces: the OpenTelemetry data model plus warnings for the reader.
+//! The span model that all interfaces share: the OpenTelemetry data model, plus warnings for the user.
 use super::ids::{SpanId, TraceId, to_base64};
 pub use metlog_model::wire::span::{SpanKind, Status};
 use std::sync::Arc;
@@ -9,15 +9,15 @@ pub enum Value {
     /// A key without a value.
     #[default]
     Empty,
-    /// A string.
+    /// A UTF-8 string, OTLP's `stringValue`.
     Text(String),
-    /// A boolean.
+    /// A boolean, OTLP's `boolValue`.
     Bool(bool),
-    /// An integer.
+    /// A signed integer, OTLP's `intValue`.
     Int(i64),
-    /// A floating-point number.
+    /// A floating-point number, which may be infinite or NaN.
     Double(f64),
-    /// Bytes.
+    /// Binary data, which is shown as base64.
     Bytes(Vec<u8>),
     /// An ordered list of values of any type.
     List(Vec<Value>),
@@ -25,35 +25,35 @@ pub enum Value {
     Map(Vec<Attribute>),
 }
 
-/// A key and its value.
+/// A named value on a span, event, link, resource or scope.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Attribute {
-    /// The key.
+    /// The attribute's name, such as `http.route`. Names need not be unique.
     pub key: String,
-    /// The value.
+    /// The value, with the type that the sender gave.
     pub value: Value,
 }
 
 impl Attribute {
-    /// A key and its value.
+    /// Creates an attribute with a value of any type.
     pub fn new(key: impl Into<String>, value: Value) -> Attribute {
         Attribute { key: key.into(), value }
     }
 
-    /// A key with a string value.
+    /// Creates an attribute with a string value.
     pub fn text(key: impl Into<String>, text: impl Into<String>) -> Attribute {
         Attribute::new(key, Value::Text(text.into()))
     }
 }
 
-/// The value of the first attribute with this key.
+/// Returns the value of the first attribute with this key.
 pub fn value_of<'a>(attributes: &'a [Attribute], key: &str) -> Option<&'a Value> {
     attributes.iter().find(|attribute| attribute.key == key).map(|attribute| &attribute.value)
 }
 
 impl Value {
-    /// The form used by search and the map columns: strings verbatim, numbers in decimal, bytes in base64, lists and
-    /// maps as JSON.
+    /// Returns the text form that search and the map columns use: strings verbatim, numbers in decimal, bytes in
+    /// base64, and lists and maps as JSON.
     pub fn to_text(&self) -> String {
         match self {
             Value::Empty => String::new(),
@@ -70,7 +70,7 @@ impl Value {
         }
     }
 
-    /// The value, if it is a string.
+    /// Returns the string, or `None` for any other type.
     pub fn as_text(&self) -> Option<&str> {
         match self {
             Value::Text(text) => Some(text),
@@ -78,7 +78,7 @@ impl Value {
         }
     }
 
-    /// The value, if it is an integer.
+    /// Returns the integer, or `None` for any other type.
     pub fn as_int(&self) -> Option<i64> {
         match self {
             Value::Int(value) => Some(*value),
@@ -135,11 +135,11 @@ fn write_string(out: &mut String, text: &str) {
 /// Something that happened at a point in time during a span.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Event {
-    /// When, in nanoseconds since 1970.
+    /// When the event happened, in nanoseconds since 1970.
     pub time: u64,
-    /// Its name.
+    /// What happened, such as `exception`.
     pub name: String,
-    /// Its attributes.
+    /// The details of the event.
     pub attributes: Vec<Attribute>,
     /// The number of attributes that the sender omitted.
     pub dropped_attributes: u32,
@@ -148,15 +148,15 @@ pub struct Event {
 /// A link to a related span.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Link {
-    /// Its trace.
+    /// The trace that contains the linked span.
     pub trace_id: TraceId,
-    /// Its id.
+    /// The id of the linked span.
     pub span_id: SpanId,
-    /// Its W3C trace state.
+    /// The W3C `tracestate` of the linked span.
     pub trace_state: String,
     /// W3C trace flags, plus OTLP's own.
     pub flags: u32,
-    /// Its attributes.
+    /// Attributes that describe the link.
     pub attributes: Vec<Attribute>,
     /// The number of attributes that the sender omitted.
     pub dropped_attributes: u32,
@@ -165,61 +165,61 @@ pub struct Link {
 /// The entity that sent a span.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Resource {
-    /// Its attributes, including the service name.
+    /// Attributes that describe the sender, including the service name.
     pub attributes: Vec<Attribute>,
     /// The number of attributes that the sender omitted.
     pub dropped_attributes: u32,
-    /// The schema that its attributes follow.
+    /// The URL of the schema that the resource's attributes follow.
     pub schema_url: String,
 }
 
-/// The instrumentation that created a span.
+/// The instrumentation library that created a span.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Scope {
-    /// Its name.
+    /// The name of the library.
     pub name: String,
-    /// Its version.
+    /// The version of the library.
     pub version: String,
-    /// Its attributes.
+    /// Attributes that describe the library.
     pub attributes: Vec<Attribute>,
     /// The number of attributes that the sender omitted.
     pub dropped_attributes: u32,
-    /// The schema that its spans' attributes follow.
+    /// The URL of the schema that the attributes of this scope's spans follow.
     pub schema_url: String,
 }
 
 /// A unit of work in one service.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Span {
-    /// The trace it belongs to.
+    /// The trace that the span belongs to.
     pub trace_id: TraceId,
-    /// Its id, which should be unique within the trace.
+    /// The span's id, which should be unique within the trace.
     pub span_id: SpanId,
-    /// The span that caused it; zero for a root.
+    /// The id of the span that caused this span, or zero for a root.
     pub parent_id: SpanId,
-    /// W3C trace state.
+    /// The W3C `tracestate`, which carries vendor-specific context.
     pub trace_state: String,
     /// W3C trace flags, plus OTLP's own.
     pub flags: u32,
-    /// Its service name.
+    /// The name of the service that did the work.
     pub service: String,
-    /// Its operation name.
+    /// The operation name, such as `GET /cart`.
     pub name: String,
-    /// Its role in an exchange.
+    /// The span's role in a call, such as client or server.
     pub kind: SpanKind,
-    /// When it began, in nanoseconds since 1970.
+    /// When the span began, in nanoseconds since 1970.
     pub start: u64,
-    /// When it ended, in the same unit; with unreliable clocks, possibly before it began.
+    /// When the span ended, in nanoseconds since 1970. With unreliable clocks, this may be before `start`.
     pub end: u64,
-    /// Its outcome.
+    /// Whether the operation succeeded or failed, if the sender said.
     pub status: Status,
-    /// The reason for the status.
+    /// The sender's explanation of the status, usually an error message.
     pub status_message: String,
-    /// Its attributes.
+    /// The span's own attributes, without the attributes of the resource and the scope.
     pub attributes: Vec<Attribute>,
     /// The number of attributes that the sender omitted.
     pub dropped_attributes: u32,
-    /// Its events, in the order sent.
+    /// The events during the span, in the order sent.
     pub events: Vec<Event>,
     /// The number of events that the sender omitted.
     pub dropped_events: u32,
@@ -227,20 +227,20 @@ pub struct Span {
     pub links: Vec<Link>,
     /// The number of links that the sender omitted.
     pub dropped_links: u32,
-    /// Who sent it.
+    /// The entity that sent the span.
     pub resource: Arc<Resource>,
-    /// The instrumentation that created it.
+    /// The instrumentation library that created the span.
     pub scope: Arc<Scope>,
-    /// The format it arrived in, as in the `source` column.
+    /// The format in which the span arrived, as in the `source` column.
     pub source: String,
     /// Format-specific data, as in the `extras` column.
     pub extras: Vec<(String, String)>,
-    /// Warnings for the reader about what was and was not adjusted.
+    /// Warnings for the user about what was and was not adjusted.
     pub warnings: Vec<String>,
 }
 
 impl Span {
-    /// Its duration in nanoseconds; zero if it ended before it began.
+    /// Returns the duration in nanoseconds, or zero if `end` is before `start`.
     pub fn duration(&self) -> u64 {
         self.end.saturating_sub(self.start)
     }
@@ -250,7 +250,7 @@ impl Span {
         self.extras.iter().find(|(known, _)| known == key).map(|(_, value)| value.as_str())
     }
 
-    /// True if it has no parent.
+    /// Returns true if the span has no parent id.
     pub fn is_root(&self) -> bool {
         self.parent_id.is_none()
     }
@@ -259,9 +259,9 @@ impl Span {
 /// The available spans of one trace.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Trace {
-    /// Its id.
+    /// The trace id that all the spans share.
     pub id: TraceId,
-    /// Its spans.
+    /// The spans that were found, which may not be all that were sent.
     pub spans: Vec<Span>,
 }
 
@@ -280,17 +280,18 @@ impl Trace {
         traces
     }
 
-    /// When its first span began; zero if it has none.
+    /// Returns when the first span began, or zero for a trace without spans.
     pub fn start(&self) -> u64 {
         self.spans.iter().map(|span| span.start).min().unwrap_or_default()
     }
 
-    /// When its last span ended; zero if it has none.
+    /// Returns when the last span ended, or zero for a trace without spans.
     pub fn end(&self) -> u64 {
         self.spans.iter().map(|span| span.end.max(span.start)).max().unwrap_or_default()
     }
 
-    /// The root: the earliest span without a parent or, failing that, the earliest whose parent is missing.
+    /// Returns the index of the root, which is the earliest span without a parent. If there is no such span, the root
+    /// is the earliest span whose parent is missing.
     pub fn root(&self) -> Option<usize> {
         let ids: std::collections::HashSet<SpanId> = self.spans.iter().map(|span| span.span_id).collect();
         let earliest = |is_candidate: &dyn Fn(&Span) -> bool| {

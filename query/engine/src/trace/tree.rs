@@ -1,4 +1,4 @@
-//! A trace as a tree: the span hierarchy in waterfall order, and each span's self time.
+//! Arranges a trace's spans as a tree in waterfall order, and computes each span's self time.
 use super::{Span, SpanId, Trace};
 use std::collections::HashMap;
 
@@ -15,16 +15,17 @@ pub struct Node {
     pub children: usize,
     /// The number of descendants, whose nodes directly follow this one.
     pub descendants: usize,
-    /// True if it has a parent that is missing.
+    /// True if the span has a parent id, but is shown at the top level because the parent is missing or part of a
+    /// cycle.
     pub is_orphan: bool,
-    /// Nanoseconds during which none of its children ran.
+    /// The nanoseconds of the span during which no child was running.
     pub self_nanos: u64,
 }
 
-/// A trace's spans in depth-first order, with siblings sorted by start time.
+/// Returns a trace's spans in depth-first order, with siblings sorted by start time.
 ///
-/// Every span appears exactly once, whatever its parent id: a cycle is broken at its earliest span. If spans share an
-/// id, the first becomes the parent of that id's children.
+/// Every span appears exactly once, whatever its parent id: a cycle is broken at the earliest span. If several spans
+/// share an id, the first becomes the parent of that id's children.
 pub fn of(trace: &Trace) -> Vec<Node> {
     let spans = &trace.spans;
     let children = Children::of(spans);
@@ -69,7 +70,7 @@ fn descend(root: usize, spans: &[Span], children: &Children, is_seen: &mut [bool
     }
 }
 
-/// A span's self time: the nanoseconds during which none of its children ran. Children are clipped to the span.
+/// Returns a span's self time: the nanoseconds during which no child was running. Children are clipped to the span.
 pub fn self_nanos<'a>(span: &Span, children: impl Iterator<Item = &'a Span>) -> u64 {
     let clipped = children.map(|child| (child.start.max(span.start), child.end.min(span.end)));
     let mut pieces: Vec<(u64, u64)> = clipped.filter(|(start, end)| start < end).collect();
@@ -83,7 +84,7 @@ pub fn self_nanos<'a>(span: &Span, children: impl Iterator<Item = &'a Span>) -> 
     span.duration().saturating_sub(covered)
 }
 
-/// Parent-child relationships.
+/// The parent-child relationships of a trace's spans, as indices into the spans.
 pub(super) struct Children {
     /// Spans with no parent in the trace, by start time.
     pub(super) roots: Vec<usize>,

@@ -1,11 +1,11 @@
-//! Old clients send IPv4 addresses as numbers.
+//! Rewrites IPv4 addresses that old clients send as numbers, such as 167772161 for `10.0.0.1`.
 use crate::trace::{Attribute, Trace, Value};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 const KEYS: [&str; 2] = ["ip", "peer.ipv4"];
 
-/// Writes them with dots, and says so in a warning.
+/// Rewrites numeric addresses of spans and resources in dotted notation, and adds a warning for each.
 pub(super) fn write_with_dots(trace: &mut Trace) {
     for span in &mut trace.spans {
         span.warnings.extend(span.attributes.iter_mut().filter_map(adjust));
@@ -15,7 +15,7 @@ pub(super) fn write_with_dots(trace: &mut Trace) {
     }
 }
 
-/// The warning, if the attribute was changed.
+/// Rewrites `attribute` if it is a numeric address, and returns the warning.
 fn adjust(attribute: &mut Attribute) -> Option<String> {
     let dotted = Value::Text(dotted(attribute)?);
     let sent = std::mem::replace(&mut attribute.value, dotted);

@@ -1,4 +1,4 @@
-//! Duplicate spans from sender retries: one copy is kept, with a warning.
+//! Removes the duplicate spans that senders' retries cause. One copy is kept, with a warning.
 use crate::trace::{Span, SpanId, Trace};
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -7,7 +7,7 @@ use std::hash::BuildHasher;
 pub(super) fn remove(trace: &mut Trace) {
     let mut ids: HashMap<SpanId, usize> = HashMap::with_capacity(trace.spans.len());
     trace.spans.iter().for_each(|span| *ids.entry(span.span_id).or_default() += 1);
-    // Looked up by content: a sender may give one id to any number of different spans.
+    // Spans are looked up by a hash of the content, because a sender may give one id to any number of different spans.
     let mut firsts: HashMap<u64, usize> = HashMap::new();
     let mut copies: HashMap<usize, usize> = HashMap::new();
     let mut is_kept = vec![true; trace.spans.len()];

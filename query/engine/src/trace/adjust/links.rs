@@ -1,7 +1,7 @@
-//! Links to the all-zero trace id lead nowhere.
+//! Removes span links to the all-zero trace id, which lead nowhere.
 use crate::trace::{Trace, TraceId};
 
-/// Removes them, with a warning for each.
+/// Removes the links with an all-zero trace id, and adds a warning to the span for each.
 pub(super) fn remove_empty(trace: &mut Trace) {
     for span in &mut trace.spans {
         let before = span.links.len();

@@ -1,6 +1,7 @@
-//! What Jaeger adjusts when a trace is read, each part to be switched off, each change told in a warning.
+//! The adjustments that Jaeger makes to a trace when reading it. Each adjustment can be switched off, and each change
+//! adds a warning to the span.
 //!
-//! Deliberate absences: events keep their order (Jaeger sorts them by name), and so do attributes.
+//! Unlike in Jaeger, events are deliberately not sorted by name, and attributes keep their order too.
 mod addresses;
 mod duplicates;
 mod links;
@@ -21,19 +22,19 @@ pub struct Adjustments {
     pub shared_ids: bool,
     /// Removes identical duplicate spans.
     pub duplicates: bool,
-    /// Shifts the times of a host whose clock differs from its caller's, by at most this much. Zero only reports the
-    /// shift; `None` disables that too.
+    /// Shifts the times of a host whose clock differs from the caller's, by at most this much. Zero only reports the
+    /// shift in a warning, and `None` disables the warning too.
     pub clock_skew: Option<Duration>,
     /// Rewrites numeric addresses in dotted notation.
     pub addresses: bool,
-    /// Moves SDK attributes from spans to their resource.
+    /// Moves attributes that describe the SDK from a span to the span's resource.
     pub resources: bool,
-    /// Removes links that lead nowhere.
+    /// Removes links to the all-zero trace id.
     pub links: bool,
 }
 
 impl Adjustments {
-    /// No adjustments.
+    /// Makes no adjustments, so that spans appear as they were stored.
     pub const NONE: Adjustments = Adjustments {
         shared_ids: false,
         duplicates: false,
@@ -43,7 +44,7 @@ impl Adjustments {
         links: false,
     };
 
-    /// Jaeger's own set; clock skew is reported but not corrected.
+    /// The adjustments that Jaeger makes by default. Clock skew is reported but not corrected.
     pub const JAEGER: Adjustments = Adjustments {
         shared_ids: true,
         duplicates: true,
@@ -53,11 +54,11 @@ impl Adjustments {
         links: true,
     };
 
-    /// Parses a list of names: `ids,duplicates,skew,addresses,resources,links`, `all` or `none`. `skew` shifts times by
-    /// up to an hour.
+    /// Parses a comma-separated list of `ids`, `duplicates`, `skew`, `addresses`, `resources`, `links`, `all` and
+    /// `none`. `skew` shifts times by up to an hour.
     ///
     /// # Errors
-    /// The unknown name.
+    /// Returns the first unknown name.
     pub fn parse(names: &str) -> Result<Adjustments, String> {
         let mut chosen = Adjustments::NONE;
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
@@ -76,9 +77,10 @@ impl Adjustments {
         Ok(chosen)
     }
 
-    /// Adjusts a trace.
+    /// Applies the enabled adjustments to `trace`.
     pub fn apply(&self, trace: &mut Trace) {
-        // First: copies of a shared server span would each get an id of their own, and no longer be copies.
+        // Remove duplicates first. Otherwise each copy of a shared server span would get a new id, and no longer be a
+        // copy.
         if self.duplicates {
             duplicates::remove(trace);
         }

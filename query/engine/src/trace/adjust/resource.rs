@@ -1,4 +1,5 @@
-//! Attributes that describe the SDK belong to the resource, but OpenTracing bridges put them on spans.
+//! Moves attributes that describe the SDK to the resource, where they belong. OpenTracing bridges put such attributes
+//! on spans.
 use crate::trace::{Attribute, Resource, Trace, value_of};
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ const KEYS: [&str; 5] = [
     "telemetry.distro.version",
 ];
 
-/// Moves them, except one that contradicts the resource. Either way the span gets a warning.
+/// Moves the SDK attributes of each span to the resource. An attribute that contradicts the resource stays on the span.
+/// In both cases the span gets a warning.
 pub(super) fn move_attributes(trace: &mut Trace) {
     for span in &mut trace.spans {
         if !span.attributes.iter().any(|attribute| KEYS.contains(&attribute.key.as_str())) {
@@ -34,7 +36,7 @@ pub(super) fn move_attributes(trace: &mut Trace) {
     }
 }
 
-/// Returns the attribute if it cannot be moved.
+/// Adds `attribute` to the resource. Returns the attribute if the resource has a different value for the key.
 fn moved(resource: &mut Arc<Resource>, attribute: Attribute) -> Option<Attribute> {
     match value_of(&resource.attributes, &attribute.key) {
         Some(value) if *value != attribute.value => return Some(attribute),

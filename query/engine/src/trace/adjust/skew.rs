@@ -1,10 +1,18 @@
-//! Clock skew between hosts. If a child is on a different host from its parent and its times do not fit, it is centred
-//! in the parent. A warning reports what was, or would have been, shifted.
+//! Corrects clock skew between hosts.
+//!
+//! If a child span is on a different host from the parent and does not lie within the parent, the child is centred in
+//! the parent. A warning reports the shift that was made, or that would have been made.
+//!
+//! ```text
+//! parent           10 ............ 20
+//! child     2 .. 6                        as reported
+//! child               13 .. 17            shifted by 11
+//! ```
 use crate::trace::{Span, SpanId, Trace, Value, value_of};
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// A host's clock offset in nanoseconds, estimated from one of its spans.
+/// A host's clock offset in nanoseconds, estimated from one of the host's spans.
 #[derive(Clone, Copy, Default)]
 struct Skew {
     delta: i128,
@@ -53,7 +61,7 @@ pub(super) fn adjust(trace: &mut Trace, delta_max: Duration) {
     }
 }
 
-/// Identifies the span's host; empty if unknown.
+/// Returns a text that identifies the span's host, or an empty text if the host is unknown.
 fn host(span: &Span) -> String {
     let attributes = &span.resource.attributes;
     let text = |key| {
@@ -65,7 +73,7 @@ fn host(span: &Span) -> String {
     ["host.id", "host.ip", "host.name"].into_iter().find_map(text).unwrap_or_default()
 }
 
-/// How far to shift a child so that it fits its parent.
+/// Returns the nanoseconds by which to shift `child` so that it fits in `parent`.
 fn delta(parent: &Span, child: &Span) -> i128 {
     let parent_start = i128::from(parent.start);
     let child_start = i128::from(child.start);
@@ -74,7 +82,7 @@ fn delta(parent: &Span, child: &Span) -> i128 {
     let parent_end = parent_start + parent_duration;
     let child_end = child_start + child_duration;
     if child_duration > parent_duration {
-        // It cannot fit inside the parent, but at least it should not start earlier.
+        // The child cannot fit inside the parent, but should at least not start before the parent.
         return (parent_start - child_start).max(0);
     }
     if child_start >= parent_start && child_end <= parent_end {
@@ -106,7 +114,7 @@ fn shift(span: &mut Span, delta: i128, delta_max: Duration) {
     span.warnings.push(format!("This span's timestamps were adjusted by {size}"));
 }
 
-/// Formats a duration as Go does, which readers of these warnings are used to: `1.5ms`, `-2m3s`.
+/// Formats a duration as Go does, such as `1.5ms` or `-2m3s`, because Jaeger's users know the warnings in that form.
 pub(crate) fn go_duration(nanos: i128) -> String {
     let sign = if nanos < 0 { "-" } else { "" };
     let size = nanos.unsigned_abs();

@@ -1,5 +1,7 @@
-//! The calls between services that were counted lately. Counting them needs whole traces, so no partial aggregate can
-//! be cached. But a page that reloads asks again for the same spans, and that is cheap to find out.
+//! Caches recent counts of the calls between services.
+//!
+//! Counting calls needs whole traces, so partial aggregates cannot be cached. But a page that reloads usually asks
+//! about the same spans again, and a cheap query can detect that.
 use super::services::Dependency;
 use crate::permissions::Permissions;
 use metlog_catalog::Lru;
@@ -9,7 +11,8 @@ const RESULTS_MAX: u64 = 32;
 /// A result with more pairs of services is not kept.
 const DEPENDENCIES_MAX: usize = 2_000;
 
-/// Identifies the spans of a time range, wherever exactly that range begins and ends.
+/// A fingerprint of the spans in a time range. Two ranges with different ends but the same spans have the same
+/// fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct SpanSet {
     pub(super) permissions: Permissions,
@@ -17,7 +20,7 @@ pub(super) struct SpanSet {
     /// The first and the last `timestamp`, in µs.
     pub(super) first: i64,
     pub(super) last: i64,
-    /// The XOR of their starts, which changes if some are erased while as many arrive late.
+    /// The XOR of the spans' start times, which changes even if some spans are erased while equally many arrive late.
     pub(super) mixed_starts: i64,
 }
 

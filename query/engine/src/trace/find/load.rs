@@ -1,4 +1,4 @@
-//! Loads whole traces: reads rows of `spans` in pages and converts them to spans.
+//! Loads whole traces, by reading rows of `spans` in pages and converting the rows to spans.
 use super::{Columns, SPANS_A_PAGE, SPANS_MAX, SpanScan, Traces, sql, text};
 use crate::error::{Error, ErrorKind};
 use crate::memory::results::ResultMemory;
@@ -11,45 +11,48 @@ use metlog_runtime::boxed;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Trace ids per query, to limit its length.
+/// The most trace ids in one query, which limits the length of the SQL.
 pub(super) const IDS_AT_ONCE: usize = 1_000;
 
-/// Minimum number of spans per read, however large they are.
+/// A read that exceeds a limit is split into smaller reads only if it has more spans than this.
 const PAGE_MIN: usize = 100;
 
-/// The source whose spans arrive in halves, which are joined for all readers.
+/// The source that reports a call as two half spans, one from the client and one from the server. The halves are always
+/// joined.
 pub(super) const IN_HALVES: &str = "milo";
 
-/// Makes one span of what Milo's client and server each reported of a call.
+/// Joins the halves that Milo's client and server each reported of a call into one span.
 pub(super) fn join_halves(trace: &mut Trace) {
     if trace.spans.iter().any(|span| span.source == IN_HALVES) {
         halves::join(trace, |span| span.source == IN_HALVES);
     }
 }
 
-/// The rows of some traces.
+/// The loaded rows of some traces, which can be converted to spans, traces or OTLP.
 #[derive(Debug, Default)]
 pub struct Found {
     rows: Vec<Spans>,
     order: Vec<TraceId>,
-    /// The order of spans that were found individually.
+    /// The position of each span in the result, keyed by trace id, span id and start. Empty if whole traces were
+    /// loaded.
     places: HashMap<(TraceId, SpanId, i64), usize>,
-    /// Why part of the store is missing, if any is.
+    /// Why the result is partial, or `None` if everything could be read.
     pub partial: Option<String>,
     /// The warning for a trace that is too long to return in full.
     pub cut: Option<String>,
-    /// For the rows, and for the spans and the response that are made of them.
+    /// The memory reserved for the rows, and for the spans and the response that are built from the rows.
     memory: ResultMemory,
 }
 
-/// What a response takes while it is built, beside its rows. Texts are copied into spans, into the response's own
-/// values, and into a buffer that doubles as it grows. Each span and each attribute, event or link adds its structures.
+/// Estimates of the memory that building a response takes, in addition to the rows. Texts are copied into spans, into
+/// the response's own values, and into a buffer that doubles as it grows. Each span, attribute, event and link also has
+/// a fixed overhead.
 const BYTES_PER_ROW_BYTE: usize = 4;
 const BYTES_PER_SPAN: usize = 1_024;
 const BYTES_PER_ITEM: usize = 256;
 
 impl Traces {
-    /// Loads traces, omitting those that do not exist.
+    /// Loads the traces with these ids. An id without a trace is ignored.
     ///
     /// # Errors
     /// If the query fails.
@@ -66,8 +69,8 @@ impl Traces {
         Ok(found)
     }
 
-    /// A limited number of spans matching a SQL condition, newest first, grouped into traces that hold only the
-    /// matches.
+    /// Loads a page of the spans that match a SQL condition, newest first. The resulting traces hold only the matching
+    /// spans.
     ///
     /// # Errors
     /// If the query fails.
@@ -76,7 +79,7 @@ impl Traces {
         self.spans_by(condition, "start_unix_nanos desc", limit, offset).await
     }
 
-    /// A limited number of spans that match a SQL condition, in the given SQL order.
+    /// Loads a page of the spans that match a SQL condition, in the given SQL order.
     pub(super) async fn spans_by(
         &self,
         condition: &str,
@@ -84,7 +87,8 @@ impl Traces {
         limit: usize,
         offset: usize,
     ) -> Result<Found, Error> {
-        // Select the spans using a few columns, then load only those: sorting whole rows costs more than reading them.
+        // Choose the spans by a few columns, and then load only the chosen spans. Sorting whole rows would cost more
+        // than reading twice.
         let page = format!("order by {order}, trace_id, span_id limit {limit} offset {offset}");
         let keys = format!(
             "select trace_id, span_id, start_unix_nanos, duration_nanos, status from spans where {condition} {page}"
@@ -131,7 +135,8 @@ impl Traces {
         Ok(found)
     }
 
-    /// Reads all spans at once if there are few; otherwise in start-time ranges of about a page each.
+    /// Adds the spans that match `condition` to `found`. A few spans are read at once, and many spans are read in
+    /// ranges of start times with about one page each.
     async fn read(&self, condition: &str, found: &mut Found) -> Result<(), Error> {
         let few = SpanScan { columns: None, conditions: vec![condition.to_owned()], limit: SPANS_A_PAGE + 1 };
         match self.scan(few).await {
@@ -168,8 +173,8 @@ impl Traces {
     }
 }
 
-/// Splits sorted start times into ranges of about `spans_max` spans, latest first; spans that start together stay
-/// together.
+/// Splits sorted start times into ranges of about `spans_max` spans, as (first, last, count), latest range first. Spans
+/// with the same start stay in one range.
 fn pieces(starts: &[i64], spans_max: usize) -> Vec<(i64, i64, usize)> {
     let mut pieces: Vec<(i64, i64, usize)> = Vec::new();
     for start in starts {
@@ -185,7 +190,8 @@ fn pieces(starts: &[i64], spans_max: usize) -> Vec<(i64, i64, usize)> {
     pieces
 }
 
-/// A span's attributes, events and links. Those of its resource and scope are mostly shared with other spans.
+/// Counts a span's attributes, events and links. Resource and scope attributes do not count, because spans mostly share
+/// them.
 fn count_items(span: read::Span<'_>) -> usize {
     let events: usize = span.events().map(|event| 1 + event.attributes.count()).sum();
     let links: usize = span.links().map(|link| 1 + link.attributes.count()).sum();
@@ -197,7 +203,8 @@ fn unreadable(error: &arrow::error::ArrowError) -> Error {
 }
 
 impl Found {
-    /// Reserves memory for all rows in one step, so that a result of one read holds none while it waits.
+    /// Adds the rows of one read. Memory for all rows is reserved in one step, so that a result with a single read
+    /// holds no memory while waiting for the budget.
     pub(super) async fn add(&mut self, rows: Batches) -> Result<(), Error> {
         self.partial = self.partial.take().or(rows.partial);
         let mut bytes = 0;
@@ -211,12 +218,12 @@ impl Found {
         self.memory.grow(bytes as u64).await
     }
 
-    /// The number of spans.
+    /// Returns the number of loaded spans, in all traces together.
     pub fn len(&self) -> usize {
         self.rows.iter().map(Spans::len).sum()
     }
 
-    /// The requested traces that were not found.
+    /// Returns the ids of the requested traces that were not found.
     pub fn missing(&self) -> Vec<TraceId> {
         let spans = self.rows.iter().flat_map(Spans::iter);
         let there: std::collections::HashSet<TraceId> =
@@ -224,12 +231,12 @@ impl Found {
         self.order.iter().filter(|id| !there.contains(id)).copied().collect()
     }
 
-    /// True if nothing was found.
+    /// Returns true if no span was found.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The spans as stored, in the order found.
+    /// Returns the spans as stored, without joining halves, in the order found.
     pub fn plain(&self) -> Vec<Span> {
         let mut shared = SharedParts::default();
         let mut spans: Vec<Span> = self.rows.iter().flat_map(Spans::iter).map(|span| shared.span(span)).collect();
@@ -242,7 +249,7 @@ impl Found {
         spans
     }
 
-    /// The traces in request order, with span halves joined.
+    /// Returns the traces in the order requested, with span halves joined.
     pub fn traces(&self) -> Vec<Trace> {
         let mut shared = SharedParts::default();
         let spans = self.rows.iter().flat_map(Spans::iter).map(|span| shared.span(span)).collect();
@@ -258,7 +265,7 @@ impl Found {
         self.rows.iter().flat_map(Spans::iter).any(|span| span.source() == IN_HALVES)
     }
 
-    /// The traces as OTLP: exactly as sent, unless adjusted.
+    /// Converts the traces to OTLP. Without adjustments or halves, the spans are exactly as they were sent.
     pub fn otlp(&self, adjustments: Adjustments) -> TracesData {
         if adjustments == Adjustments::NONE && !self.has_halves() {
             return metlog_model::span::otlp::traces(self.rows.iter().flat_map(Spans::iter));
@@ -270,7 +277,7 @@ impl Found {
 }
 
 impl Found {
-    /// The traces as OTLP, in single-trace chunks of at most `spans_max` spans.
+    /// Converts the traces to OTLP, in chunks that each hold at most `spans_max` spans of one trace.
     pub fn otlp_in_pieces(&self, adjustments: Adjustments, spans_max: usize) -> Vec<TracesData> {
         if adjustments == Adjustments::NONE && !self.has_halves() {
             let mut by_trace: HashMap<TraceId, Vec<read::Span<'_>>> = HashMap::new();
@@ -290,14 +297,14 @@ impl Found {
     }
 }
 
-/// A result's deduplicated resources and scopes.
+/// Recently seen resources and scopes, so that spans with equal ones share one allocation.
 #[derive(Default)]
 struct SharedParts {
     resources: Vec<Arc<Resource>>,
     scopes: Vec<Arc<Scope>>,
 }
 
-/// How many recent resources or scopes are searched.
+/// How many recent resources or scopes are searched for an equal one.
 const RECENT_MAX: usize = 16;
 
 fn shared<T: PartialEq>(known: &mut Vec<Arc<T>>, new: T) -> Arc<T> {

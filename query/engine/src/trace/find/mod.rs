@@ -1,8 +1,8 @@
-//! Traces from the `spans` table: lookup by id, search, and aggregates.
+//! Reads traces from the `spans` table: lookup by id, search, and aggregates.
 //!
-//! Everything runs in the pool's processes, with the caller's permissions. Results are bounded: spans are read in
-//! pages of [`SPANS_A_PAGE`], up to [`SPANS_MAX`] spans in total. What a caller makes of them is reserved in the
-//! server's memory budget for as long as it keeps the [`Found`].
+//! All queries run in the pool's processes, with the caller's permissions. Spans are read in pages of [`SPANS_A_PAGE`],
+//! up to [`SPANS_MAX`] spans in total. The memory for building a response from the spans is reserved in the server's
+//! budget for as long as the caller keeps the [`Found`].
 mod known_calls;
 mod load;
 mod outline;
@@ -38,47 +38,49 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 
-/// Spans per read.
+/// The approximate number of spans that one query reads while loading large traces.
 pub const SPANS_A_PAGE: usize = 20_000;
 
 /// Maximum number of spans in a result, across all its traces.
 pub const SPANS_MAX: usize = 200_000;
 
-/// Where rows come from: a [`crate::Pool`], or in tests an [`crate::Engine`].
+/// Runs the queries that read spans. This is a [`crate::Pool`], or in tests an [`crate::Engine`].
 pub trait SpanSource: Send + Sync {
     /// Runs a query with these permissions.
     fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>>;
 
-    /// Runs a scan with these permissions. Unlike SQL, it need not be planned.
+    /// Runs a scan with these permissions. Unlike SQL, a scan can bypass the query planner.
     #[doc(hidden)]
     fn scan(&self, scan: SpanScan, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
         self.rows(scan.sql(), permissions)
     }
 
-    /// The memory in which its rows become a response. By default, that has no limit.
+    /// Returns the reservation against which a result is charged while it becomes a response. By default there is no
+    /// limit.
     fn memory(&self) -> ResultMemory {
         ResultMemory::default()
     }
 
-    /// Where the calls between its services are remembered. By default, they are counted each time.
+    /// Returns the cache for counts of calls between services. By default there is no cache, and calls are counted each
+    /// time.
     fn known_calls(&self) -> Option<&KnownCalls> {
         None
     }
 }
 
-/// The spans that meet one condition, together with those that meet the next, in no order.
+/// A simple read of `spans`: the `union all` of the spans that meet each condition, unordered and up to a limit.
 #[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SpanScan {
-    /// `None` for all.
+    /// The columns to return, or `None` for all.
     pub(crate) columns: Option<Vec<String>>,
-    /// In SQL that this module writes: without subqueries, and without anything that can fail.
+    /// SQL conditions that this module has written. A condition has no subquery, and nothing that can fail.
     pub(crate) conditions: Vec<String>,
     pub(crate) limit: usize,
 }
 
 impl SpanScan {
-    /// The query with the same result.
+    /// Returns a SQL query with the same result as the scan.
     pub(crate) fn sql(&self) -> String {
         let columns = self.columns.as_ref().map_or_else(|| "*".to_owned(), |names| names.join(", "));
         let parts = self.conditions.iter().map(|condition| format!("select {columns} from spans where {condition}"));
@@ -89,9 +91,10 @@ impl SpanScan {
 /// Receives the reason why a read is partial.
 type Reporter = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// The traces that one user sees.
+/// Reads the traces that one user may see.
 ///
-/// Every read passes through `Traces::accept`. A partial one is an error, unless there is someone to report it to.
+/// Every read passes through `Traces::accept`. A partial read is an error, unless a reporter has been set with
+/// [`Traces::reporting`].
 #[derive(Clone)]
 pub struct Traces {
     rows: Arc<dyn SpanSource>,
@@ -100,7 +103,7 @@ pub struct Traces {
 }
 
 impl Traces {
-    /// The traces visible with these permissions. A partial read fails with [`ErrorKind::Storage`].
+    /// Reads the traces that `permissions` allow. A partial read fails with [`ErrorKind::Storage`].
     pub fn complete(rows: Arc<dyn SpanSource>, permissions: Permissions) -> Traces {
         Traces { rows, permissions, reporter: None }
     }
@@ -111,13 +114,13 @@ impl Traces {
         Traces { reporter: Some(Arc::new(tell_reader)), ..self }
     }
 
-    /// Accepts partial reads, which only some of the results mention.
+    /// Accepts partial reads silently. Only some kinds of results have a field that says that they are partial.
     #[deprecated(note = "use `Traces::complete`, and `Traces::reporting` to accept partial reads")]
     pub fn new(rows: Arc<dyn SpanSource>, permissions: Permissions) -> Traces {
         Traces::complete(rows, permissions).reporting(|_| ())
     }
 
-    /// Accepts partial reads within `read`; its result is partial if any of them is.
+    /// Runs `read` with partial reads allowed. The result is marked as partial if any read was partial.
     #[doc(hidden)]
     pub async fn allow_partial<T, F: Future<Output = Result<T, Error>>>(
         self,
@@ -132,7 +135,7 @@ impl Traces {
         Ok(MaybePartial::new(value, first.get().cloned()))
     }
 
-    /// Runs SQL over them.
+    /// Runs a SQL query with the user's permissions.
     ///
     /// # Errors
     /// If the query fails.
@@ -154,7 +157,7 @@ impl Traces {
     }
 }
 
-/// Access by name to the result columns that this module selects.
+/// Reads the columns of a query result by name.
 #[doc(hidden)]
 pub struct Columns<'b>(pub &'b RecordBatch);
 
@@ -170,26 +173,26 @@ impl Columns<'_> {
         Ok(self.column(name, &DataType::Utf8)?.as_string::<i32>().clone())
     }
 
-    /// Nulls become zero.
+    /// Returns a column as integers. Nulls become zero.
     pub fn numbers(&self, name: &str) -> Result<Vec<i64>, Error> {
         let column = self.column(name, &DataType::Int64)?;
         Ok(column.as_primitive::<Int64Type>().iter().map(Option::unwrap_or_default).collect())
     }
 
-    /// In µs since 1970.
+    /// Returns a timestamp column, in µs since 1970.
     fn times(&self, name: &str) -> Result<Vec<Option<i64>>, Error> {
         let column = self.column(name, &DataType::Timestamp(TimeUnit::Microsecond, None))?;
         Ok(column.as_primitive::<TimestampMicrosecondType>().iter().collect())
     }
 
-    /// Nulls become `None`.
+    /// Returns a column as doubles. Nulls become `None`.
     pub fn doubles(&self, name: &str) -> Result<Vec<Option<f64>>, Error> {
         let column = self.column(name, &DataType::Float64)?;
         Ok(column.as_primitive::<Float64Type>().iter().collect())
     }
 }
 
-/// A row's string; empty for null.
+/// Returns the text in a row, or an empty text for a null.
 #[doc(hidden)]
 pub fn text(column: &StringArray, row: usize) -> &str {
     if column.is_valid(row) { column.value(row) } else { "" }

@@ -1,5 +1,5 @@
-//! Trace outlines: only the span fields that a waterfall draws, so that a trace with a hundred thousand spans is laid
-//! out immediately. Spans are loaded in full when viewed.
+//! Loads trace outlines, which have only the span fields that a waterfall chart draws. This lets a trace with a hundred
+//! thousand spans be laid out immediately. A span is loaded in full when the user views it.
 use super::load::join_halves;
 use super::{Columns, Found, Traces, sql, text};
 use crate::error::Error;
@@ -16,21 +16,21 @@ pub const OUTLINE_MAX: usize = 300_000;
 /// Attributes that identify a host.
 const HOSTS: [&str; 3] = ["host.id", "host.ip", "host.name"];
 
-/// A trace outline.
+/// A trace with only the span fields that a waterfall chart needs.
 #[derive(Debug, Default)]
 pub struct Outline {
-    /// Its spans without attributes, events or links, sorted by start time.
+    /// The spans, without attributes, events or links, sorted by start time.
     pub trace: Trace,
-    /// Their original ids, before any adjustments.
+    /// The stored id of each span in `trace`. Adjustments may change the ids in `trace`, but not these.
     pub ids: Vec<SpanId>,
-    /// The total number of spans.
+    /// The number of spans in the whole trace, which may exceed [`OUTLINE_MAX`].
     pub total: u64,
-    /// Why part of the store is missing, if any is.
+    /// Why the outline is partial, or `None` if everything could be read.
     pub partial: Option<String>,
 }
 
 impl Traces {
-    /// A trace's outline; `None` if there is no such trace.
+    /// Loads a trace's outline. Returns `None` if there is no such trace.
     ///
     /// # Errors
     /// If the query fails.
@@ -45,7 +45,7 @@ impl Traces {
         );
         let rows = self.sql(query).await?;
         let mut outline = Outline { partial: rows.partial.clone(), ..Outline::default() };
-        // Its caller draws it at once, so a budget that has this much now is enough.
+        // The caller draws the outline at once, so the reservation need not outlive this function.
         let mut memory = self.rows.memory();
         let row_bytes: usize = rows.batches.iter().map(batch_bytes).sum();
         memory.grow((2 * row_bytes + rows.rows() * size_of::<Span>()) as u64).await?;
@@ -66,13 +66,13 @@ impl Traces {
 }
 
 impl Outline {
-    /// Adjusts the trace. Spans count as duplicates if they are equal in all that an outline has.
+    /// Adjusts the trace. Two spans count as duplicates if all the fields that an outline has are equal.
     pub fn adjust(&mut self, adjustments: Adjustments) {
         self.shorten(|trace| Adjustments { duplicates: adjustments.duplicates, ..Adjustments::NONE }.apply(trace));
         Adjustments { duplicates: false, ..adjustments }.apply(&mut self.trace);
     }
 
-    /// Makes a change that removes spans, and keeps `total` and `ids` in step.
+    /// Applies a change that removes spans, and updates `total` and `ids` to match.
     fn shorten(&mut self, change: impl FnOnce(&mut Trace)) {
         let before = self.trace.spans.len();
         change(&mut self.trace);

@@ -1,7 +1,8 @@
-//! What a search matches in each bucket of its time range: how many, how many of them failed, and how long they took.
+//! Charts a search over time: for each bucket, the number of matches, the number of failures, and the 95th percentile
+//! of the durations.
 //!
-//! Durations are counted in the bins of `duration_bucket`, so stored tallies answer most searches without reading
-//! spans, and the counts of several passes add up.
+//! Durations are counted in the histogram bins of `duration_bucket`. So stored tallies answer most searches without
+//! reading spans, and the counts of several passes can be added up.
 use super::search::DURATION;
 use super::{Columns, Search, Traces, span_weight, sql, tags, text};
 use crate::error::Error;
@@ -10,35 +11,38 @@ use crate::trace::TraceId;
 use metlog_runtime::boxed;
 use std::collections::BTreeMap;
 
-/// Sums are rounded, and a rank that falls between two bins must not depend on how.
+/// Slightly below 0.95, so that rounding errors in the sums cannot decide a rank that falls exactly between two bins.
 const P95: f64 = 0.95 - 1e-10;
 
 /// The matches in one bucket of time.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Bucket {
-    /// How many are stored.
+    /// The number of stored matches, not weighted by sampling.
     pub count: u64,
-    /// How many of those have an error.
+    /// How many of the matches have an error.
     pub errors: u64,
-    /// The 95th percentile of their durations in nanoseconds, within a tenth. Spans are weighted by sampling.
+    /// The 95th percentile of the durations in nanoseconds, accurate to about 10 %. Spans are weighted by sampling.
     pub p95: Option<f64>,
 }
 
-/// The matching spans of a search; or its traces, if it [limits their duration](Search::has_trace_duration).
+/// A search's matches over time. The matches are spans, or whole traces if the search [limits trace
+/// duration](Search::has_trace_duration).
 #[derive(Debug, Clone)]
 pub struct OverTime {
-    /// The buckets that have a match, by their start in µs since 1970. A trace counts at its first matching span.
+    /// The buckets that have a match, keyed by start time in µs since 1970. A trace counts at the time of its first
+    /// matching span.
     pub buckets: BTreeMap<i64, Bucket>,
-    /// If traces were counted, the page that [`Traces::search`] would have to read them again for.
+    /// If traces were counted, the page of results that [`Traces::search`] would return. This saves reading the traces
+    /// a second time.
     pub page: Vec<TraceId>,
 }
 
-/// The matches of one bucket that took about the same time.
+/// The matches of one time bucket that have about the same duration.
 struct Bin {
     count: u64,
     errors: u64,
     weight: f64,
-    /// In nanoseconds; `None` for spans without an end.
+    /// The mean duration in nanoseconds, or `None` for spans without an end.
     mean: Option<f64>,
 }
 
@@ -61,8 +65,8 @@ impl Bucket {
 }
 
 impl Traces {
-    /// Counts all matches of a search. `bucket` is the SQL for the start of the bucket that `timestamp` is in; it is
-    /// written by the calling code, and never user input.
+    /// Counts all matches of a search by time bucket. `bucket` is a SQL expression for the start of the bucket that
+    /// contains `timestamp`, and must never come from user input.
     ///
     /// # Errors
     /// If the query fails.
@@ -80,7 +84,7 @@ impl Traces {
     }
 }
 
-/// A row for each [`Bin`] of the matching spans.
+/// Returns SQL that yields one row for each [`Bin`] of the matching spans.
 fn spans_sql(search: &Search, bucket: &str) -> String {
     format!(
         "select {bucket} as at, duration_bucket(duration_nanos) as bin, count(*) as n, \
@@ -92,7 +96,8 @@ fn spans_sql(search: &Search, bucket: &str) -> String {
     )
 }
 
-/// A row for each [`Bin`] of a pass's matching traces, and one without a time for each of its first traces.
+/// Returns the SQL for one pass. The query yields a row for each [`Bin`] of the matching traces, and a row with a null
+/// time for each top-ranked trace up to the end of the requested page.
 fn traces_sql(search: &Search, bucket: &str, summaries: &str, of_pass: &str) -> String {
     let traces = format!(
         "select trace_id, {} as rank, min(first_match) as timestamp, {DURATION} as nanos, \
@@ -134,7 +139,7 @@ fn buckets(found: &Batches) -> Result<BTreeMap<i64, Bucket>, Error> {
     Ok(bins.into_iter().map(|(start, bins)| (start, Bucket::from_bins(&bins))).collect())
 }
 
-/// The traces in a result of [`traces_sql`], each with its rank.
+/// Extracts the ranked traces from a result of [`traces_sql`].
 fn ranked(found: &Batches) -> Result<Vec<(i64, TraceId)>, Error> {
     let mut ranked = Vec::new();
     for batch in &found.batches {

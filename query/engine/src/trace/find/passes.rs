@@ -1,14 +1,18 @@
-//! Queries that keep something of every trace in memory run in passes, each over the traces whose ids end alike.
+//! Splits a query that keeps state for every trace into passes, so that each pass fits in memory.
+//!
+//! Each pass covers the traces whose ids end in certain digits. With four passes, the first has the condition
+//! `right(trace_id, 1) in ('0', '4', '8', 'c')`.
 use super::Traces;
 use crate::error::{Error, ErrorKind};
 use crate::output::Batches;
 
-/// Most passes: one for each pair of last digits.
+/// The most passes: one for each value of the last two hexadecimal digits.
 const PASSES_MAX: usize = 256;
 
 impl Traces {
-    /// The rows of all passes. `query` gets the condition on `trace_id` of a pass. It starts with `passes`, and takes more
-    /// whenever one runs out of memory.
+    /// Runs a query in at least `passes` passes, and returns the rows of all passes. `query` builds the SQL from a
+    /// pass's condition on `trace_id`. Whenever a pass exceeds a limit such as memory, the work starts again with twice
+    /// as many passes.
     pub(super) async fn in_passes(&self, passes: usize, query: impl Fn(&str) -> String) -> Result<Batches, Error> {
         let mut passes = passes.next_power_of_two().min(PASSES_MAX);
         loop {

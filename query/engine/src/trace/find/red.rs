@@ -1,4 +1,4 @@
-//! Rate, errors and durations of services and operations over time, computed directly from spans.
+//! Computes *RED* metrics (rate, errors and durations) of services and operations over time, directly from spans.
 use super::{Columns, Traces, sql, text};
 use crate::error::{Error, ErrorKind};
 use metlog_runtime::boxed;
@@ -7,62 +7,64 @@ use std::collections::BTreeMap;
 /// Maximum number of points per series.
 const POINTS_MAX: u64 = 20_000;
 
-/// In SQL, how many spans a row counts as: one, or if `is_scaled`, as many as it stands for after sampling.
+/// Returns a SQL expression for how many spans a row counts as. This is 1, or if `is_scaled`, the inverse of the
+/// sampling probability.
 pub const fn span_weight(is_scaled: bool) -> &'static str {
     if is_scaled { "coalesce(1.0 / nullif(sampling_probability, 0.0), 1.0)" } else { "1.0" }
 }
 
-/// What to measure.
+/// Selects the spans, time range and grouping for RED metrics.
 #[derive(Debug, Clone)]
 pub struct RedQuery {
-    /// Services; empty means all.
+    /// The services to include. Empty means all services.
     pub services: Vec<String>,
-    /// Span kinds, as in the `kind` column; empty means all.
+    /// The span kinds to include, as in the `kind` column. Empty means all kinds.
     pub kinds: Vec<String>,
     /// True for one series per operation, false for one per service.
     pub by_operation: bool,
     /// True to scale calls and errors by the sampling probability of the spans that report one.
     pub is_scaled: bool,
-    /// Start time, in nanoseconds since 1970.
+    /// The inclusive start of the range, in nanoseconds since 1970.
     pub from: u64,
-    /// End time, exclusive.
+    /// The exclusive end of the range, in nanoseconds since 1970.
     pub until: u64,
     /// The interval between points, in nanoseconds.
     pub step: u64,
-    /// The duration quantile to compute, if any, from 0 to 1. It is always weighted by sampling.
+    /// The duration quantile to compute, if any, from 0 to 1. The quantile is always weighted by sampling.
     pub quantile: Option<f64>,
 }
 
-/// One interval of a series.
+/// The metrics for one interval of a series.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Point {
-    /// Its end, in nanoseconds since 1970.
+    /// The end of the interval, in nanoseconds since 1970.
     pub at: u64,
-    /// Spans in it.
+    /// The number of spans that start in the interval, scaled for sampling if the query asks for that.
     pub calls: f64,
-    /// How many of them are errors.
+    /// How many of the `calls` have the status `error`.
     pub errors: f64,
-    /// The quantile of their durations in nanoseconds, if there are any.
+    /// The requested quantile of the spans' durations, in nanoseconds. `None` if no quantile was requested, or no span
+    /// has a duration.
     pub quantile: Option<f64>,
 }
 
-/// A time series for a service or one of its operations.
+/// The time series of one service, or of one operation of a service.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Series {
-    /// The service.
+    /// The name of the service whose spans are counted.
     pub service: String,
     /// The operation, if grouped by operation.
     pub operation: Option<String>,
-    /// One point per interval, including empty ones.
+    /// One point per interval, including intervals without spans.
     pub points: Vec<Point>,
 }
 
-/// Rate, errors and durations.
+/// The result of a [`RedQuery`].
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Red {
-    /// By service and operation.
+    /// The series, sorted by service and operation.
     pub series: Vec<Series>,
-    /// Why the result is partial, if it is.
+    /// Why the result is partial, or `None` if everything could be read.
     pub partial: Option<String>,
 }
 
@@ -85,8 +87,9 @@ impl RedQuery {
         let step = self.step.max(1);
         let operation = if self.by_operation { "name" } else { "''" };
         let weight = span_weight(self.is_scaled);
-        // Spans are counted in bins that are 0.5 % wide, and the quantile is the shortest duration in the bin of its rank.
-        // So it is one that occurred, whereas a t-digest would interpolate between fast and slow requests.
+        // Spans are counted in bins that are 0.5 % wide, and the quantile is the shortest duration in the bin that
+        // holds the rank. So the quantile is a duration that really occurred, whereas a t-digest would interpolate
+        // between fast and slow requests.
         let (bin, quantile) = match self.quantile {
             Some(rank) => (
                 "floor(200 * ln(cast(greatest(nanos, 1) as double)))",
@@ -113,7 +116,7 @@ impl RedQuery {
 }
 
 impl Traces {
-    /// Rate, errors and durations.
+    /// Computes the rate, errors and durations that `query` asks for.
     ///
     /// # Errors
     /// [`ErrorKind::Request`] if there would be too many points, and any query error.

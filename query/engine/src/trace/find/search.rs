@@ -1,4 +1,10 @@
-//! Trace search: exact over the whole range, sorted across all matches, and paginated.
+//! Searches for traces. A search is exact over the whole time range, sorted across all matches, and paginated.
+//!
+//! Each matching trace gets a *rank*, and the smallest ranks come first. The cheapest sufficient method is used:
+//!
+//! 1. If a search by tags matches few spans, all matches are fetched and ranked here.
+//! 2. If the newest matching spans already decide the page, only these spans are fetched.
+//! 3. Otherwise a SQL query ranks all traces, in several passes if memory is short.
 use super::load::IN_HALVES;
 use super::{Columns, Found, SpanScan, Traces, sql, tags, text};
 use crate::error::Error;
@@ -13,36 +19,38 @@ use std::collections::{HashMap, HashSet};
 const MARGIN_NANOS: u64 = 24 * HOUR_NANOS;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 
-/// A search for the newest traces goes back this far at a time, and then through all the rest, until its page is full.
+/// A search for the newest traces goes back in windows of these lengths, and then through the rest of the range, until
+/// the page is full.
 const WINDOW_NANOS: [u64; 3] = [HOUR_NANOS / 12, 2 * HOUR_NANOS, 24 * HOUR_NANOS];
 
-/// Up to this many spans with the wanted tags are ranked here, which saves planning a query.
+/// Up to this many spans with the wanted tags are ranked in this process, which saves planning a query.
 const FEW_SPANS_MAX: usize = 2_000;
-/// More tags need the checks of a query.
+/// A search with more tags runs as a SQL query, so that the usual checks on a query's complexity apply.
 const FEW_TAGS_MAX: usize = 8;
 
-/// A search for the newest traces first reads this many of the newest spans for each, up to a limit.
+/// A search for the newest traces first reads this many of the newest spans per wanted trace, unless the total would
+/// exceed `NEWEST_SPANS_MAX`.
 const SPANS_A_TRACE: usize = 40;
 const NEWEST_SPANS_MAX: usize = 20_000;
 
-/// The duration of a trace, from its summaries.
+/// A SQL aggregate that computes a trace's duration from the trace's summary rows.
 pub(super) const DURATION: &str = "coalesce(max(end_unix_nanos) - min(start_unix_nanos), 0)";
 
-/// The sort order: which trace comes first.
+/// The order in which a search returns traces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Order {
-    /// The trace with the latest matching span.
+    /// The trace with the latest matching span comes first.
     #[default]
     Newest,
-    /// The one with the earliest.
+    /// The trace with the earliest matching span comes first.
     Oldest,
-    /// The one that took longest.
+    /// The trace with the longest duration comes first.
     Longest,
-    /// The one that was quickest.
+    /// The trace with the shortest duration comes first.
     Shortest,
-    /// The one with the most spans.
+    /// The trace with the most spans comes first.
     MostSpans,
-    /// The one with the most errors.
+    /// The trace with the most failed spans comes first.
     MostErrors,
 }
 
@@ -51,7 +59,7 @@ impl Order {
     pub const ALL: [Order; 6] =
         [Order::Newest, Order::Oldest, Order::Longest, Order::Shortest, Order::MostSpans, Order::MostErrors];
 
-    /// Its name in URLs.
+    /// Returns the order's name, as used in URLs.
     pub const fn name(self) -> &'static str {
         match self {
             Order::Newest => "newest",
@@ -63,13 +71,13 @@ impl Order {
         }
     }
 
-    /// Looks up an order by name; `None` if unknown.
+    /// Returns the order with this name, or `None` if the name is unknown.
     pub fn from_name(name: &str) -> Option<Order> {
         Order::ALL.into_iter().find(|order| order.name() == name)
     }
 
-    /// An aggregate by which the first trace is the smallest: over its summaries if the order is of whole traces,
-    /// otherwise over its matching spans.
+    /// Returns a SQL aggregate that is smallest for the trace that comes first. The aggregate is over the trace's
+    /// summaries if the order depends on whole traces, and otherwise over the matching spans.
     const fn rank(self) -> &'static str {
         match self {
             Order::Newest => "-max(start_unix_nanos)",
@@ -81,38 +89,39 @@ impl Order {
         }
     }
 
-    /// True if an order or filter applies to whole traces.
+    /// Returns true if the order depends on whole traces, and not just on the matching spans.
     const fn is_of_traces(self) -> bool {
         !matches!(self, Order::Newest | Order::Oldest)
     }
 }
 
-/// Search criteria, all of which a single span must match.
+/// The criteria and paging of a search. A trace is found if a single span matches all the criteria on spans.
 #[derive(Debug, Clone, Default)]
 pub struct Search {
-    /// Its service; `None` matches any.
+    /// The span's service. `None` matches any service.
     pub service: Option<String>,
-    /// Its operation.
+    /// The span's operation name. `None` matches any operation.
     pub operation: Option<String>,
-    /// Tags on the span or its scope, resource, events or links, compared as text.
+    /// Keys and values that must each be on the span or on its scope, resource, events or links. Values are compared as
+    /// text.
     pub tags: Vec<(String, String)>,
-    /// An additional filter.
+    /// A further condition on the span, in the filter language.
     pub filter: Option<Filter>,
     /// Extra SQL conditions written by the calling code; never user input.
     pub more: Vec<String>,
-    /// Its earliest start, in nanoseconds since 1970.
+    /// The earliest start of the span, in nanoseconds since 1970.
     pub from: u64,
-    /// Its latest start, inclusive.
+    /// The latest start of the span, inclusive, in nanoseconds since 1970.
     pub until: u64,
     /// Minimum span duration, in nanoseconds.
     pub duration_min: Option<u64>,
-    /// Maximum span duration.
+    /// Maximum span duration, in nanoseconds.
     pub duration_max: Option<u64>,
     /// Minimum trace duration, in nanoseconds.
     pub trace_min: Option<u64>,
-    /// Maximum trace duration.
+    /// Maximum trace duration, in nanoseconds.
     pub trace_max: Option<u64>,
-    /// The sort order.
+    /// The order of the results, which also decides which traces are on the page.
     pub order: Order,
     /// How many traces to return.
     pub limit: usize,
@@ -121,12 +130,12 @@ pub struct Search {
 }
 
 impl Search {
-    /// The SQL condition that a span must match.
+    /// Returns the SQL condition that a span must match.
     pub fn condition(&self) -> String {
         sql::all(&[vec![sql::within(self.from, self.until)], self.criteria()].concat())
     }
 
-    /// The SQL condition that a span must match apart from the time range, for callers that have a range of their own.
+    /// Like [`Search::condition`], but without the time range, for callers that have a range of their own.
     pub fn condition_at_any_time(&self) -> String {
         sql::all(&self.criteria())
     }
@@ -143,7 +152,8 @@ impl Search {
         conditions
     }
 
-    /// `from … group by … having …` over the summaries of the traces that have a matching span and the wanted duration.
+    /// Returns the SQL clauses `from … group by … having …` over the summaries of the traces that have a matching span
+    /// and the wanted duration.
     pub(super) fn whole_traces(&self, summaries: &str, of_pass: &str) -> String {
         let least = self.trace_min.map(|nanos| format!("{DURATION} >= {nanos}"));
         let most = self.trace_max.map(|nanos| format!("{DURATION} <= {nanos}"));
@@ -155,7 +165,8 @@ impl Search {
         )
     }
 
-    /// The traces with a matching span as `matched`, their order `by_time`, and the time of their `first_match`.
+    /// Returns SQL with one row per trace that has a matching span. `matched` is the trace id, `by_time` is the rank if
+    /// the order is by time, and `first_match` is the time of the first matching span.
     fn matches(&self, of_pass: &str) -> String {
         let rank = if self.order.is_of_traces() { "0" } else { self.order.rank() };
         let condition = self.condition();
@@ -165,7 +176,7 @@ impl Search {
         )
     }
 
-    /// True if it limits the duration of whole traces, which is no condition on spans.
+    /// Returns true if the search limits the duration of whole traces, which no condition on single spans can express.
     pub fn has_trace_duration(&self) -> bool {
         self.trace_min.is_some() || self.trace_max.is_some()
     }
@@ -174,8 +185,8 @@ impl Search {
         self.has_trace_duration() || matches!(self.order, Order::Longest | Order::Shortest)
     }
 
-    /// The query for the summaries of the traces that it may find. Stored ones mix the clocks of a span's halves, so
-    /// they are made afresh if the range has halves, and durations decide the result.
+    /// Returns SQL for the summaries of all traces that the search may find. Stored summaries mix the clocks of a
+    /// span's two halves, so summaries are recomputed if the range has halves and durations affect the result.
     pub(super) fn summaries_around(&self, has_halves: bool) -> String {
         let around = sql::near(self.from.saturating_sub(MARGIN_NANOS), self.until.saturating_add(MARGIN_NANOS));
         match has_halves && self.needs_durations() {
@@ -184,23 +195,23 @@ impl Search {
         }
     }
 
-    /// How many traces there are up to the end of the page.
+    /// Returns the number of traces up to the end of the page, including the skipped traces.
     pub(super) fn end(&self) -> usize {
         self.offset.saturating_add(self.limit).min(isize::MAX.unsigned_abs())
     }
 
-    /// The aggregate over [`Search::whole_traces`] by which the first trace is the smallest.
+    /// Returns the aggregate over [`Search::whole_traces`] that is smallest for the trace that comes first.
     pub(super) fn whole_rank(&self) -> &'static str {
         if self.order.is_of_traces() { self.order.rank() } else { "min(by_time)" }
     }
 
-    /// The requested page of some traces, each with its rank.
+    /// Sorts traces by rank, and returns the ids on the requested page.
     pub(super) fn page(&self, mut ranked: Vec<(i64, TraceId)>) -> Vec<TraceId> {
         ranked.sort_unstable();
         ranked.into_iter().skip(self.offset).take(self.limit).map(|(_, id)| id).collect()
     }
 
-    /// The first traces of a pass, as `trace_id` and `rank`.
+    /// Returns SQL for the top-ranked traces of one pass, with the columns `trace_id` and `rank`.
     fn sql(&self, summaries: &str, of_pass: &str) -> String {
         let ranked = match self.order.is_of_traces() || self.has_trace_duration() {
             true => format!("trace_id, {} as rank {}", self.whole_rank(), self.whole_traces(summaries, of_pass)),
@@ -209,7 +220,8 @@ impl Search {
         format!("select {ranked} order by 2, 1 limit {}", self.end())
     }
 
-    /// The time range in parts, such that what is found in one comes before everything that only later ones find.
+    /// Splits the time range into windows to search in turn. A trace found in one window ranks before every trace that
+    /// only later windows find, so the search can stop once the page is full.
     fn windows(&self) -> Vec<(u64, u64)> {
         let mut windows = Vec::new();
         let mut until = self.until;
@@ -230,7 +242,7 @@ impl Search {
 }
 
 impl Traces {
-    /// The requested page of matching spans, in sort order.
+    /// Loads the requested page of matching spans, instead of traces, in sort order.
     ///
     /// # Errors
     /// If the query fails.
@@ -252,7 +264,7 @@ impl Traces {
         self.spans_by(&condition, order, search.limit, search.offset).await
     }
 
-    /// The matching traces in sort order, and the reason if the result is partial.
+    /// Returns the ids of the traces on the requested page, and the reason if the result is partial.
     ///
     /// # Errors
     /// If the query fails.
@@ -292,8 +304,8 @@ impl Traces {
         Ok((search.page(ranks.into_iter().map(|(id, rank)| (rank, id)).collect()), partial))
     }
 
-    /// The newest spans that a search matches, if they settle which traces come first. Only the end of the time range
-    /// is read for them, whereas ranking all traces reads all of it.
+    /// Returns the newest matching spans, if these are enough to decide which traces come first. This reads only the
+    /// end of the time range, whereas ranking all traces reads the whole range.
     async fn newest_matches(&self, search: &Search) -> Result<Option<Batches>, Error> {
         let limit = search.end().saturating_mul(SPANS_A_TRACE);
         if search.order != Order::Newest || search.has_trace_duration() || limit > NEWEST_SPANS_MAX {
@@ -308,14 +320,15 @@ impl Traces {
             let starts = Columns(batch).numbers("start_unix_nanos")?.into_iter().enumerate();
             spans.extend(starts.map(|(row, start)| (start.div_euclid(1_000), TraceId::parse(text(&ids, row)))));
         }
-        // The limit may have cut off spans of the same microsecond as the oldest.
+        // The limit may have cut off spans from the same microsecond as the oldest span, so ignore that microsecond.
         let oldest = spans.iter().map(|(micros, _)| *micros).min();
         let settled: HashSet<_> =
             spans.iter().filter(|(micros, _)| Some(*micros) > oldest).flat_map(|(_, id)| id).collect();
         Ok((spans.len() < limit || settled.len() >= search.end()).then_some(found))
     }
 
-    /// All spans that a plain search for tags matches, by time; `None` if it takes a query to rank their traces.
+    /// Returns all spans that a plain search by tags matches. Returns `None` if ranking the traces takes a SQL query,
+    /// because the search is complex, the spans are many, or some spans are halves.
     async fn few_matches(&self, search: &Search) -> Result<Option<Batches>, Error> {
         let has_more = search.filter.as_ref().is_some_and(|filter| !filter.is_all()) || !search.more.is_empty();
         let is_of_traces = search.order.is_of_traces() || search.has_trace_duration();

@@ -1,45 +1,45 @@
-//! Services, their operations and their dependencies, computed on the fly from spans.
+//! Lists services, their operations, and the calls between services, all computed from spans on demand.
 use super::known_calls::SpanSet;
 use super::{Columns, Traces, sql, text};
 use crate::error::Error;
 use metlog_runtime::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Spans whose calls are counted at a time: some 150 MiB at ten spans a trace.
+/// The number of spans whose calls are counted in one pass. That takes about 150 MiB at ten spans per trace.
 const SPANS_A_PASS: usize = 12_000_000;
 
-/// Jaeger's name for the service of spans that have none.
+/// The service name that Jaeger shows for spans without a service.
 pub(super) const NO_SERVICE: &str = "OTLPResourceNoServiceName";
 
-/// The name that Jaeger shows for a value of the `service` column.
+/// Returns the name that Jaeger shows for a value of the `service` column.
 pub fn shown_service(service: &str) -> &str {
     if service.is_empty() { NO_SERVICE } else { service }
 }
 
-/// An operation of a service.
+/// A span name and kind that a service has reported.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Operation {
-    /// Its name.
+    /// The span name, such as `GET /cart`.
     pub name: String,
-    /// Its span kind, as in the `kind` column.
+    /// The span kind, as in the `kind` column.
     pub kind: String,
 }
 
 /// How often one service called another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Dependency {
-    /// The caller.
+    /// The name of the calling service.
     pub parent: String,
-    /// The callee.
+    /// The name of the called service.
     pub child: String,
-    /// The number of calls.
+    /// The number of calls in the time range.
     pub calls: u64,
     /// How many of the calls were errors.
     pub errors: u64,
 }
 
 impl Traces {
-    /// Service names, sorted.
+    /// Returns the sorted names of all services. Spans without a service are ignored.
     ///
     /// # Errors
     /// If the query fails.
@@ -50,7 +50,7 @@ impl Traces {
         Ok(names)
     }
 
-    /// Sorted service names, with [`NO_SERVICE`] if a span has none.
+    /// Returns the sorted names of all services, including [`NO_SERVICE`] if some span has no service.
     #[doc(hidden)]
     #[boxed]
     pub async fn shown_services(&self) -> Result<Vec<String>, Error> {
@@ -68,7 +68,7 @@ impl Traces {
         Ok(names)
     }
 
-    /// Sorted operations, optionally filtered by service and kind.
+    /// Returns the sorted operations, optionally only for one service or span kind.
     ///
     /// # Errors
     /// If the query fails.
@@ -90,11 +90,13 @@ impl Traces {
         Ok(operations)
     }
 
-    /// Who called whom among the spans that start in a time range (ns, both ends included), sorted; and why stored spans
-    /// are missing, if any are. A server span that shares its client's id is called by that client.
+    /// Counts the calls between services among the spans that start from `from` to `until`, inclusive, in nanoseconds.
+    /// Returns the sorted dependencies, and the reason if the result is partial.
+    ///
+    /// A server span that has the same id as a client span counts as called by that client.
     ///
     /// # Errors
-    /// Those of the query.
+    /// If the query fails.
     #[boxed]
     pub async fn dependencies(&self, from: u64, until: u64) -> Result<(Vec<Dependency>, Option<String>), Error> {
         let within = sql::near(from, until);
@@ -125,8 +127,10 @@ impl Traces {
         Ok((calls, partial.or(found.partial)))
     }
 
-    /// The calls among some spans. One that has arrived since they were counted is read only if it lies between them,
-    /// and then that set of spans never occurs again.
+    /// Counts the calls among the spans that `spans` describes.
+    ///
+    /// A span may have arrived since the fingerprint was taken. Such a span is read only if it lies between the first
+    /// and last time. In that case the old fingerprint never occurs again, so the cached result does no harm.
     async fn count_calls(&self, spans: &SpanSet) -> Result<(Vec<Dependency>, Option<String>), Error> {
         let [from, until] = [spans.first, spans.last].map(|micros| micros.unsigned_abs().saturating_mul(1_000));
         let within = sql::near(from, until);

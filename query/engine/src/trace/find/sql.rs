@@ -1,18 +1,19 @@
-//! SQL fragments over `spans`. Values are only ever inserted as literals.
+//! Builds SQL fragments for queries on `spans`. Values are only ever inserted as escaped literals.
 use super::load::IN_HALVES;
 use super::services::NO_SERVICE;
 use crate::trace::TraceId;
 pub use metlog_model::sql::string as literal;
 use metlog_model::time::rfc3339;
 
-/// Spans that start within an inclusive range, in nanoseconds. `timestamp` prunes the scan, and the exact column
-/// decides what matches.
+/// Returns a condition for spans that start within an inclusive range, in nanoseconds. The condition on `timestamp`
+/// prunes the scan, and `start_unix_nanos` decides exactly.
 pub fn within(from: u64, until: u64) -> String {
     let [first, last] = [from, until].map(signed);
     format!("{} and start_unix_nanos between {first} and {last}", near(from, until))
 }
 
-/// Spans whose `timestamp` is within a range of nanoseconds, which is rounded down to microseconds.
+/// Returns a condition for spans whose `timestamp` is in an inclusive range. The ends are given in nanoseconds, and are
+/// rounded down to microseconds.
 pub(super) fn near(from: u64, until: u64) -> String {
     let [first, last] = [from, until].map(|nanos| literal(&rfc3339(signed(nanos).div_euclid(1_000))));
     format!("timestamp >= {first} and timestamp <= {last}")
@@ -22,7 +23,7 @@ fn signed(nanos: u64) -> i64 {
     i64::try_from(nanos).unwrap_or(i64::MAX)
 }
 
-/// Spans of these traces.
+/// Returns a condition for the spans of these traces.
 pub(super) fn of_traces(ids: &[TraceId]) -> String {
     match ids {
         [id] => format!("trace_id = '{id}'"),
@@ -33,10 +34,13 @@ pub(super) fn of_traces(ids: &[TraceId]) -> String {
     }
 }
 
-/// Rows like those of `trace_summaries` for the spans that meet a condition, with the times that their halves have once
-/// they are joined: the client's if it has any. One without a kind or a duration has only its time of arrival, so none.
+/// Returns a query with rows like `trace_summaries` for the spans that meet `condition`, but with the times that the
+/// spans have once halves are joined.
 ///
-/// `times` in `trace/halves.rs` has this rule for the spans of a loaded trace. Change both together.
+/// A joined span takes the client's times, if the client has any. A half without a kind or a duration has only its time
+/// of arrival, which is ignored.
+///
+/// `times` in `trace/halves.rs` has the same rule for the spans of a loaded trace. Change both together.
 pub(super) fn joined_summaries(condition: &str) -> String {
     let is_half = format!("source = '{IN_HALVES}'");
     let time = |extreme: &str, column: &str| {
@@ -54,12 +58,12 @@ pub(super) fn joined_summaries(condition: &str) -> String {
     )
 }
 
-/// The conjunction of the conditions.
+/// Joins the conditions with `and`. No conditions give `true`.
 pub(super) fn all(conditions: &[String]) -> String {
     if conditions.is_empty() { "true".to_owned() } else { conditions.join(" and ") }
 }
 
-/// Spans of these services, where [`NO_SERVICE`] also stands for spans without one.
+/// Returns a condition for the spans of these services. [`NO_SERVICE`] also matches spans without a service.
 pub(super) fn of_services<S: AsRef<str>>(names: &[S]) -> String {
     let mut names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     if names.contains(&NO_SERVICE) {

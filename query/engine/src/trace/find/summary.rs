@@ -1,4 +1,4 @@
-//! Trace summaries, computed without loading whole traces.
+//! Computes the one-line summaries that a list of traces shows, without loading whole traces.
 use super::load::IN_HALVES;
 use super::{Columns, SpanScan, Traces, sql, text};
 use crate::error::{Error, ErrorKind};
@@ -6,64 +6,66 @@ use crate::trace::TraceId;
 use metlog_runtime::boxed;
 use std::collections::HashMap;
 
-/// Up to so many traces with so many spans in all are added up here, which saves planning a query.
+/// Up to this many traces, with up to `FEW_SPANS_MAX` spans in total, are summed in this process, which saves planning
+/// a query.
 const FEW_TRACES_MAX: usize = 100;
 const FEW_SPANS_MAX: usize = 10_000;
 
 /// A service's span counts within a trace.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ServiceCount {
-    /// Its name.
+    /// The name of the service.
     pub name: String,
-    /// Its spans.
+    /// The number of spans that the service has in the trace.
     pub spans: u64,
-    /// How many of them are errors.
+    /// How many of the service's spans have the status `error`.
     pub errors: u64,
 }
 
 /// A one-line summary of a trace.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Summary {
-    /// The trace.
+    /// The id of the summarised trace.
     pub id: TraceId,
-    /// The root's service; empty if there is no root.
+    /// The service of the root span, or empty if there is no root.
     pub root_service: String,
-    /// The root's operation.
+    /// The operation name of the root span, or empty if there is no root.
     pub root_name: String,
-    /// When its first span began, in nanoseconds since 1970.
+    /// When the trace's first span began, in nanoseconds since 1970.
     pub start: u64,
-    /// When its last span ended.
+    /// When the trace's last span ended, in nanoseconds since 1970.
     pub end: u64,
-    /// Its spans.
+    /// The number of spans in the trace.
     pub spans: u64,
-    /// How many of them are errors.
+    /// How many of the spans have the status `error`.
     pub errors: u64,
-    /// The number of spans whose parent is missing, if requested.
+    /// The number of spans whose parent is missing. Zero unless the caller asked for this count.
     pub orphans: u64,
-    /// Its services, by descending span count.
+    /// The services in the trace, by descending span count.
     pub services: Vec<ServiceCount>,
 }
 
 impl Summary {
-    /// Nanoseconds from its first start to its last end.
+    /// Returns the nanoseconds from the first span's start to the last span's end.
     pub fn duration(&self) -> u64 {
         self.end.saturating_sub(self.start)
     }
 }
 
-/// Some of the spans that one service has in a trace.
+/// Totals for some or all of the spans that one service has in a trace.
 struct Share {
     id: TraceId,
     service: ServiceCount,
     start: u64,
     end: u64,
-    /// The start and the name of the earliest root among them.
+    /// The start and the name of the earliest root among these spans.
     root: Option<(i64, String)>,
     has_halves: bool,
 }
 
 impl Share {
-    /// `root_start` is that of the summary's root.
+    /// Adds these totals to `summary`. `root_start` is the start of the root that `summary` names so far, and an
+    /// earlier root replaces that root.
     fn add_to(self, summary: &mut Summary, root_start: &mut i64) {
         summary.start = summary.start.min(self.start);
         summary.end = summary.end.max(self.end);
@@ -87,7 +89,7 @@ impl Share {
 }
 
 impl Traces {
-    /// Trace summaries in the given order, omitting traces that do not exist.
+    /// Returns the summaries of the traces `ids`, in the same order. An id without a trace is ignored.
     ///
     /// # Errors
     /// If the query fails.
@@ -128,7 +130,7 @@ impl Traces {
         if with_halves.is_empty() { Ok(()) } else { self.join_times(&with_halves, to).await }
     }
 
-    /// A share for each span; `None` if there are too many.
+    /// Returns one share per span, without planning a query, or `None` if there are too many traces or spans.
     async fn shares_by_span(&self, ids: &[TraceId]) -> Result<Option<Vec<Share>>, Error> {
         if ids.len() > FEW_TRACES_MAX {
             return Ok(None);
@@ -169,7 +171,7 @@ impl Traces {
         Ok(Some(shares))
     }
 
-    /// A share for each service of each trace.
+    /// Returns one share for each service of each trace, aggregated in SQL.
     async fn shares_by_service(&self, ids: &[TraceId]) -> Result<Vec<Share>, Error> {
         let query = format!(
             "select trace_id, service, count(*) as spans, sum(case when status = 'error' then 1 else 0 end) as errors, \
@@ -210,7 +212,7 @@ impl Traces {
         Ok(shares)
     }
 
-    /// Gives these traces the times that they have once the halves of their spans are joined.
+    /// Corrects the start and end of these traces' summaries to the times after span halves are joined.
     async fn join_times(&self, ids: &[TraceId], to: &mut HashMap<TraceId, (Summary, i64)>) -> Result<(), Error> {
         let query = format!(
             "select trace_id, min(start_unix_nanos) as first, max(end_unix_nanos) as last from ({}) \

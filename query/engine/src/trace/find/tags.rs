@@ -1,7 +1,7 @@
-//! Tags as SQL conditions on `spans`.
+//! Translates the tags of a search into SQL conditions on `spans`.
 //!
-//! **Invariant.** A search finds every tag that Jaeger's API shows, including those that it derives from columns, from
-//! adjustments and from the other half of a span.
+//! **Invariant.** A search finds every tag that Jaeger's API shows, including the tags that the API derives from
+//! columns, from adjustments and from the other half of a span.
 use super::load::IN_HALVES;
 use super::sql::{self, literal};
 use super::{Search, SpanScan, Traces};
@@ -14,8 +14,8 @@ const ATTRIBUTE_COLUMNS: [&str; 5] = ["attributes", "resource_attributes", "scop
 /// How far apart the halves of a span may start, in nanoseconds.
 const HALVES_NANOS: u64 = 3_600 * 1_000_000_000;
 
-/// Matches a tag against attributes of the span or its scope, resource, events or links, compared as text, and against
-/// the column that its key refers to.
+/// Returns a condition for spans with a tag. The tag may be an attribute of the span or of its scope, resource, events
+/// or links, compared as text, or may stand for a column such as `span.kind`.
 pub(super) fn condition(key: &str, value: &str) -> String {
     let mut alternatives = Vec::from_iter(derived(key, value));
     for text in stored_forms(key, value) {
@@ -28,7 +28,7 @@ fn has_attribute(column: &str, key: &str, value: &str) -> String {
     format!("array_has(attribute_values({column}, {}), {})", literal(key), literal(value))
 }
 
-/// The condition for a tag that is not stored as an attribute with its key.
+/// Returns the condition for a tag that is derived from other data, instead of being stored as an attribute with `key`.
 fn derived(key: &str, value: &str) -> Option<String> {
     let word = |column: &str, unset: &str| {
         let word = value.to_lowercase();
@@ -49,7 +49,7 @@ fn derived(key: &str, value: &str) -> Option<String> {
     })
 }
 
-/// The texts that a value may be stored as, if it is shown like this.
+/// Returns the texts in which a value that is displayed as `value` may be stored.
 fn stored_forms(key: &str, value: &str) -> Vec<String> {
     let mut forms = vec![value.to_owned()];
     if let ("ip" | "peer.ipv4", Ok(address)) = (key, value.parse::<Ipv4Addr>()) {
@@ -66,27 +66,27 @@ fn stored_forms(key: &str, value: &str) -> Vec<String> {
     forms
 }
 
-/// The condition for the halves of spans in a search's range.
+/// Returns a condition for the half spans in a search's time range.
 pub(super) fn halves(search: &Search) -> String {
     format!("{} and source = '{IN_HALVES}'", sql::near(search.from, search.until))
 }
 
 impl Traces {
-    /// True if a search's range has halves of spans.
+    /// Returns true if a search's time range contains half spans.
     pub(super) async fn has_halves(&self, search: &Search) -> Result<bool, Error> {
         let probe = SpanScan { columns: Some(vec!["source".to_owned()]), conditions: vec![halves(search)], limit: 1 };
         Ok(self.scan(probe).await?.rows() > 0)
     }
 }
 
-/// The search, extended to tags on the other half of a span. That takes a second scan, so it is only for ranges that
-/// have halves.
+/// Extends a search so that a tag also matches on the other half of a span. This costs a second scan, so use it only
+/// for ranges that have halves.
 pub(super) fn across_halves(search: Search) -> Search {
     let is_half = format!("source = '{IN_HALVES}'");
     let around = sql::near(search.from.saturating_sub(HALVES_NANOS), search.until.saturating_add(HALVES_NANOS));
     let on_either_half = |(key, value): &(String, String)| {
         let own = condition(key, value);
-        // A joined span has an error if either half has one.
+        // A joined span has an error if either half has one, so the other half's lack of an error is no match.
         if key == "error" && value == "false" {
             return own;
         }

@@ -1,5 +1,5 @@
-//! Converts spans to and from OTLP. [`read`] parses uploaded JSON. `metlog_model::span::otlp` writes the table's
-//! spans as they were sent; adjusted spans are written here.
+//! Converts spans to and from OTLP. [`read`] parses uploaded JSON. Adjusted spans are written here, whereas
+//! `metlog_model::span::otlp` writes stored spans exactly as they were sent.
 mod read;
 
 pub use read::read;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The attribute that carries a span's warnings in OTLP, as in Jaeger.
 pub const WARNINGS: &str = "@jaeger@warnings";
 
-/// Groups spans by distinct resource and scope, in order of first appearance.
+/// Converts spans to OTLP, grouped by distinct resource and scope in order of first appearance.
 pub fn write<'a>(spans: impl IntoIterator<Item = &'a Span>) -> TracesData {
     let mut data = TracesData::default();
     let mut resources: HashMap<*const Resource, usize> = HashMap::new();

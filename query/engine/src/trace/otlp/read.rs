@@ -1,5 +1,7 @@
-//! Parses uploaded OTLP JSON traces: keys in either spelling, numbers as numbers or strings, enums by number or name.
-//! Unknown keys are ignored, per the specification.
+//! Parses uploaded traces in OTLP's JSON encoding.
+//!
+//! Keys may be in camel case or snake case, numbers may be quoted, and enums may be numbers or names. Unknown keys are
+//! ignored, as the specification requires.
 use crate::trace::ids::from_base64;
 use crate::trace::{Attribute, Event, Link, Resource, Scope, Span, SpanId, SpanKind, Status, TraceId, Value};
 use serde_json::{Map, Value as Json};
@@ -192,7 +194,7 @@ fn value(of: &Json, depth: usize) -> Result<Value, InvalidOtlp> {
     Ok(Value::Empty)
 }
 
-/// Looks up a key by its camel-case or protobuf name; `None` if it is null.
+/// Looks up a camel-case `key`, or else the same key in snake case. A null value counts as missing.
 fn get<'a>(of: &'a Map<String, Json>, key: &str) -> Option<&'a Json> {
     let found = of.get(key).or_else(|| {
         let mut snake = String::new();

@@ -1,4 +1,4 @@
-//! Adjustments: each makes its intended change, reports it, and can be disabled.
+//! Tests that each adjustment makes the intended change, reports the change in a warning, and can be disabled.
 use super::super::adjust::Adjustments;
 use super::*;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Synthetic traces: trees, critical paths, adjustments, OTLP round trips.
+//! Tests of ids and values, and helpers that build synthetic traces for the other trace tests.
 mod adjusted;
 mod otlp;
 pub(crate) mod rows;

@@ -1,4 +1,4 @@
-//! Spans as table rows in a test store, as a listener would have written them.
+//! Test helpers that store spans as table rows, as a listener would have written them.
 use crate::trace::find::SpanSource;
 use crate::trace::*;
 use crate::{Config, Engine};
@@ -14,7 +14,7 @@ use parquet::arrow::ArrowWriter;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A span of a service: id, parent, start and end.
+/// Returns a span of the service `shop` in trace 1, with the given id, parent id, start and end.
 pub(crate) fn span(id: u64, parent: u64, start: u64, end: u64) -> Span {
     Span {
         trace_id: TraceId(1),
@@ -50,7 +50,7 @@ fn otlp_value(value: &Value) -> metlog_model::span::proto::AnyValue {
     span.attributes.into_iter().next().unwrap().value.unwrap()
 }
 
-/// The rows for these spans.
+/// Converts spans to rows of the table `spans`.
 pub(crate) fn batch(spans: &[Span]) -> RecordBatch {
     let mut rows = SpanRows::default();
     for span in spans {
@@ -101,7 +101,7 @@ pub(crate) fn batch(spans: &[Span]) -> RecordBatch {
     SpanRows::finish(&mut rows).unwrap()
 }
 
-/// An engine over a store with these spans, partitioned by start hour.
+/// Returns an engine over a store that holds these spans, partitioned by the hour of their start.
 pub(crate) async fn engine(spans: &[Span]) -> Arc<dyn SpanSource> {
     let store = Arc::new(InMemory::new());
     let mut hours: BTreeMap<i64, Vec<Span>> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Trees, self time and critical paths.
+//! Tests of trace trees, self time, critical paths and the joining of span halves.
 use super::super::{critical_path, halves, tree};
 use super::*;
 
@@ -61,7 +61,7 @@ fn the_critical_path_goes_back_from_the_end() {
 
 #[test]
 fn the_path_covers_the_root_without_gaps() {
-    // A small deterministic tree generator.
+    // Generate random trees from a fixed seed, so that a failure can be reproduced.
     let mut state = 7_u64;
     let mut next = |below: u64| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

@@ -1,4 +1,4 @@
-//! Loading traces from a store, whole and in chunks, and their tree in SQL.
+//! Tests that load, search and summarise traces in a store, and that query a trace's tree in SQL.
 use super::rows::engine;
 use super::*;
 use crate::output::Batches;
@@ -68,7 +68,8 @@ async fn attributes_of_events_are_found() {
     assert_eq!(ask(&rows, sql).await, json!([{"v": ["1", "2"], "n": ["a", "b"]}, {"v": [], "n": []}]));
 }
 
-/// Guarantees: pages over a long range are those of one order, also of a trace with spans in several search windows.
+/// Guarantees: the pages of a search over a long range follow one consistent order, even for a trace with spans in
+/// several search windows.
 #[tokio::test]
 async fn the_newest_traces_are_found_window_by_window() {
     const HOUR: u64 = 3_600_000_000_000;
@@ -125,7 +126,8 @@ async fn searches_measure_a_call_by_its_clients_clock() {
     }
 }
 
-/// Sixty traces, one every ten seconds. The nth has a root that takes n ms, and two calls; every third has an error.
+/// Returns sixty traces, one every ten seconds. The nth trace has a root that takes n ms, and two calls. Every third
+/// trace has an error.
 fn sixty_traces() -> Vec<Span> {
     let mut spans = Vec::new();
     for n in 1..=60_u64 {
@@ -214,7 +216,7 @@ async fn a_search_for_tags_ranks_traces_as_a_query_does() {
     }
 }
 
-/// Trace 1 has far more of the newest spans than a search reads at first, and traces 2 to 61 one each.
+/// Trace 1 has far more of the newest spans than a search reads at first. Traces 2 to 61 have one span each.
 #[tokio::test]
 async fn the_newest_traces_are_found_whether_or_not_the_newest_spans_are_enough() {
     let of_trace =
