@@ -1,5 +1,7 @@
-//! Which worker a query should go to. Each worker has its own caches, so a repeated query goes to the one that ran it
-//! before. If that one is busy, the query waits for it, but no longer than it took when nothing was cached.
+//! Chooses the worker for a query.
+//!
+//! Each worker has separate caches, so a repeated query should go to the worker that ran the query before. If that
+//! worker is busy, the query waits, but no longer than the query took when nothing was cached.
 use regex::Regex;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,15 +15,15 @@ use tokio::time::{Instant, timeout_at};
 const REMEMBERED: usize = 128;
 /// The longest wait for a busy worker.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// How long a query waits for a worker that has sent its whole result, before it starts another.
+/// How long a query waits for a worker that has just sent its whole result, before a new worker is started.
 const RETURN_WAIT: Duration = Duration::from_millis(20);
 
-/// A date with its time, or a number that is long enough to count the seconds since 1970.
+/// Matches a date with a time, or a number with enough digits to be a Unix timestamp.
 static TIMES: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+|[0-9]{10,}(\.[0-9]+)?").expect("the expression is valid")
 });
 
-/// A query without its times, so that it stays the same while its time range moves.
+/// A hash of a query's text without the times, so that a query is recognised while its time range moves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Template(u64);
 
@@ -36,7 +38,7 @@ impl Template {
 #[derive(Debug, Clone, Copy)]
 struct TemplateCost {
     template: Template,
-    /// Its longest run, which is usually the first.
+    /// The longest time that the template took on this worker, which is usually the time of the first run.
     cost: Duration,
 }
 
@@ -64,16 +66,16 @@ impl Recent {
 #[derive(Debug)]
 struct BusyWorker {
     recent: Recent,
-    /// True once it has sent its whole result.
+    /// True once the worker has sent its whole result, and so is about to be idle.
     is_returning: bool,
 }
 
-/// The workers that are running a query, by the numbers of their leases.
+/// The workers that are running a query, keyed by lease number.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Busy(watch::Sender<HashMap<u64, BusyWorker>>);
 
 impl Busy {
-    /// Lists a worker until the lease is dropped.
+    /// Registers a worker as busy until the lease is dropped.
     pub(crate) fn lease(&self, recent: &Recent, template: Template) -> Lease {
         static LEASES: AtomicU64 = AtomicU64::new(0);
         let number = LEASES.fetch_add(1, Ordering::Relaxed);
@@ -82,14 +84,15 @@ impl Busy {
         Lease { busy: self.clone(), number, template, start: Instant::now() }
     }
 
-    /// Waits until `idle` has a worker that knows the template, or no busy worker is worth waiting for.
+    /// Waits until `idle` reports a worker that has run the template, or until no busy worker is worth waiting for.
     pub(crate) async fn wait(&self, template: Template, idle: impl Fn() -> Idle) {
         let start = Instant::now();
         let mut changes = self.0.subscribe();
         loop {
             changes.mark_unchanged();
             let idle = idle();
-            // A client's next query often arrives just before its worker is back. Another would double the memory.
+            // A client's next query often arrives just before the previous query's worker is idle again. Starting a
+            // second worker then would double the memory.
             let wait_for = |worker: &BusyWorker| {
                 let for_any = (worker.is_returning && idle == Idle::None).then_some(RETURN_WAIT);
                 worker.recent.cost(template).max(for_any)
@@ -103,16 +106,17 @@ impl Busy {
     }
 }
 
-/// The best that the idle workers offer a query.
+/// The best kind of idle worker that is available for a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Idle {
     None,
     Other,
-    /// One has run its template before.
+    /// An idle worker has run the query's template before.
     Knowing,
 }
 
-/// One query's use of a worker. It must be dropped only after the worker is idle again, or has ended.
+/// One query's use of a worker. Drop the lease only after the worker is idle again or has ended, because dropping wakes
+/// the waiting queries.
 #[derive(Debug)]
 pub(crate) struct Lease {
     busy: Busy,
@@ -122,12 +126,12 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Says that the worker is about to be idle.
+    /// Tells waiting queries that the worker is about to be idle.
     pub(crate) fn expect_return(&self) {
         self.busy.0.send_modify(|busy| busy.get_mut(&self.number).into_iter().for_each(|it| it.is_returning = true));
     }
 
-    /// Adds the query to those that its worker has run.
+    /// Records the query's template and running time in the worker's `recent` list.
     pub(crate) fn note_in(&self, recent: &mut Recent) {
         recent.note(self.template, self.start.elapsed());
     }
@@ -154,7 +158,7 @@ mod tests {
         assert!(!recent.contains(later));
     }
 
-    /// The clock is paused, so these are exact.
+    /// The clock is paused, so the measured waits are exact.
     #[tokio::test(start_paused = true)]
     async fn a_query_waits_for_its_worker_no_longer_than_it_took_there() {
         let millis = Duration::from_millis;

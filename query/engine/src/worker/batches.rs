@@ -1,6 +1,7 @@
-//! Results as rows in the server process, for interfaces that build their own responses: the page, Jaeger, Graphite.
+//! Delivers results as Arrow batches in the server process, for interfaces that build their own responses, such as the
+//! web UI and the Jaeger and Graphite APIs.
 //!
-//! **Invariant.** A result is buffered in full, so it is bounded by the pool's row limit and by [`BYTES_MAX`]. Callers
+//! **Invariant.** A result that is buffered in full is bounded by the pool's row limit and by [`BYTES_MAX`]. Callers
 //! that need more must request less at a time.
 use super::{Pool, Query, Reply};
 use crate::engine::Config;
@@ -24,21 +25,22 @@ use tokio::sync::watch;
 /// Maximum result size in Arrow's stream format.
 pub const BYTES_MAX: usize = 64 << 20;
 
-/// Maximum rows of a buffered result, if the pool has no limit. Its callers make larger values of each.
+/// The most rows in a buffered result if the pool has no row limit. A limit is needed because callers turn each row
+/// into a larger value.
 const ROWS_MAX: usize = 1_000_000;
 
-/// A streaming result. Dropping it cancels the query.
+/// A result that is read batch by batch. Dropping the result cancels the query.
 pub struct Streamed {
     reply: Reply,
     decoder: StreamDecoder,
     buffer: Buffer,
-    /// The columns.
+    /// The result's columns, which are known before the first row.
     pub schema: SchemaRef,
-    /// Why the result is partial, if it is.
+    /// Why the result is partial, or `None` if everything could be read.
     pub partial: Option<String>,
     first: Option<RecordBatch>,
     bytes: usize,
-    /// The most that are collected.
+    /// The most rows that `collect` accepts.
     rows_max: usize,
 }
 
@@ -49,7 +51,7 @@ impl Streamed {
         let schema = SchemaRef::new(arrow::datatypes::Schema::empty());
         let decoder = StreamDecoder::new();
         let buffer = Buffer::default();
-        // The worker enforces a limit that is configured.
+        // A configured row limit is enforced by the worker.
         let rows_max = if config.rows_max == usize::MAX { ROWS_MAX } else { usize::MAX };
         let mut streamed = Streamed { reply, decoder, buffer, schema, partial, first: None, bytes: 0, rows_max };
         streamed.first = streamed.read_until(|decoder| decoder.schema().is_some()).await?;
@@ -58,10 +60,10 @@ impl Streamed {
         Ok(streamed)
     }
 
-    /// The next rows; `None` at the end.
+    /// Returns the next batch, or `None` at the end of the result.
     ///
     /// # Errors
-    /// The reason the result was cut off.
+    /// The reason why the result was cut off.
     pub async fn next(&mut self) -> Result<Option<RecordBatch>, Error> {
         match self.first.take() {
             Some(first) => Ok(Some(first)),
@@ -69,10 +71,10 @@ impl Streamed {
         }
     }
 
-    /// All of the remaining rows.
+    /// Reads all remaining rows into memory.
     ///
     /// # Errors
-    /// The reason the result was cut off; [`ErrorKind::Limit`] if it exceeds [`BYTES_MAX`].
+    /// The reason why the result was cut off, or [`ErrorKind::Limit`] if the result exceeds [`BYTES_MAX`].
     pub async fn collect(mut self) -> Result<Batches, Error> {
         let mut batches = Vec::new();
         let mut rows = 0;
@@ -93,7 +95,8 @@ impl Streamed {
         self.read_until(|_| false).await
     }
 
-    /// The next rows, or `None` if enough has been read without them.
+    /// Returns the next batch. Returns `None` at the end of the result, or if `is_enough` becomes true before a batch
+    /// is complete.
     async fn read_until(&mut self, is_enough: impl Fn(&StreamDecoder) -> bool) -> Result<Option<RecordBatch>, Error> {
         loop {
             if let Some(batch) = self.decoder.decode(&mut self.buffer).map_err(|error| unreadable(&error))? {
@@ -121,7 +124,7 @@ impl Pool {
     /// Runs a [`Query::batches`] query and waits for the whole result. Dropping this future cancels the query.
     ///
     /// # Errors
-    /// Any kind; [`ErrorKind::Limit`] if the result exceeds [`BYTES_MAX`].
+    /// Any error of the query, or [`ErrorKind::Limit`] if the result exceeds [`BYTES_MAX`].
     pub async fn query(self: &Arc<Pool>, query: Query) -> Result<MaybePartial<Batches>, Error> {
         let batches = Streamed::new(self.submit(query).await?, &self.config.query).await?.collect().await?;
         let partial = batches.partial.clone();
@@ -132,7 +135,7 @@ impl Pool {
     /// Dropping this future or the result cancels the query.
     ///
     /// # Errors
-    /// Any kind.
+    /// Any error of the query that occurs before the result begins.
     pub async fn query_stream(
         self: &Arc<Pool>,
         query: Query,
@@ -146,7 +149,7 @@ impl Pool {
     /// Like [`Pool::query`], but only [`Batches::partial`] says that rows are missing.
     ///
     /// # Errors
-    /// Any kind; [`ErrorKind::Limit`] if the result exceeds [`BYTES_MAX`].
+    /// Any error of the query, or [`ErrorKind::Limit`] if the result exceeds [`BYTES_MAX`].
     #[deprecated(note = "use `Pool::query`, with which a partial result cannot be overlooked")]
     pub async fn batches(self: &Arc<Pool>, query: Query) -> Result<Batches, Error> {
         Ok(self.query(query).await?.report(|_| ()))
@@ -155,7 +158,7 @@ impl Pool {
     /// Like [`Pool::query_stream`], but only [`Streamed::partial`] says that rows are missing.
     ///
     /// # Errors
-    /// Any kind.
+    /// Any error of the query that occurs before the result begins.
     #[deprecated(note = "use `Pool::query_stream`, with which a partial result cannot be overlooked")]
     pub async fn stream(self: &Arc<Pool>, query: Query, progress: watch::Sender<Scanned>) -> Result<Streamed, Error> {
         Ok(self.query_stream(query, progress).await?.report(|_| ()))
@@ -168,7 +171,7 @@ fn unreadable(error: &ArrowError) -> Error {
 
 impl SpanSource for Arc<Pool> {
     fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
-        // The reason stays in `Batches::partial`, where `Traces` enforces its caller's choice.
+        // Ignoring the reason here is safe: `Batches::partial` keeps the reason, and `Traces` checks that field.
         async move { Ok(self.query(Query::batches(sql, &permissions)).await?.report(|_| ())) }.boxed()
     }
 

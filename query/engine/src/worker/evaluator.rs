@@ -1,4 +1,5 @@
-//! Languages besides SQL. Their evaluators live in crates above this one, and run in the same confined workers.
+//! Runs queries in languages other than SQL. The evaluators for these languages live in crates that depend on this one,
+//! and run in the same confined workers.
 use super::messages::Query;
 use crate::engine::Engine;
 use crate::engine::result::ResultRows;
@@ -7,7 +8,8 @@ use crate::permissions::Permissions;
 use arrow::array::RecordBatch;
 use std::time::Instant;
 
-/// Computes the whole result of a [`Query::for_evaluator`] query. It runs on a thread where it may block.
+/// Computes the whole result of a [`Query::for_evaluator`] query. An evaluator runs on a thread where blocking is
+/// allowed.
 pub type Evaluator = fn(Engine, Task) -> Result<RecordBatch, Error>;
 
 /// The name of the evaluator that [`Query::for_evaluator`] addresses.
@@ -18,14 +20,16 @@ pub const DEFAULT_EVALUATOR: &str = "default";
 pub struct Task {
     /// The text of the query.
     pub request: String,
-    /// What it may read.
+    /// The user's permissions, which the evaluator must pass on to every scan.
     pub permissions: Permissions,
-    /// When it must stop. Its worker is killed soon after.
+    /// When the evaluator must stop. The worker is killed soon afterwards.
     pub deadline: Instant,
 }
 
+/// Runs `query` with `evaluator` on a blocking thread.
+///
 /// # Errors
-/// Those of the evaluator.
+/// If there is no evaluator, or the evaluator fails or panics.
 pub(super) async fn evaluate(
     evaluator: Option<Evaluator>,
     engine: &Engine,

@@ -1,4 +1,8 @@
-//! Runs one query on one worker: serves its requests for hot rows, and forwards its result as fast as it is read.
+//! The server's side of one query on one worker.
+//!
+//! The exchange answers the worker's requests for hot rows, peers, cached bytes and listings, and forwards the result
+//! as fast as the client reads. Afterwards the worker is returned to the pool, or killed if the query did not end
+//! cleanly.
 use super::affinity::Lease;
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, BytesOf, Cold, Done, Failed, Query, Taken, to_ipc, write_hot_reply};
@@ -25,16 +29,16 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Grace period for a query to notice its own timeout.
+/// The extra time that a query gets to notice its own timeout, before the worker is killed.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// How long a worker that reports progress may fall silent, once its query's time has run out.
+/// How long a worker that reports progress may be silent after the query's time has run out.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// Result chunks that the server buffers, besides the one it is about to forward.
+/// The result chunks that the server buffers, besides the chunk that is waiting to be forwarded.
 const CHUNKS_MAX: usize = 2;
 
-/// A reader stalled for this long no longer holds up others.
+/// If the client reads nothing for this long, the query gives up its permit so that other queries can run.
 const STALL_TIME: Duration = Duration::from_secs(1);
 
 /// A query's streaming result.
@@ -43,21 +47,21 @@ pub(crate) struct Reply {
     pub(crate) chunks: mpsc::Receiver<Vec<u8>>,
     /// True once the last chunk has been queued.
     pub(crate) is_complete: Arc<AtomicBool>,
-    /// Why it was cut off, if known; available once there are no more chunks.
+    /// Why the result was cut off, if known. Set by the time `chunks` ends.
     failure: Arc<OnceLock<Error>>,
 }
 
 impl Reply {
-    /// Why it has ended without being complete.
+    /// Returns why the result ended before being complete.
     pub(crate) fn failure(&self) -> Error {
         self.failure.get().cloned().unwrap_or_else(|| Error::new(ErrorKind::Internal, "the result is truncated"))
     }
 }
 
-/// Runs the exchange in its own task, and waits for the result to start.
+/// Runs the exchange in a separate task, and waits for the result to begin.
 ///
 /// # Errors
-/// If there is no result.
+/// If the query fails before the result begins.
 pub(crate) async fn start(
     pool: Arc<Pool>,
     worker: Worker,
@@ -102,16 +106,17 @@ struct Exchange {
     worker: Worker,
     lease: Lease,
     permit: Permit,
-    /// The deadline for killing the worker. Each part of the result, and each report of progress, postpones it.
+    /// When to kill the worker. Each result chunk and each progress report postpones this deadline.
     until: Instant,
     head: Option<oneshot::Sender<Result<Begin, Failure>>>,
     body: mpsc::Sender<Vec<u8>>,
     is_complete: Arc<AtomicBool>,
     failure: Arc<OnceLock<Error>>,
     progress: watch::Sender<Scanned>,
-    /// Result bytes still to forward, if the length is known. The client stops reading after the last one.
+    /// The result bytes still to forward, if the length is known. The client stops reading after the last byte, which
+    /// must not count as cancelling.
     left: Option<u64>,
-    /// The rows that the query sees.
+    /// The query's snapshot of the hot rows.
     hot: Option<Arc<HotRows>>,
     peers: Option<PeerSession>,
     view: Option<Arc<SharedView>>,
@@ -119,17 +124,17 @@ struct Exchange {
 
 /// How an exchange ended.
 enum ExchangeEnd {
-    /// The worker has finished. If `is_clean`, it can take another query.
+    /// The worker has finished. If `is_clean`, the worker can take another query.
     Answered { is_clean: bool },
-    /// The worker reported an error. If `is_clean`, it can take another query.
+    /// The worker reported an error. If `is_clean`, the worker can take another query.
     Failed { error: Error, is_clean: bool },
-    /// The channel is closed or sent invalid data.
+    /// The channel closed, or carried invalid data.
     Broken(io::Error),
-    /// It took too long.
+    /// The deadline passed.
     TooLate,
     /// Nobody is waiting for the result any more.
     Left,
-    /// The reader has stopped reading.
+    /// The client is still connected, but has stopped reading.
     Stalled,
 }
 
@@ -195,7 +200,8 @@ impl Exchange {
     async fn serve(&mut self) -> ExchangeEnd {
         let round = self.view.as_ref().map(|view| view.listings.clone());
         let listings = ListingSession::new(self.pool.recent_listings.clone(), round);
-        // Frames are read while requests for listings are held, since the worker may owe another query a listing.
+        // Keep reading frames while requests for listings are held, since this worker may have to deliver a listing
+        // that another query waits for.
         let mut held = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -223,7 +229,7 @@ impl Exchange {
                 }),
                 FrameKind::Progress => frame.value().map(|scanned: Scanned| {
                     self.progress.send_replace(scanned);
-                    // The task that reports also watches the query's time, so the worker is not stuck.
+                    // The task that reports progress also enforces the query's time limit, so the worker is not stuck.
                     self.until = self.until.max(Instant::now() + SILENCE_MAX);
                     None
                 }),
@@ -255,7 +261,7 @@ impl Exchange {
         self.worker.send(&reply?).await
     }
 
-    /// Forwards a chunk once there is room for it.
+    /// Forwards a chunk once the buffer has room. Returns `Some` if the client has left or stalled.
     async fn pass_on(&mut self, chunk: Vec<u8>) -> Option<ExchangeEnd> {
         let began = Instant::now();
         let permit = match timeout(STALL_TIME, self.body.reserve()).await {
@@ -278,7 +284,7 @@ impl Exchange {
             self.lease.expect_return();
         }
         permit.send(chunk);
-        // The worker decides whether this is enough progress. Here, only one that has fallen silent is caught.
+        // The worker decides whether the query makes enough progress. This deadline only catches a silent worker.
         self.until = Instant::now() + self.pool.config.query.time_max + GRACE;
         None
     }
@@ -315,7 +321,7 @@ impl Exchange {
                 let taken = tokio::spawn(async move {
                     let backlog = hot.backlog();
                     let rows = hot.rows().await?;
-                    // This accesses files, so keep it off the threads that serve connections.
+                    // Describing cold segments accesses files, so keep that off the threads that serve connections.
                     let described = tokio::task::spawn_blocking(move || (describe(&rows, backlog), rows));
                     described.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))
                 });
@@ -351,8 +357,8 @@ async fn answer_listing_request(listings: &ListingSession, frame: Frame) -> io::
     Frame::json(FrameKind::Reply, frame.id, &listings.ask(request).await)
 }
 
-/// Reports the error to the caller. After the first byte, the result is cut off and the reason is kept for callers that
-/// check.
+/// Reports the error to the caller. If the result has already begun, the result is cut off, and the error is stored in
+/// `kept` for callers that check.
 fn fail(head: Option<oneshot::Sender<Result<Begin, Failure>>>, kept: &OnceLock<Error>, failure: Failure) {
     match head {
         Some(head) => drop(head.send(Err(failure))),

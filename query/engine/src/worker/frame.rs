@@ -1,58 +1,63 @@
-//! Frames on the channel between server and worker: a kind, a request id and a payload.
+//! The wire format of the channel between server and worker. Integers are little-endian.
+//!
+//! ```text
+//! kind (1 byte) | request id (4 bytes) | payload length (4 bytes) | payload
+//! ```
 use crate::scan::store::cache::ENTRY_BYTES_MAX;
 use crate::scan::store::shared_listings::LISTING_BYTES_MAX;
 use std::io::{self, Read, Write};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Kind, id, length.
+/// The size of the kind, the request id and the payload length.
 const HEADER_BYTES: usize = 1 + 4 + 4;
 
 /// Maximum payload that a worker accepts from its server.
 pub(crate) const BYTES_MAX_TO_WORKER: usize = 256 << 20;
 
-/// Maximum payload that the server accepts from a worker. The largest is a listing, which escaping can double.
+/// Maximum payload that the server accepts from a worker. The largest payload is a listing, which JSON escaping can
+/// double.
 pub(crate) const BYTES_MAX_TO_SERVER: usize = 2 * LISTING_BYTES_MAX + 1_024;
 const _: () = assert!(ENTRY_BYTES_MAX <= LISTING_BYTES_MAX, "an entry of the object cache must fit into a frame");
 
-/// The frame type.
+/// The type of a frame. Each variant's comment begins with the side that sends the frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum FrameKind {
-    /// Server: [`super::messages::Setup`], once.
+    /// Server: [`super::messages::Setup`], sent once at the start.
     Setup = 1,
-    /// Server: [`super::messages::Query`].
+    /// Server: a [`super::messages::Query`] to run.
     Query = 2,
     /// Server: the reply to the request with this id.
     Reply = 3,
-    /// Server: why that request failed, as text.
+    /// Server: why the request with this id failed, as text.
     Refusal = 4,
     /// Worker: ready for queries.
     Ready = 16,
     /// Worker: snapshot the hot rows; the reply is [`super::messages::Taken`].
     Take = 17,
-    /// Worker: a [`crate::scan::hot::Request`]; the reply is that of [`super::messages::write_hot_reply`].
+    /// Worker: a [`crate::scan::hot::Request`]; the reply is written by [`super::messages::write_hot_reply`].
     Rows = 18,
-    /// Worker: bytes of a segment ([`super::messages::BytesOf`]); the reply is those bytes.
+    /// Worker: read from a cold segment ([`super::messages::BytesOf`]); the reply is the bytes, or empty at the end.
     Bytes = 19,
-    /// Worker: the senders; the reply is an Arrow stream.
+    /// Worker: read the table `senders`; the reply is an Arrow stream.
     Senders = 20,
     /// Worker: the result begins ([`super::messages::Begin`]).
     Begin = 21,
-    /// Worker: more of the result.
+    /// Worker: the next chunk of the result.
     Body = 22,
     /// Worker: the result is complete ([`super::messages::Done`]).
     Done = 23,
-    /// Worker: the query failed, before or during its result ([`super::messages::Failed`]).
+    /// Worker: the query failed, before or during the result ([`super::messages::Failed`]).
     Failed = 24,
     /// Worker: scan progress ([`crate::Scanned`]).
     Progress = 25,
-    /// Worker: a key of the object cache; the reply is its bytes, or empty.
+    /// Worker: a key of the object cache; the reply is the cached bytes, or empty on a miss.
     CacheGet = 26,
-    /// Worker: a key of the object cache, followed by its bytes. There is no reply.
+    /// Worker: a key of the object cache, followed by the bytes to cache. There is no reply.
     CachePut = 27,
     /// Worker: a request about other listeners ([`super::peers::Request`]).
     Peers = 28,
-    /// Worker: a [`crate::scan::store::shared_listings::Request`]. The reply may come after those to later requests.
+    /// Worker: a [`crate::scan::store::shared_listings::Request`]. Replies to later requests may overtake the reply.
     AskListing = 29,
     /// Worker: a [`crate::scan::store::shared_listings::Delivery`]. There is no reply.
     DeliverListing = 30,
@@ -82,7 +87,7 @@ impl FrameKind {
     ];
 }
 
-/// One frame.
+/// One message on the channel. A reply has the `id` of the request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) kind: FrameKind,
@@ -95,7 +100,7 @@ impl Frame {
         Frame { kind, id, payload }
     }
 
-    /// A frame with a JSON payload.
+    /// Creates a frame with `value` as a JSON payload.
     ///
     /// # Errors
     /// If serialisation fails.
@@ -103,10 +108,10 @@ impl Frame {
         Ok(Frame { kind, id, payload: serde_json::to_vec(value)? })
     }
 
-    /// Parses its payload as JSON.
+    /// Parses the payload as JSON.
     ///
     /// # Errors
-    /// If the payload does not match.
+    /// If the payload is not valid JSON for `T`.
     pub(crate) fn value<T: serde::de::DeserializeOwned>(&self) -> io::Result<T> {
         Ok(serde_json::from_slice(&self.payload)?)
     }
@@ -131,7 +136,7 @@ fn parse(header: [u8; HEADER_BYTES], bytes_max: usize) -> io::Result<(FrameKind,
     }
 }
 
-/// Writes a frame; blocking.
+/// Writes a frame. This call blocks.
 ///
 /// # Errors
 /// If the frame cannot be written in full.
@@ -140,10 +145,10 @@ pub(crate) fn write(out: &mut impl Write, frame: &Frame) -> io::Result<()> {
     out.write_all(&frame.payload)
 }
 
-/// Reads a frame; blocking.
+/// Reads a frame. This call blocks.
 ///
 /// # Errors
-/// As for [`Read::read_exact`], or if it is not a valid frame.
+/// As for [`Read::read_exact`], or if the input is not a valid frame.
 pub(crate) fn read(input: &mut impl Read, bytes_max: usize) -> io::Result<Frame> {
     let mut header = [0; HEADER_BYTES];
     input.read_exact(&mut header)?;
@@ -162,7 +167,7 @@ pub(crate) async fn send(out: &mut (impl AsyncWrite + Unpin), frame: &Frame) -> 
     out.write_all(&frame.payload).await
 }
 
-/// Async version of [`read`]. Cancelling it leaves the channel unusable.
+/// Async version of [`read`]. Cancelling the future may lose part of a frame, which leaves the channel unusable.
 ///
 /// # Errors
 /// If the input fails or ends early, or does not hold a valid frame.

@@ -1,6 +1,6 @@
-//! Messages between server and worker. Both are the same program, so there is no versioning.
+//! The messages between server and worker. Both sides are the same program, so there is no versioning.
 //!
-//! The store's options hold secrets, so they travel over the channel and never on the command line.
+//! The store's options hold secrets, and so travel over the channel and never on the command line.
 use super::StoreOptions;
 use super::shared_view::SharedView;
 use crate::engine::Config;
@@ -23,7 +23,7 @@ use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first message to a worker.
+/// The first message to a worker, with everything needed to create an engine.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Setup {
     memory_bytes: usize,
@@ -33,18 +33,19 @@ pub(crate) struct Setup {
     store_wait: Duration,
     /// The store's location, in a form known to the program that starts the worker. May contain secrets.
     pub(crate) store: Value,
-    /// True if there is a listener.
+    /// True if the server has a listener, from which hot rows can be requested.
     pub(crate) has_hot: bool,
     /// True if the server queries other listeners.
     pub(crate) has_peers: bool,
     /// True if the server has an object cache.
     pub(crate) has_cache: bool,
-    /// The warehouse's directory, if it is local.
+    /// The warehouse's directory, if the warehouse is local.
     pub(crate) directory: Option<OsString>,
     pub(crate) spill: Option<Spill>,
-    /// The server's rules for services.
+    /// The server's rules that assign rows to services.
     pub(crate) services: Rules,
-    /// Set if queries may be distributed. The worker's standard output is then its link for that.
+    /// The cluster settings, if queries may be distributed. The worker's standard output is then the link to other
+    /// servers.
     pub(crate) cluster: Option<Value>,
 }
 
@@ -71,7 +72,7 @@ impl Setup {
         }
     }
 
-    /// Its engine's limits.
+    /// Returns the limits for the worker's engine.
     pub(crate) fn config(&self) -> Config {
         Config {
             memory_bytes: self.memory_bytes,
@@ -84,7 +85,7 @@ impl Setup {
     }
 }
 
-/// One query, and how to deliver its result.
+/// A query for a worker, with the options for delivering the result.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Query {
     pub(crate) sql: String,
@@ -94,28 +95,30 @@ pub struct Query {
     pub(crate) is_strict: bool,
     /// True if the result must be complete before its first byte is sent.
     pub(crate) is_whole: bool,
-    /// True if the first rows are sent immediately, and progress is reported while it runs.
+    /// True if the first rows are sent immediately, and progress is reported while the query runs.
     pub(crate) is_live: bool,
     /// True if only the columns are needed: the query is planned but not run.
     pub(crate) is_only_planned: bool,
-    /// True if it comes from a client of InfluxDB.
+    /// True if the query comes from an InfluxDB client.
     pub(crate) is_for_influxdb: bool,
     /// True in the second attempt, after a worker has died for lack of memory.
     pub(crate) prefers_spilling: bool,
     /// If set, `sql` is not SQL, but a request for the worker's [`super::Evaluator`] of this name.
     pub(crate) evaluator: Option<String>,
-    /// If set, it is run instead of `sql`, which has the same result.
+    /// If set, this scan runs instead of `sql`. Both have the same result, but the scan needs no planning.
     pub(crate) spans: Option<SpanScan>,
-    /// If set, the worker runs no query of its own, but is lent to another server under this ID and on these terms.
+    /// If set, the worker runs no query of its own, but is lent to another server under this loan ID and on these
+    /// terms.
     pub(crate) loan: Option<(String, Terms)>,
     pub(crate) as_of: Option<AsOf>,
-    /// What it shares with other queries. This stays in the server, and the worker gets its number.
+    /// The view that the query shares with other queries of a round. The view stays in the server, and the worker gets
+    /// only `view_number`.
     #[serde(skip)]
     pub(crate) view: Option<Arc<SharedView>>,
     pub(crate) view_number: Option<u64>,
     /// The user's permissions.
     pub(crate) permissions: Permissions,
-    /// Its remaining time.
+    /// The time left until the query's deadline, set when the query is sent to a worker.
     pub(crate) time: Duration,
 }
 
@@ -142,17 +145,18 @@ impl Query {
         }
     }
 
-    /// For [`super::Pool::query_stream`]: the first rows are sent immediately, and progress is reported while it runs.
+    /// Creates a query for [`super::Pool::query_stream`]. The first rows are sent immediately, and progress is reported
+    /// while the query runs.
     pub fn streamed(sql: impl Into<String>, permissions: &Permissions) -> Query {
         Query { is_live: true, ..Query::new(sql.into(), permissions.clone(), Format::Arrow, false, false) }
     }
 
-    /// For [`super::Pool::query`]: the columns of a query, which is planned but not run.
+    /// Creates a query for [`super::Pool::query`] that returns only the columns. The SQL is planned but not run.
     pub fn schema_of(sql: impl Into<String>, permissions: &Permissions) -> Query {
         Query { is_only_planned: true, ..Query::batches(sql, permissions) }
     }
 
-    /// For [`super::Pool::query`]: unreadable parts of the store are skipped and reported.
+    /// Creates a query for [`super::Pool::query`]. Unreadable parts of the store are skipped, and reported as gaps.
     pub fn batches(sql: impl Into<String>, permissions: &Permissions) -> Query {
         Query::new(sql.into(), permissions.clone(), Format::Arrow, false, true)
     }
@@ -167,7 +171,7 @@ impl Query {
         Query { evaluator: Some(name.to_owned()), ..self }
     }
 
-    /// Runs its SQL as of an earlier moment.
+    /// Makes the query run as of an earlier moment, if `as_of` is given.
     pub fn with_moment(self, as_of: Option<AsOf>) -> Query {
         Query { as_of, ..self }
     }
@@ -187,7 +191,7 @@ pub(crate) struct Taken {
     pub(crate) listener: String,
     pub(crate) first_segment: u64,
     pub(crate) backlog: Option<String>,
-    /// The number of batches, by table name.
+    /// The number of in-memory batches, by table name.
     pub(crate) tables: Vec<(String, usize)>,
     pub(crate) cold: Vec<Cold>,
 }
@@ -196,7 +200,7 @@ pub(crate) struct Taken {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Cold {
     pub(crate) description: String,
-    /// Its size, or 0 if that is unknown.
+    /// The segment's size, or 0 if the size is unknown.
     pub(crate) bytes: u64,
 }
 
@@ -207,29 +211,29 @@ pub(crate) struct BytesOf {
     pub(crate) offset: u64,
 }
 
-/// The beginning of a result.
+/// Announces that a result begins.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Begin {
     /// Total size in bytes, if known.
     pub(crate) length: Option<u64>,
-    /// Why the result is partial, if it is.
+    /// Why the result is partial, or `None` if everything could be read so far.
     pub(crate) partial: Option<String>,
 }
 
-/// The end of a result.
+/// Announces that a result is complete.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Done {
-    /// True if the query left nothing behind in the worker.
+    /// True if the worker can take another query, because no work is left running and enough memory is free.
     pub(crate) is_clean: bool,
 }
 
-/// Why the query failed, before or during its result.
+/// Reports that the query failed, before or during the result.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Failed {
     kind: String,
     message: String,
     position: Option<(u64, u64)>,
-    /// True if the query left nothing behind in the worker.
+    /// True if the worker can take another query, as in [`Done`].
     pub(crate) is_clean: bool,
 }
 
@@ -243,10 +247,10 @@ impl Failed {
     }
 }
 
-/// A batch as an Arrow stream.
+/// Encodes a batch as an Arrow stream.
 ///
 /// # Errors
-/// If Arrow cannot write it.
+/// If Arrow cannot write the batch.
 pub(crate) fn to_ipc(batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
     let mut writer = StreamWriter::try_new(Vec::new(), &batch.schema())?;
     writer.write(batch)?;
@@ -256,16 +260,16 @@ pub(crate) fn to_ipc(batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
 /// Decodes an Arrow stream with one batch.
 ///
 /// # Errors
-/// If it is not such a stream.
+/// If the bytes are not such a stream.
 pub(crate) fn from_ipc(bytes: &[u8]) -> Result<RecordBatch, ArrowError> {
     let none = || ArrowError::IpcError("a stream without rows".to_owned());
     StreamReader::try_new(bytes, None)?.next().ok_or_else(none)?
 }
 
-/// Hot rows as a line of JSON with where to go on, and an Arrow stream.
+/// Encodes hot rows as one line of JSON that says where the next request continues, followed by an Arrow stream.
 ///
 /// # Errors
-/// If Arrow cannot write them.
+/// If Arrow cannot write the rows.
 pub(crate) fn write_hot_reply(found: &HotReply) -> Result<Vec<u8>, ArrowError> {
     let mut line = serde_json::to_vec(&found.next).map_err(std::io::Error::from)?;
     line.push(b'\n');
@@ -277,7 +281,7 @@ pub(crate) fn write_hot_reply(found: &HotReply) -> Result<Vec<u8>, ArrowError> {
 /// Decodes the output of [`write_hot_reply`].
 ///
 /// # Errors
-/// If it is something else.
+/// If the bytes are not in that format.
 pub(crate) fn read_hot_reply(bytes: &[u8]) -> Result<HotReply, ArrowError> {
     let (line, rows) = bytes.split_at(memchr::memchr(b'\n', bytes).map_or(0, |at| at + 1));
     Ok(HotReply { next: serde_json::from_slice(line).map_err(std::io::Error::from)?, rows: from_ipc(rows)? })

@@ -1,13 +1,16 @@
 //! Runs queries in separate processes, so that a query can at worst kill its own process.
 //!
-//! The server side is a [`Pool`]: it starts workers (the same program with another command), gives each one query at a
-//! time, supplies the rows that the listener holds, forwards the result to the caller, and kills a worker that takes
-//! too long. The worker side is [`run_worker`]: an engine with a kernel-enforced memory limit. They exchange frames
-//! (`frame`) over a socket pair; the payloads are defined in `messages`.
+//! The server side is a [`Pool`]. The pool starts workers, which are the same program with another command, and gives
+//! each worker one query at a time. The pool also supplies the listener's rows, forwards results to callers, and kills
+//! a worker that takes too long. The worker side is [`run_worker`]: an engine with a kernel-enforced memory limit. The
+//! two sides exchange frames (`frame`) over a socket pair, and the payloads are defined in `messages`.
 //!
-//! **Invariants.** The server never parses, plans or evaluates what a user wrote, and never buffers more than a few
-//! chunks of a result, except for results it requested itself (`batches`), which are bounded. A worker has just one
-//! file descriptor from the server, its end of the channel, and a second if queries may be distributed.
+//! # Invariants
+//!
+//! - The server never parses, plans or evaluates what a user wrote.
+//! - The server buffers only a few chunks of a result. The exception is a result that the server requested itself
+//!   (`batches`), which has a size limit.
+//! - A worker inherits one file descriptor for the channel, and a second if queries may be distributed.
 mod affinity;
 mod batches;
 mod confine;

@@ -1,5 +1,7 @@
-//! A worker's access to peers, on both sides of the channel. The server holds the connections and the credentials, and
-//! applies the query's permissions whatever the worker asks for.
+//! Gives a worker access to peers, and implements both sides of the channel for that.
+//!
+//! The server holds the connections and the credentials, and applies the query's permissions whatever the worker asks
+//! for.
 use super::frame::FrameKind;
 use super::remote::Channel;
 use super::shared_view::SharedView;
@@ -18,22 +20,23 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Messages of peers in one reply.
+/// The most messages from peers that one reply to the worker carries.
 const PIECES_MAX: usize = 4;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// The reply is the coverage.
+    /// Takes a snapshot of the peers that have rows up to `latest`. The reply is the snapshot's coverage.
     Snapshot { latest: i64 },
-    /// The reply is the number of a new scan of the last snapshot.
+    /// Starts a scan of the last snapshot. The reply is the scan's number.
     Open(Selection, Portion),
-    /// The reply is the next pieces of a scan, each after its length; empty at the end.
+    /// Reads from the scan with this number. The reply is the next pieces, each with a length prefix, or is empty at
+    /// the end.
     Read(u64),
-    /// The reply is a [`FleetStatus`].
+    /// Asks for the state of all listeners. The reply is a [`FleetStatus`].
     Status,
 }
 
-/// The server's side, for one query.
+/// The server's side, which holds one query's snapshot and open scans.
 pub(super) struct PeerSession {
     peers: Arc<dyn Peers>,
     permissions: Permissions,
@@ -89,7 +92,7 @@ fn external(error: impl std::error::Error + Send + Sync + 'static) -> ArrowError
     ArrowError::ExternalError(Box::new(error))
 }
 
-/// The worker's side.
+/// The worker's side, which forwards every call to the server.
 #[derive(Clone)]
 pub(super) struct RemotePeers(pub(super) Arc<Channel>);
 

@@ -1,4 +1,7 @@
-//! A server's workers: started on demand and kept while needed, with one always ready.
+//! Manages a server's workers, which are started on demand and kept while needed. One worker is always kept ready.
+//!
+//! A query waits in turn for a permit, for memory in the server's budget, and for a worker. If the worker dies for lack
+//! of memory and the pool can spill to disk, a SQL query is tried once more on a new worker.
 use super::affinity::{Busy, Idle, Template};
 use super::exchange::{self, Reply};
 use super::frame::{Frame, FrameKind};
@@ -35,28 +38,28 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// Worker start-up timeout.
 const START_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// A worker idle for this long is stopped, unless it is the last. Alerts and dashboards that run every minute or two
-/// keep theirs, and with it their cached aggregates.
+/// A worker that is idle for this long is stopped, unless no other worker is idle. The time is long enough that alerts
+/// and dashboards that run every minute or two keep their workers' cached aggregates.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(150);
 
 /// How often a waiting query checks for available memory.
 const MEMORY_AGAIN: Duration = Duration::from_millis(50);
 
-/// The borrower ends a loan, so the pool's own deadline for one is only nominal.
+/// The deadline for a loan. The borrower ends the loan, so this deadline is only nominal.
 const LOAN_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
-/// What a query may use beyond twice its memory limit: process overhead and its result in flight.
+/// What a query may use beyond twice its memory limit, for the process's overhead and for the result in flight.
 const PROCESS_BYTES: u64 = 64 << 20;
 
-/// A second query starts only if this fraction of the budget stays free for intake.
+/// A second query starts only if `1 / INTAKE_FRACTION` of the budget stays free for intake.
 const INTAKE_FRACTION: u64 = 16;
 
-/// A query's reservation in the memory budget, given its own limit of `memory_bytes`.
+/// Returns how much of the memory budget a query with a limit of `memory_bytes` reserves.
 pub(crate) fn reserved_bytes(memory_bytes: usize) -> u64 {
     2 * memory_bytes as u64 + PROCESS_BYTES
 }
 
-/// The largest [`Config::memory_bytes`] at which one query reserves at most `bytes` of the budget.
+/// Returns the largest [`Config::memory_bytes`] at which one query reserves at most `bytes` of the budget.
 pub fn memory_within(bytes: u64) -> usize {
     usize::try_from(bytes.saturating_sub(PROCESS_BYTES) / 2).unwrap_or(usize::MAX)
 }
@@ -67,13 +70,13 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How to start a worker.
 #[derive(Debug, Clone)]
 pub struct Launch {
-    /// The program, which then calls [`super::run_worker`].
+    /// The program to run, which must call [`super::run_worker`].
     pub program: PathBuf,
-    /// Its arguments. Everybody on the machine can read them.
+    /// The program's arguments. Every user of the machine can read them, so they must not hold secrets.
     pub arguments: Vec<OsString>,
     /// Environment variables in addition to the server's.
     pub environment: Vec<(String, String)>,
-    /// What it needs to open the store; sent over the channel.
+    /// The description from which the worker opens the store. Sent over the channel, and so may hold secrets.
     pub store: Value,
 }
 
@@ -82,7 +85,7 @@ pub struct Launch {
 pub struct PoolConfig {
     /// Per-query limits, and how many queries run concurrently.
     pub query: Config,
-    /// A reader that reads none of its result for this long is dropped.
+    /// A client that reads nothing of a result for this long is dropped.
     pub reader_wait: Duration,
     /// The budget that query processes share with the rest of the server.
     pub budget: Budget,
@@ -94,23 +97,23 @@ impl Default for PoolConfig {
     }
 }
 
-/// What a pool knows of its store besides how to open it.
+/// What a pool knows about the store, besides how to open the store.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct StoreOptions {
-    /// The warehouse's directory, if it is local: see [`crate::Engine::with_directory`].
+    /// The warehouse's directory, if the warehouse is local; see [`crate::Engine::with_directory`].
     pub directory: Option<PathBuf>,
-    /// Where its workers keep what they fetch. Not used for a directory.
+    /// The cache for the bytes that workers fetch. Not used for a local warehouse.
     pub cache: Option<Arc<ObjectCache>>,
-    /// The other listeners that write to it.
+    /// The other listeners that write to the warehouse.
     pub peers: Option<Arc<dyn Peers>>,
-    /// Where its workers write what does not fit into their memory: see [`crate::Engine::with_spill`].
+    /// Where workers write data that does not fit in memory; see [`crate::Engine::with_spill`].
     pub spill: Option<Spill>,
-    /// Set if its queries may run on several servers.
+    /// The links to other servers, if queries may be distributed.
     pub cluster: Option<Arc<dyn WorkerLinks>>,
 }
 
-/// Counts since start-up.
+/// Counts of started workers and abnormal ends since start-up, which are exported as metrics.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) started: AtomicU64,
@@ -125,14 +128,14 @@ pub(crate) struct Counts {
 pub struct Pool {
     pub(crate) config: PoolConfig,
     launch: Launch,
-    /// What new workers open the store with: [`Launch::store`], until it is replaced.
+    /// The description from which new workers open the store. Starts as [`Launch::store`], and can be replaced.
     store: Mutex<Arc<Value>>,
     pub(crate) options: StoreOptions,
     pub(crate) hot: Option<Arc<dyn Hot>>,
     idle: Mutex<Vec<Worker>>,
     busy: Busy,
     scheduler: Arc<Scheduler>,
-    /// Workers that are lent to other servers have permits of their own.
+    /// Separate permits for workers that are lent to other servers.
     lending: Arc<Scheduler>,
     results: ResultBudget,
     pub(crate) counts: Counts,
@@ -141,20 +144,20 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// Creates a pool and immediately starts its first worker in the background. Must be called in the runtime it will
-    /// run on.
+    /// Creates a pool, and immediately starts the first worker in the background. Must be called within the Tokio
+    /// runtime that the pool will use.
     pub fn new(config: PoolConfig, launch: Launch, hot: Option<Arc<dyn Hot>>) -> Arc<Pool> {
         Pool::with_options(config, launch, hot, StoreOptions::default())
     }
 
-    /// Creates a pool like [`Pool::new`], with options for how its workers read the store.
+    /// Creates a pool like [`Pool::new`], with options for how workers read the store.
     pub fn with_options(
         config: PoolConfig,
         launch: Launch,
         hot: Option<Arc<dyn Hot>>,
         options: StoreOptions,
     ) -> Arc<Pool> {
-        // Queries waiting for readers may together hold as much memory as one query may use.
+        // Queries whose clients have stalled may together hold as much memory as one query may use.
         let scheduler = Scheduler::new(config.query.concurrency, config.query.memory_bytes as u64);
         let pool = Arc::new(Pool {
             lending: Scheduler::new(config.query.concurrency, 0),
@@ -176,7 +179,8 @@ impl Pool {
         pool
     }
 
-    /// Replaces [`Launch::store`], as for new credentials. Running queries finish, and later ones get new workers.
+    /// Replaces [`Launch::store`], for example after the credentials have changed. Running queries finish on their old
+    /// workers, and later queries get new workers.
     pub fn replace_store(&self, store: Value) {
         let mut idle = self.idle.lock();
         *self.store.lock() = Arc::new(store);
@@ -187,22 +191,23 @@ impl Pool {
         Arc::clone(&self.store.lock())
     }
 
-    /// Its limits.
+    /// Returns the limits with which the pool was created.
     pub fn config(&self) -> &PoolConfig {
         &self.config
     }
 
-    /// The memory for the responses that are built from its results.
+    /// Returns the memory budget for responses that are built from the pool's results.
     pub fn results(&self) -> &ResultBudget {
         &self.results
     }
 
-    /// The other listeners that write to the same warehouse, if the pool was given any.
+    /// Returns the other listeners that write to the same warehouse, if the pool was given any.
     pub fn peers(&self) -> Option<&Arc<dyn Peers>> {
         self.options.peers.as_ref()
     }
 
-    /// The servers that share the pool's queries. Unless queries are distributed, there are none, and nothing is asked.
+    /// Returns the status of the servers that share the pool's queries. Unless queries are distributed, the status is
+    /// empty and no request is made.
     pub async fn servers(&self) -> ServersStatus {
         match &self.options.cluster {
             Some(cluster) => cluster.status().await,
@@ -210,7 +215,7 @@ impl Pool {
         }
     }
 
-    /// The counts in Prometheus text format.
+    /// Returns the pool's counters in the Prometheus text format.
     pub fn metrics_text(&self) -> String {
         let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let Counts { started, timed_out, over_memory, broken, left, readers_dropped } = &self.counts;
@@ -225,10 +230,10 @@ impl Pool {
         page.finish()
     }
 
-    /// Starts a query. Dropping the reply or this future cancels it.
+    /// Starts a query. Dropping the reply or this future cancels the query.
     ///
     /// # Errors
-    /// Any kind.
+    /// Any error that occurs before the result begins.
     pub(crate) async fn submit(self: &Arc<Pool>, query: Query) -> Result<Reply, Error> {
         self.submit_watched(query, watch::Sender::default()).await
     }
@@ -236,7 +241,7 @@ impl Pool {
     /// Starts a query and reports scan statistics to `progress`.
     ///
     /// # Errors
-    /// Any kind.
+    /// Any error that occurs before the result begins.
     pub(crate) async fn submit_watched(
         self: &Arc<Pool>,
         mut query: Query,
@@ -248,13 +253,13 @@ impl Pool {
         if !has_died || query.evaluator.is_some() || self.options.spill.is_none() {
             return first.map_err(|failure| failure.error);
         }
-        // A worker's limit also counts what its allocator has kept from earlier queries, and from a first plan that did
-        // not fit. So the query gets a new worker, which begins with the plan that spills.
+        // A worker's limit also counts memory that the allocator has kept from earlier queries, and from a first plan
+        // that did not fit. So retry on a new worker, which starts with the plan that spills.
         query.prefers_spilling = true;
         self.attempt(&mut query, until, progress).await.map_err(|failure| failure.error)
     }
 
-    /// Gives a query to one worker, and waits for the beginning of its result.
+    /// Waits for a permit and for memory, gives the query to a worker, and waits for the result to begin.
     async fn attempt(
         self: &Arc<Pool>,
         query: &mut Query,
@@ -266,7 +271,8 @@ impl Pool {
         self.dispatch(query, permit, until, progress).await
     }
 
-    /// Lends a worker to another server's query. The future ends with the loan, and kills the worker if it is dropped.
+    /// Lends a worker to another server's query. The future ends with the loan, and dropping the future kills the
+    /// worker.
     ///
     /// Returns `None` unless a permit and the memory are free now. A borrower thus never waits for another query, and
     /// two servers that borrow from each other cannot deadlock.
@@ -277,12 +283,12 @@ impl Pool {
         query.loan = Some((loan, terms));
         let pool = Arc::clone(self);
         Some(Box::pin(async move {
-            // A loan has no result. The exchange logs a worker's failure, and the borrower notices it.
+            // A loan has no result. If the worker fails, the exchange logs the failure and the borrower notices.
             let _ = pool.dispatch(&mut query, permit, Instant::now() + LOAN_TIME_MAX, watch::Sender::default()).await;
         }))
     }
 
-    /// Gives a query that has its permit and its memory to a worker.
+    /// Gives a query to a worker. `permit` must already hold the query's memory reservation.
     async fn dispatch(
         self: &Arc<Pool>,
         query: &mut Query,
@@ -305,7 +311,7 @@ impl Pool {
         exchange::start(Arc::clone(self), worker, lease, permit, until, query, progress).await
     }
 
-    /// Waits for memory; `None` on timeout.
+    /// Waits until a query's memory can be reserved in the budget. Returns `None` on timeout.
     async fn memory(&self, until: Instant) -> Option<Reservation> {
         let bytes = reserved_bytes(self.config.query.memory_bytes);
         loop {
@@ -316,7 +322,7 @@ impl Pool {
         }
     }
 
-    /// An idle worker, or a new one.
+    /// Returns an idle worker, preferably one that has run `template`, or else starts a new worker.
     async fn worker_for(&self, query: &Query, template: Template) -> Result<Worker, Error> {
         if query.prefers_spilling {
             return self.start().await;
@@ -326,7 +332,7 @@ impl Pool {
             workers if workers.iter().any(|worker| worker.recent.contains(template)) => Idle::Knowing,
             _ => Idle::Other,
         };
-        // The busy worker that knows a loan's query may be waiting for the borrower's server.
+        // A loan must not wait for a busy worker, which may itself be waiting for the borrower's server.
         if query.loan.is_none() {
             self.busy.wait(template, idle).await;
         }
@@ -338,7 +344,8 @@ impl Pool {
         self.start().await
     }
 
-    /// If memory is short, spare workers go first. One query may always run, so that senders cannot stop all SQL.
+    /// Reserves `bytes` for a query if there is room, stopping spare workers first if memory is short. One query may
+    /// always run, so that heavy intake cannot block all SQL.
     fn try_memory(&self, bytes: u64) -> Option<Reservation> {
         let budget = &self.config.budget;
         let mut idle = self.idle.lock();
@@ -362,7 +369,7 @@ impl Pool {
         }
     }
 
-    /// Returns a worker to the pool once its query has left nothing behind.
+    /// Makes a worker available for the next query, or stops the worker if the store's description has been replaced.
     pub(crate) fn give_back(&self, mut worker: Worker) {
         worker.idle_since = Instant::now();
         let mut idle = self.idle.lock();
@@ -440,7 +447,7 @@ async fn stop_idle_workers(pool: std::sync::Weak<Pool>) {
         let Some(pool) = pool.upgrade() else { return };
         let mut idle = pool.idle.lock();
         idle.retain(|worker| !worker.has_ended());
-        // The first ones are the least recently used.
+        // The workers at the front are the least recently used.
         while idle.len() > 1 && idle[0].idle_since.elapsed() > IDLE_TIME_MAX {
             drop(idle.remove(0));
         }

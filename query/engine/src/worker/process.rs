@@ -1,4 +1,4 @@
-//! One worker as the server sees it: a process, its end of the channel, and how it exited.
+//! One worker as the server sees it: the child process, the server's end of the channel, and how the process exited.
 use super::affinity::Recent;
 use super::confine;
 use super::frame::{self, BYTES_MAX_TO_SERVER, Frame};
@@ -30,38 +30,40 @@ const END_WAIT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone)]
 struct End {
     status: Option<ExitStatus>,
-    /// The tail of its stderr.
+    /// The tail of the process's stderr.
     words: String,
 }
 
-/// A worker. Dropping it kills the process.
+/// A handle to a worker process. Dropping the handle kills the process.
 pub(crate) struct Worker {
     channel: BufReader<UnixStream>,
-    /// Its process id.
+    /// The process id, used to read the memory use from `/proc`.
     process: u32,
     child: Arc<Mutex<Child>>,
     end: watch::Receiver<Option<End>>,
-    /// When it became idle.
+    /// When the worker last became idle.
     pub(crate) idle_since: Instant,
     pub(crate) recent: Recent,
-    /// What it has opened the store with.
+    /// The description from which the worker has opened the store.
     pub(crate) store: Arc<serde_json::Value>,
-    /// Its memory, while it is idle beside another idle worker.
+    /// The worker's memory in the budget. Charged only while the worker is a spare, which means idle beside another
+    /// idle worker.
     pub(crate) spare: Option<Reservation>,
 }
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // It may already have exited.
+        // The process may already have exited.
         let _ = self.child.lock().kill();
     }
 }
 
 impl Worker {
-    /// Starts a process; it is not ready yet. With `links`, its standard output is a socket that they serve.
+    /// Starts a worker process, which still needs a `Setup` message. If `links` is given, the worker's standard output
+    /// is a socket that `links` serves.
     ///
     /// # Errors
-    /// If the system lacks the resources for it.
+    /// If the system cannot create the process, a socket or a thread.
     pub(crate) async fn start(
         launch: &Launch,
         store: Arc<serde_json::Value>,
@@ -71,7 +73,7 @@ impl Worker {
         ours.set_nonblocking(true)?;
         let mut command = Command::new(&launch.program);
         command.args(&launch.arguments).envs(launch.environment.iter().cloned());
-        // When memory runs out, there is none left for loading symbols.
+        // A backtrace needs memory for loading symbols, and a worker usually crashes because memory has run out.
         command.env("RUST_BACKTRACE", "0");
         command.stdin(Stdio::from(OwnedFd::from(theirs))).stdout(Stdio::null()).stderr(Stdio::piped());
         if let Some(links) = links {
@@ -83,7 +85,7 @@ impl Worker {
         command.arg0("metlog").process_group(0);
         let (started, is_started) = oneshot::channel();
         let (ended, end) = watch::channel(None);
-        // The process dies with the thread that spawned it, so that thread lives as long as the process.
+        // The kernel kills the worker when the spawning thread ends, so spawn from a thread that outlives the worker.
         std::thread::Builder::new().name("query-worker".into()).spawn(move || watch_over(command, started, &ended))?;
         let child = is_started.await.map_err(|_| io::Error::other("a worker's thread exited"))??;
         let channel = BufReader::new(UnixStream::from_std(ours)?);
@@ -106,16 +108,16 @@ impl Worker {
 
     /// Waits until a frame begins or the channel fails. Unlike [`Worker::receive`], this can be cancelled.
     pub(crate) async fn readable(&mut self) {
-        // The next read fails too, and reports the error.
+        // On an error, the next read fails too and reports the error.
         let _ = self.channel.fill_buf().await;
     }
 
-    /// The next frame. Cancelling this leaves the worker unusable.
+    /// Receives the next frame. Cancelling the future leaves the worker unusable.
     pub(crate) async fn receive(&mut self) -> io::Result<Frame> {
         frame::receive(&mut self.channel, BYTES_MAX_TO_SERVER).await
     }
 
-    /// Its private memory (`RssAnon`) in bytes; 0 if it has exited.
+    /// Returns the worker's private memory (`RssAnon`) in bytes, or 0 if the worker has exited.
     pub(crate) fn memory_bytes(&self) -> u64 {
         confine::status_bytes(&self.process.to_string(), "RssAnon").unwrap_or_default()
     }
@@ -130,14 +132,15 @@ impl Worker {
         end.unwrap_or(End { status: None, words: String::new() })
     }
 
-    /// Kills it and logs its final output, after a query hit a bug.
+    /// Kills the worker and logs its final output. Used after a query has hit a bug.
     pub(crate) async fn end_broken(mut self) {
         let _ = self.child.lock().kill();
         let words = self.wait().await.words;
         tracing::error!(words, "a query failed unexpectedly");
     }
 
-    /// Why its channel closed, as an error for the waiting caller. `memory_bytes` is the limit of its queries.
+    /// Works out from the exit status and stderr why the channel closed, and returns an error for the waiting caller.
+    /// `memory_bytes` is the memory limit of a query.
     pub(crate) async fn why_it_ended(mut self, memory_bytes: usize) -> Failure {
         let End { status, words } = self.wait().await;
         let is_killed = status.and_then(|status| status.signal()) == Some(Signal::SIGKILL as i32);
@@ -162,7 +165,7 @@ impl Worker {
 /// Why a worker gave no result.
 pub(crate) struct Failure {
     pub(crate) error: Error,
-    /// True if the process ran out of memory, which a new one may not.
+    /// True if the process ran out of memory. The query may still succeed in a new process.
     pub(crate) has_died_for_memory: bool,
 }
 
@@ -172,7 +175,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// The error of a query whose worker has died for lack of memory.
+/// Returns the error for a query whose worker has died for lack of memory.
 fn over_memory(memory_bytes: usize) -> Error {
     let limit = size_text(memory_bytes as u64);
     let message = format!(
@@ -181,14 +184,15 @@ fn over_memory(memory_bytes: usize) -> Error {
     Error::new(ErrorKind::Limit, message)
 }
 
-/// Starts the process, keeps the tail of its output, and waits for it to exit.
+/// Starts the process, keeps the tail of stderr, and waits for the process to exit.
 fn watch_over(
     mut command: Command,
     started: oneshot::Sender<io::Result<Arc<Mutex<Child>>>>,
     ended: &watch::Sender<Option<End>>,
 ) {
     let spawned = command.spawn();
-    // The worker's end of the channel is also open here; unless we close it, the worker's death would go unnoticed.
+    // `command` still holds the worker's end of the channel. Unless that is closed, the worker's death would go
+    // unnoticed.
     drop(command);
     let mut child = match spawned {
         Ok(child) => child,
@@ -197,7 +201,7 @@ fn watch_over(
     let stderr = child.stderr.take();
     let child = Arc::new(Mutex::new(child));
     if started.send(Ok(Arc::clone(&child))).is_err() {
-        // Nobody is waiting for it any more.
+        // Nobody is waiting for the worker any more.
         let _ = child.lock().kill();
     }
     let words = stderr.map(last_words).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The worker's view of the hot rows and the object cache: they stay in the server, and come over the channel as the
-//! plan reads them.
+//! The worker's access to the hot rows, the object cache and the shared listings. All of these stay in the server, and
+//! are requested over the channel as the plan needs them.
 //!
 //! Segments that are only in the journal arrive as bytes and are decoded here, so that decoding cannot bloat the
 //! server.
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::sync::{mpsc, oneshot};
 
-/// A waiter for a reply's payload or error.
+/// Delivers a reply's payload or error to the task that made the request.
 type Waiting = oneshot::Sender<Result<Vec<u8>, ArrowError>>;
 
 /// The worker's end of the channel.
@@ -38,7 +38,7 @@ impl Channel {
         Channel { out, requests: Mutex::default(), next: AtomicU32::new(1) }
     }
 
-    /// Waits until there is room.
+    /// Queues a frame for the server, and waits if the queue is full.
     ///
     /// # Errors
     /// If the server is gone.
@@ -46,7 +46,7 @@ impl Channel {
         self.out.send(frame).await.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
-    /// Passes a reply to its waiter.
+    /// Passes a reply to the task that made the request.
     pub(crate) fn settle(&self, frame: Frame) {
         let waiting = self.requests.lock().remove(&frame.id);
         let Some(waiting) = waiting else { return };
@@ -54,7 +54,7 @@ impl Channel {
             FrameKind::Reply => Ok(frame.payload),
             _ => Err(ArrowError::ComputeError(String::from_utf8_lossy(&frame.payload).into_owned())),
         };
-        // It may have been cancelled.
+        // The requesting task may have been cancelled.
         let _ = waiting.send(reply);
     }
 
@@ -65,7 +65,7 @@ impl Channel {
     async fn exchange(&self, request: Frame) -> Result<Vec<u8>, ArrowError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
-        // The server never answers a request that it still holds when the query ends.
+        // Forget abandoned requests. The server never answers a request that is still held when the query ends.
         self.requests.lock().retain(|_, waiting| !waiting.is_closed());
         self.requests.lock().insert(id, sender);
         self.send(Frame { id, ..request }).await?;
@@ -102,7 +102,7 @@ impl ListingServer for Channel {
     }
 }
 
-/// The server's hot rows.
+/// A source of hot rows that fetches the rows from the server.
 pub(crate) struct Remote {
     pub(crate) line: Arc<Channel>,
     pub(crate) decoder: Decoder,
@@ -160,7 +160,7 @@ impl HotSnapshot for RemoteSnapshot {
         async move {
             let Cold { description, bytes } = self.taken.cold.get(cold).ok_or_else(|| missing("segment"))?;
             let description = description.clone();
-            // A buffer that grows would take up to three times the segment's size.
+            // Allocate once, because a growing buffer would take up to three times the segment's size.
             let mut bytes = Vec::with_capacity(*bytes as usize);
             loop {
                 let request = BytesOf { segment: cold, offset: bytes.len() as u64 };
@@ -171,7 +171,7 @@ impl HotSnapshot for RemoteSnapshot {
                 bytes.extend_from_slice(&chunk);
             }
             let decoder = Arc::clone(&self.decoder);
-            // Keep this off the threads that serve requests.
+            // Decoding blocks, so keep the work off the runtime's main threads.
             let decoded = tokio::task::spawn_blocking(move || decoder(&description, &bytes));
             decoded.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?
         }

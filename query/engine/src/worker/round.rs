@@ -9,19 +9,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Peers keep a view's rows in memory, so it gets no more queries after the default interval of rules.
+/// The age after which a view gets no more queries, because peers keep a view's rows in memory. This is the default
+/// interval of alert rules.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(60);
-/// With so many different gaps, the store is failing, and second attempts would only double the wait.
+/// After this many different gaps the store is assumed to be failing, and second attempts would only double the wait.
 const GAPS_MAX: usize = 4;
 
-/// Queries that see every row from before the first of them, and need not see later ones.
+/// A group of queries that share listings and a snapshot of the peers. Each query sees every row from before the first
+/// query began, but may miss later rows.
 #[derive(Debug, Default)]
 pub struct Round(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     view: Option<Arc<SharedView>>,
-    /// Why results were partial even in a new view.
+    /// The reasons why results were partial even with a new view. A query with such a gap is not tried again.
     lasting_gaps: BTreeSet<String>,
 }
 
@@ -32,15 +34,16 @@ impl State {
 }
 
 impl Round {
-    /// Like [`Pool::query`].
+    /// Like [`Pool::query`], but in the round's shared view. A query with an unexplained gap runs again in a new view.
     ///
     /// # Errors
-    /// The same.
+    /// The same errors as [`Pool::query`].
     pub async fn query(&self, pool: &Arc<Pool>, query: Query) -> Result<MaybePartial<Batches>, Error> {
         let earlier = self.state().view.clone().filter(|view| view.began.elapsed() < VIEW_AGE_MAX);
         if let Some(view) = earlier {
             let found = pool.query(query.clone().in_view(view)).await?;
-            // A gap may come only from the age of the view, as when a peer has since stopped or restarted.
+            // A gap may be caused only by the view's age, as when a peer has since stopped or restarted. So retry in a
+            // new view, unless that has failed to close this gap before.
             if found.reason().is_none_or(|why| self.state().is_lasting(why)) {
                 return Ok(found);
             }

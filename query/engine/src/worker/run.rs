@@ -1,4 +1,4 @@
-//! The worker process, from start-up to its last query.
+//! The main loop of a worker process, from start-up to the last query.
 use super::evaluator::{Evaluator, evaluate};
 use super::frame::{self, BYTES_MAX_TO_WORKER, Frame, FrameKind};
 use super::messages::{Done, Failed, Query, Setup};
@@ -33,22 +33,22 @@ const THREADS_MAX: usize = 8;
 /// How often scan progress is reported.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a worker waits after a query for its remaining tasks to stop.
+/// How long a worker waits after a query for the query's remaining tasks to stop.
 const QUIET_WAIT: Duration = Duration::from_millis(100);
 
-/// After this long without a query, a worker gives back the memory and the pages of code that its last ones used.
+/// After this long without a query, a worker releases the memory and the code pages that earlier queries used.
 const RELEASE_AFTER: Duration = Duration::from_secs(20);
 
-/// A store, and the location of the table folders in it.
+/// An opened store, and the location of the warehouse in that store.
 pub struct Opened {
-    /// The store.
+    /// The store from which the worker reads objects.
     pub store: Arc<dyn ObjectStore>,
-    /// The path prefix within the store.
+    /// The path under which the table folders are.
     pub prefix: Path,
 }
 
-/// Runs this process as a worker until the server is gone; standard input is the channel to the server. `open` builds a
-/// store from its description in [`super::Launch`]. Call this first, before any other threads exist.
+/// Runs this process as a worker until the server is gone. Standard input is the channel to the server. `open` builds a
+/// store from the description in [`super::Launch`]. Call this first, before any other threads exist.
 ///
 /// # Errors
 /// If the process was not started by a server, or cannot be confined.
@@ -56,9 +56,11 @@ pub fn run_worker(open: impl FnOnce(&Value) -> Result<Opened, String>, decoder: 
     run_worker_with(open, decoder, &[], None, || ())
 }
 
-/// Runs this process as a worker like [`run_worker`], with evaluators, by name, for queries that are not SQL.
-/// `join_cluster` is called if the server distributes queries.
-/// `release_memory` is called once it has started, and whenever it has been idle for a while.
+/// Runs this process as a worker like [`run_worker`], with further options:
+///
+/// - `evaluators` run queries that are not SQL, and are chosen by name.
+/// - `join_cluster` is called if the server distributes queries.
+/// - `release_memory` is called once after start-up, and whenever the worker has been idle for a while.
 ///
 /// # Errors
 /// If the process was not started by a server, or cannot be confined.
@@ -120,7 +122,7 @@ fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
 }
 
-/// The channel is closed, so nobody is waiting for whatever is still running.
+/// Exits the process once the channel has closed, because nobody is waiting for any work that is still running.
 fn end(_: io::Result<()>) {
     std::process::exit(0);
 }
@@ -158,7 +160,7 @@ async fn serve(
         Ok(engine) => engine,
         Err(error) => {
             line.send(Frame::json(FrameKind::Failed, 0, &Failed::new(error, false))?).await?;
-            // The server terminates it.
+            // Wait for the server to kill this process.
             return std::future::pending().await;
         }
     };
@@ -168,7 +170,8 @@ async fn serve(
         let named = evaluators.iter().find(|(name, _)| query.evaluator.as_deref() == Some(name));
         let evaluator = named.map(|(_, evaluator)| *evaluator);
         let (outcome, has_run) = run(&engine, evaluator, query, line).await;
-        // Exiting the process cleans up anything that is still running, holds a lot of memory or is broken.
+        // A worker that still has running work, holds a lot of memory or has hit a bug reports that it is not clean.
+        // The server then replaces the process.
         let is_broken = outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::Internal);
         let is_calm = !has_run || (is_quiet() && confine::data_bytes()? <= little);
         let is_clean = is_calm && !is_broken;
@@ -181,7 +184,7 @@ async fn serve(
     Ok(())
 }
 
-/// The next query; `None` once the server is gone.
+/// Waits for the next query, and releases memory if the wait is long. Returns `None` once the server is gone.
 async fn next<T>(received: &mut mpsc::UnboundedReceiver<T>, release_memory: impl FnOnce()) -> Option<T> {
     if let Ok(query) = tokio::time::timeout(RELEASE_AFTER, received.recv()).await {
         return query;
@@ -190,7 +193,8 @@ async fn next<T>(received: &mut mpsc::UnboundedReceiver<T>, release_memory: impl
     received.recv().await
 }
 
-/// Runs a query in its own task, so that a panic becomes an error. Also returns whether it may have left work running.
+/// Runs a query in a separate task, so that a panic becomes an error. The flag in the result is true if the query may
+/// have left work running.
 async fn run(
     engine: &Arc<Engine>,
     evaluator: Option<Evaluator>,
@@ -228,19 +232,19 @@ async fn run(
     let broken = || Error::new(ErrorKind::Internal, "the query failed inside the server; see its log");
     match task.join_next().await {
         Some(Ok(outcome)) => outcome,
-        // Its message went to stderr, which the server captures.
+        // The panic's message went to stderr, which the server captures.
         Some(Err(_)) | None => (Err(broken()), true),
     }
 }
 
-/// Writes a query's rows, and reports its scan progress if that was requested. Any export reports at times, so that the
-/// server does not take one that is still sorting for one that hangs.
+/// Writes a query's rows, and reports scan progress if that was requested. Every streamed result sends periodic
+/// reports, so that the server can tell a query that is still sorting from a worker that hangs.
 async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel) -> Result<(), Error> {
     let bytes_max = config.memory_bytes;
     if query.is_whole {
         return text::write(rows, query, bytes_max, line).await;
     }
-    // Pruning depends on rows that a user restricted to some loggers cannot see.
+    // Scan statistics depend on rows that a restricted user cannot see, so such a user gets empty reports.
     let plan = (query.is_live && !query.permissions.is_restricted()).then(|| rows.current_plan());
     let tell = async || {
         let so_far = plan.as_ref().map(CurrentPlan::scanned);
@@ -252,7 +256,7 @@ async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel)
         sent.map_err(|error| Error::new(ErrorKind::Internal, format!("the server is gone: {error}")))
     };
     let mut writing = std::pin::pin!(text::write(rows, query, bytes_max, line));
-    // The first report of a query that nobody watches would only delay a short one.
+    // If nobody watches the progress, an immediate first report would only delay a short query.
     let first = Instant::now() + if plan.is_some() { Duration::ZERO } else { PROGRESS_INTERVAL };
     let mut ticks = tokio::time::interval_at(first, PROGRESS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -269,18 +273,20 @@ async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel)
     }
 }
 
-/// Waits briefly for all runtime threads to go idle. Blocking is fine, since the main thread has nothing else to do.
-/// The store client's connections remain as idle tasks.
+/// Waits briefly for all runtime threads to go idle, and returns true if they do. Threads are checked instead of tasks,
+/// because the store client's connections remain as idle tasks. Blocking is fine, since the main thread has nothing
+/// else to do.
 fn is_quiet() -> bool {
     let metrics = tokio::runtime::Handle::current().metrics();
-    // Odd while a thread is parked.
+    // The count is odd while a thread is parked.
     let is_parked = |thread| metrics.worker_park_unpark_count(thread) % 2 == 1;
     let began = std::time::Instant::now();
     while !(0..metrics.num_workers()).all(is_parked) {
         if began.elapsed() > QUIET_WAIT {
             return false;
         }
-        // They nearly always park at once, and every query waits for this.
+        // Start with very short sleeps, because threads nearly always park at once and every query waits for this
+        // check.
         std::thread::sleep(began.elapsed().min(Duration::from_millis(1)));
     }
     true

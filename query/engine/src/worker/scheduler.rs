@@ -1,6 +1,7 @@
-//! Query scheduling: a limited number of queries run at once, and the rest wait. A query whose reader stalls yields its
-//! permit to the next one. Stalled queries are also limited, in number and memory; the one that has waited longest is
-//! evicted.
+//! Limits how many queries run at once, and makes the other queries wait.
+//!
+//! A query whose client stops reading is *stalled*, and yields its permit to the next query. Stalled queries are
+//! limited too, in number and in memory. Beyond these limits, the query that has been stalled longest is evicted.
 use metlog_runtime::budget::Reservation;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -18,10 +19,10 @@ pub(crate) struct Scheduler {
     next: AtomicU64,
 }
 
-/// A query whose reader has stopped reading.
+/// A query whose client has stopped reading.
 struct Stalled {
     id: u64,
-    /// Its worker's memory use.
+    /// The memory that the query's worker holds.
     bytes: u64,
     evicted: Arc<Notify>,
 }
@@ -38,8 +39,8 @@ pub(crate) struct Permit {
 }
 
 impl Scheduler {
-    /// Allows `concurrency` running queries and as many stalled ones, unless the latter hold more than
-    /// `stalled_bytes_max`.
+    /// Allows `concurrency` running queries, and as many stalled queries. The stalled queries may hold
+    /// `stalled_bytes_max` together.
     pub(crate) fn new(concurrency: usize, stalled_bytes_max: u64) -> Arc<Scheduler> {
         let concurrency = concurrency.max(1);
         Arc::new(Scheduler {
@@ -51,13 +52,13 @@ impl Scheduler {
         })
     }
 
-    /// Waits for a permit; `None` on timeout.
+    /// Waits for a permit. Returns `None` on timeout.
     pub(crate) async fn take(self: &Arc<Scheduler>, until: Instant) -> Option<Permit> {
         let permit = timeout_at(until, Arc::clone(&self.running).acquire_owned()).await.ok()?.ok()?;
         Some(self.permit(permit))
     }
 
-    /// A permit, if one is free now.
+    /// Returns a permit if one is free now.
     pub(crate) fn try_take(self: &Arc<Scheduler>) -> Option<Permit> {
         Some(self.permit(Arc::clone(&self.running).try_acquire_owned().ok()?))
     }
@@ -69,7 +70,8 @@ impl Scheduler {
 }
 
 impl Permit {
-    /// Lets another query run while this one waits for its reader and its worker holds `bytes` of memory.
+    /// Marks the query as stalled, so that another query can run. `bytes` is the memory that the query's worker still
+    /// holds.
     pub(crate) fn give_back(&mut self, bytes: u64) {
         if self.running.take().is_none() {
             return;
@@ -83,7 +85,7 @@ impl Permit {
             let bytes: u64 = stalled.iter().map(|stalled| stalled.bytes).sum();
             stalled.len() > self.scheduler.stalled_max || bytes > self.scheduler.stalled_bytes_max
         };
-        // The last one may stay, however large it is: its own limit bounds it.
+        // The last stalled query may stay whatever its size, because the worker's own memory limit applies.
         while stalled.len() > 1 && is_over(&stalled) {
             if let Some(longest) = stalled.pop_front() {
                 longest.evicted.notify_one();
@@ -118,7 +120,7 @@ mod tests {
         assert!(scheduler.take(soon()).await.is_some());
     }
 
-    /// Guarantees: stalled queries block no others, and their number is bounded.
+    /// Guarantees: stalled queries do not block other queries, and the number of stalled queries is bounded.
     #[tokio::test]
     async fn stalled_queries_yield_their_permit_and_are_evicted() {
         let scheduler = Scheduler::new(1, u64::MAX);

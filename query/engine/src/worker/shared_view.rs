@@ -1,7 +1,7 @@
-//! One look at the fleet and the store that several queries share.
+//! A snapshot of the peers and a set of listings that several queries share.
 //!
-//! In a large fleet, some listener stores a segment every moment, which outdates the workers' listings. Queries that
-//! have the same snapshot of the peers hide the same objects, so a listing stays complete for all of them.
+//! In a large fleet, some listener is always storing a segment, which outdates the workers' listings. But queries with
+//! the same snapshot of the peers hide the same objects, so one listing stays complete for all these queries.
 use crate::permissions::Permissions;
 use crate::scan::peers::{PeerSnapshot, Peers};
 use crate::scan::store::shared_listings::SharedListings;
@@ -12,11 +12,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-/// A query that ends over this many µs ago takes its own snapshot, since it may not need a peer that is down.
+/// A query whose time range ended longer ago than this, in µs, takes a separate snapshot. Such a query may not need a
+/// peer that is down, whereas the shared snapshot covers all peers.
 const RECENT: i64 = 10 * MINUTE;
 
 pub(crate) struct SharedView {
-    /// Workers keep their listings under this.
+    /// Identifies the view to workers, which tag their cached listings with this number.
     pub(super) number: u64,
     pub(super) began: Instant,
     pub(super) listings: SharedListings,
@@ -34,7 +35,8 @@ impl SharedView {
         }
     }
 
-    /// Like [`Peers::snapshot`]. A restricted reader's is never shared, since it carries the restriction.
+    /// Like [`Peers::snapshot`], but shared between the view's queries. A restricted user's snapshot is never shared,
+    /// because the snapshot carries the restriction.
     pub(super) async fn snapshot(
         &self,
         peers: &dyn Peers,
@@ -48,7 +50,7 @@ impl SharedView {
     }
 }
 
-/// Its snapshot is set once, so a panic cannot leave it half changed. This keeps [`super::Query`] unwind safe.
+/// The snapshot is set only once, so a panic cannot leave a view half changed. This keeps [`super::Query`] unwind safe.
 impl std::panic::RefUnwindSafe for SharedView {}
 
 impl fmt::Debug for SharedView {

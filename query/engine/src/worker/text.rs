@@ -1,5 +1,5 @@
-//! The worker's side of a result: formats rows as text and splits it into frames. Short output is held back, so that an
-//! error can still replace it.
+//! The worker's side of a result: serialises rows in the requested format, and splits the output into frames. Short
+//! output is held back until complete, so that an error can still replace the output.
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, Query};
 use super::remote::Channel;
@@ -20,14 +20,14 @@ pub(crate) const HEAD_BYTES_MAX: usize = 4 << 20;
 /// Result bytes per frame.
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// Rows written at a time, and about how many bytes they may have.
+/// The most rows that are serialised at a time, and the approximate limit on their size in bytes.
 const ROWS_AT_ONCE: usize = 1_024;
 const BYTES_AT_ONCE: usize = 1 << 20;
 
-/// Writes the rows of a query, and sends them.
+/// Serialises the rows of a query, and sends the output to the server.
 ///
 /// # Errors
-/// Query errors, or if a result that must be complete before sending exceeds `bytes_max`.
+/// If the query fails, or if a result that must be complete before sending exceeds `bytes_max`.
 pub(crate) async fn write(
     mut result: ResultRows,
     query: &Query,
@@ -82,7 +82,7 @@ fn unwritable(error: &ArrowError, format: Format) -> Error {
     Error::new(ErrorKind::Sql, format!("the result cannot be written as {}: {error}", format.name()))
 }
 
-/// A writer's latest output.
+/// Collects the format writer's output until the output is taken.
 #[derive(Clone, Default)]
 struct Buffer(Arc<Mutex<Vec<u8>>>);
 
@@ -103,17 +103,17 @@ impl io::Write for Buffer {
     }
 }
 
-/// Text on its way to the server.
+/// Buffers serialised output, and sends the output to the server in frames.
 struct ResponseWriter<'a> {
     line: &'a Channel,
     gaps: Gaps,
-    /// Maximum amount of text held back.
+    /// The most bytes that are held back before the result begins.
     held_max: usize,
     is_whole: bool,
     /// True if text is sent without waiting for more.
     is_live: bool,
     has_begun: bool,
-    /// The gaps reported when the result started.
+    /// The gaps that were reported when the result began. A later gap cannot be reported, and so fails the query.
     partial: Option<String>,
     text: Vec<u8>,
 }
@@ -168,7 +168,7 @@ impl ResponseWriter<'_> {
     }
 }
 
-/// Nobody will read it.
+/// Converts a failure of the channel. Nobody will see this error, since the server is gone.
 fn gone(error: io::Error) -> Error {
     Error::new(ErrorKind::Internal, format!("the server is gone: {error}"))
 }
