@@ -1,4 +1,4 @@
-//! Queries of a few hundred bytes that could crash the process: each fails with its own error.
+//! Tests that short queries which could crash the process fail with a specific error instead.
 use super::*;
 use crate::ErrorKind;
 

@@ -1,9 +1,10 @@
-//! Errors caused by a row's value read the same for hot and stored rows, and failed casts name the row.
+//! Tests that an error caused by a row's value is the same for hot and stored rows, and that a failed cast names the
+//! row.
 //!
 //! The clock is paused, because the search for the failing row gives up after a few seconds.
 use super::*;
 
-/// Engines with the same messages: one has them hot, the other stored.
+/// Returns two engines with the same messages, which are hot in the first engine and stored in the second.
 async fn hot_and_stored(payloads: &[&str]) -> [Engine; 2] {
     let rows = messages(HOUR, payloads);
     let store = Arc::new(InMemory::new());

@@ -1,4 +1,5 @@
-//! The right results for the rules of our dialect, and for what DataFusion gets wrong. The cases are in text files.
+//! Tests the rules of metlog's SQL dialect, and the corrections for results that DataFusion gets wrong. The cases are
+//! in `corrections.txt`, `hive.txt` and `upstream.txt`.
 use super::*;
 use crate::Condition;
 use datafusion::prelude::{SessionConfig, SessionContext};
@@ -54,7 +55,7 @@ fn cases(file: &str) -> Vec<Case> {
     text.lines().filter(|line| !line.is_empty() && !line.starts_with("--")).map(Case::from_line).collect()
 }
 
-/// An object for each of the payloads `a`, `b` and `c`, an hour apart.
+/// Returns a store with one object for each of the payloads `a`, `b` and `c`, an hour apart.
 async fn stored_messages() -> Arc<InMemory> {
     let store = Arc::new(InMemory::new());
     for (hour, payload) in (HOUR.0..).map(Hour).zip(["a", "b", "c"]) {
@@ -67,7 +68,7 @@ fn with_hot_messages() -> Engine {
     engine(&Arc::default(), Some(FakeHot::new(0, vec![messages(HOUR, &["a", "b"])])))
 }
 
-/// Rows are separated by `;` and values by `,`.
+/// Formats a result as the case files do, with `;` between rows and `,` between values.
 fn shown(batches: Vec<RecordBatch>) -> String {
     let options = arrow::util::display::FormatOptions::new().with_null("null");
     let mut rows = Vec::new();

@@ -1,4 +1,4 @@
-//! The statements from `metlog ddl --dialect datafusion`, run in a stock DataFusion.
+//! Tests the statements from `metlog ddl --dialect datafusion` by running them in a stock DataFusion.
 use super::*;
 use datafusion::prelude::SessionContext;
 use metlog_model::ddl::{Dialect, statements};
@@ -6,7 +6,7 @@ use metlog_model::span::{SpanRows, Value};
 use metlog_model::window::{Metric, MetricData};
 use object_store::local::LocalFileSystem;
 
-/// A window with one counter.
+/// Returns the rows of `metrics` for a window with one counter.
 fn counted(hour: Hour, count: f64) -> RecordBatch {
     let tags: Vec<(String, String)> = Vec::new();
     let data = MetricData::Counter { count };
@@ -24,7 +24,7 @@ fn counted(hour: Hour, count: f64) -> RecordBatch {
     metrics_rows([&window]).unwrap()
 }
 
-/// A span with an attribute, an event and a link.
+/// Returns the row of a span with attributes, an event and a link.
 fn span(hour: Hour) -> RecordBatch {
     let mut rows = SpanRows::default();
     rows.resource("otlp").attribute("service.name", Value::Str("shop"));
@@ -37,15 +37,15 @@ fn span(hour: Hour) -> RecordBatch {
     rows.finish().unwrap()
 }
 
-/// The single number that a query returns.
+/// Runs a query that returns a single number.
 async fn number(context: &SessionContext, sql: &str) -> i64 {
     let batches = context.sql(sql).await.unwrap().collect().await.unwrap();
     let column = batches[0].column(0);
     column.as_any().downcast_ref::<Int64Array>().unwrap_or_else(|| panic!("{sql}: {column:?}")).value(0)
 }
 
-/// Scenario: a folder with two hours of each table; the statements are run in order, as printed.
-/// Guarantees: they succeed, and the resulting tables return every row, by event, partition, field and time.
+/// Scenario: a folder holds two hours of each table, and the statements are run in order, as printed.
+/// Guarantees: the statements succeed, and the resulting tables return every row, by event, partition, field and time.
 #[tokio::test]
 async fn datafusion_runs_the_statements_and_counts_the_rows() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Errors are phrased in the user's terms, never the engine's.
+//! Tests that errors are phrased in the user's terms, and never reveal the engine's internals.
 use super::*;
 use crate::ErrorKind;
 
@@ -140,7 +140,7 @@ async fn mistakes_of_all_kinds() {
         ("select * from messages order by loger", &["logger"]),
         ("select sum(pid) over (partition by loger) from messages", &["logger"]),
     ] {
-        // DataFusion may accept a query, but those with expected words must fail.
+        // A query without expected words may succeed, but all other queries must fail.
         let found = match result(sql).await {
             Err(found) => found,
             Ok(_) if words.is_empty() => continue,

@@ -1,4 +1,4 @@
-//! Every allowed function, called with valid and invalid arguments.
+//! Calls every allowed function with valid and invalid arguments, and checks that no call panics or reveals internals.
 use super::*;
 use crate::ErrorKind;
 use datafusion::execution::session_state::SessionStateBuilder;
@@ -32,8 +32,8 @@ const ARGUMENTS: [&str; 24] = [
     "{a: 1}",
 ];
 
-/// Unsupported features that the engine reports as internal errors: arithmetic on nested lists, ordering of maps, row
-/// 0.
+/// Fragments of queries that use unsupported features, which the engine reports as internal errors: arithmetic on
+/// nested lists, ordering of maps, and `nth_value` of row 0.
 const NOTICED_LATE: [&str; 3] = ["[[", "map {", "nth_value"];
 
 /// A deterministic number generator.
@@ -52,8 +52,8 @@ fn names() -> BTreeSet<String> {
     names.filter(|name| *name != "struct").cloned().collect()
 }
 
-/// Scenario: each function with one to three arguments, as constants and alongside rows.
-/// Guarantees: a result, or an error about the query; no panics and no engine internals.
+/// Scenario: each function is called with one to three arguments, both as constants and alongside rows.
+/// Guarantees: each call gives a result or an error about the query, and never a panic or the engine's internals.
 #[test]
 fn no_arguments_get_through_to_the_engine() {
     let calls = random_cases(1, 1);

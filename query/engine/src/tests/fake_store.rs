@@ -10,19 +10,19 @@ use std::collections::HashMap;
 use std::fmt;
 use std::time::Duration;
 
-/// How a request is answered.
+/// How the store answers a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Behavior {
     Fine,
-    /// After [`Behavior::DELAY`].
+    /// Succeeds after [`Behavior::DELAY`].
     Slow,
-    /// After the same delay, with the error of S3 for an object in an archive tier.
+    /// Fails after the same delay, with S3's error for an object in an archive tier.
     Archived,
-    /// With an immediate error.
+    /// Fails immediately.
     Failing,
-    /// Never.
+    /// Never answers.
     Silent,
-    /// Never, and the calling thread blocks.
+    /// Never answers, and blocks the calling thread.
     Stuck,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct FakeStore {
     pub(super) reading: Mutex<Behavior>,
     /// Exceptions to `reading`, by key.
     pub(super) reading_of: Mutex<HashMap<String, Behavior>>,
-    /// Reads in flight: now, and at most.
+    /// The number of reads in flight now, and the peak.
     in_flight: Mutex<(usize, usize)>,
     /// The listed folders, one entry per request that S3 would have received.
     pub(super) listed: Mutex<Vec<String>>,
@@ -62,12 +62,12 @@ impl FakeStore {
         Engine::new(config, Arc::clone(self) as Arc<dyn ObjectStore>, Path::default(), hot).unwrap()
     }
 
-    /// The most reads that were in flight at once since the last call.
+    /// Returns the most reads that were in flight at once since the last call.
     pub(super) fn most_in_flight(&self) -> usize {
         std::mem::take(&mut self.in_flight.lock().1)
     }
 
-    /// The listings and the number of reads since the last call.
+    /// Returns the listed folders and the number of reads since the last call.
     pub(super) fn requests(&self) -> (Vec<String>, usize) {
         (std::mem::take(&mut self.listed.lock()), std::mem::take(&mut self.reads.lock()))
     }

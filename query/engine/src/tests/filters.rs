@@ -1,4 +1,4 @@
-//! Filters and SQL find the same rows.
+//! Tests that a filter selects the same rows when evaluated in memory as when translated to SQL.
 use super::{FakeHot, ask, check, engine, messages};
 use crate::filter::{DEPTH_MAX, Filter, TERMS_MAX, quoted, term};
 use arrow::array::{AsArray, RecordBatch};
@@ -84,7 +84,7 @@ async fn the_largest_filters_run() {
 async fn every_column_of_every_table_can_be_compared() {
     let engine = engine(&Arc::new(InMemory::new()), None);
     for table in Table::ALL {
-        // One query has the same comparison for all columns that take it.
+        // Combine the same comparison of all columns that accept it into one query.
         let mut conditions: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for name in crate::filter::names(table) {
             let name = name.replace("<key>", "it's");
@@ -104,7 +104,7 @@ async fn every_column_of_every_table_can_be_compared() {
     }
 }
 
-/// Text dense with characters that could break quoting.
+/// Generates texts that are dense with characters that could break quoting.
 fn nasty() -> impl Strategy<Value = String> {
     let piece = prop::sample::select(vec![
         "a", "b", "1", "2.5", " ", "'", "\"", "\\", "%", "_", "(", ")", "é", "\n", "=", ".", ";--", "A", "É",
@@ -182,7 +182,7 @@ fn rows() -> impl Strategy<Value = RecordBatch> {
     })
 }
 
-/// A filter matches the same rows in memory and in the engine, and so does its printed form.
+/// A filter matches the same rows in memory and in the engine, also after being printed and parsed again.
 #[test]
 fn memory_and_sql_agree_on_random_filters() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -209,7 +209,7 @@ fn memory_and_sql_agree_on_random_filters() {
     outcome.unwrap();
 }
 
-/// Missing values equal nothing, so every negation matches them.
+/// A missing value equals nothing, so every negated comparison matches a missing value.
 #[tokio::test]
 async fn memory_and_sql_agree_on_missing_values() {
     let metric = |name: &str, data| Metric { name: name.into(), data, fresh: true, tags: Arc::from(Vec::new()) };

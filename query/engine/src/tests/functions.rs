@@ -1,4 +1,4 @@
-//! metlog's own functions, by example; the examples in `schemas/tables.md` run verbatim.
+//! Tests metlog's own SQL functions by example, and runs the examples in `schemas/tables.md` verbatim.
 use super::*;
 use serde_json::json;
 
@@ -8,7 +8,7 @@ async fn value(sql: &str) -> Value {
     found[0].as_object().and_then(|row| row.values().next().cloned()).unwrap_or(Value::Null)
 }
 
-/// All payloads but one are JSON.
+/// Returns messages in which all payloads but one are JSON.
 fn rows() -> RecordBatch {
     let payloads = [
         r#"{"user":{"name":"ann","id":7},"ms":12.5,"ok":true,"tags":["a","b"]}"#,
@@ -210,7 +210,7 @@ async fn the_examples_of_the_document_run() {
     }
 }
 
-/// Guarantees: a query's guards do not appear in its plan.
+/// Guarantees: the guards that the engine wraps around functions do not appear in a query's plan.
 #[tokio::test]
 async fn plans_show_what_was_asked() {
     let engine = engine(&Arc::new(InMemory::new()), Some(FakeHot::new(0, vec![rows()])));

@@ -1,4 +1,4 @@
-//! The HTTP side: bodies, formats by `Accept`, statuses.
+//! Tests the HTTP API: request bodies, the choice of format by `Accept`, and status codes.
 use super::workers::{Server, question};
 use super::*;
 use crate::PoolConfig;
@@ -8,7 +8,7 @@ use object_store::local::LocalFileSystem;
 use serde_json::json;
 use tower::ServiceExt;
 
-/// One stored and one hot message.
+/// Starts a server with one stored and one hot message.
 async fn server() -> Server {
     let folder = tempfile::tempdir().unwrap();
     let store = LocalFileSystem::new_with_prefix(folder.path()).unwrap();
@@ -167,7 +167,7 @@ fn frames(body: &str) -> Vec<Value> {
     body.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Guarantees: frames state their type; the last one says whether the result is complete.
+/// Guarantees: each frame states its type, and the last frame says whether the result is complete.
 #[tokio::test]
 async fn a_result_in_frames() {
     let frames_type = "application/vnd.metlog.frames+ndjson";

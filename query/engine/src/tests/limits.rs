@@ -1,4 +1,4 @@
-//! Query limits: rows, memory, time, depth and concurrency.
+//! Tests a query's limits on rows, memory, time, depth and concurrency.
 use super::*;
 use crate::{ErrorKind, SQL_BYTES_MAX};
 use serde_json::json;
@@ -90,13 +90,14 @@ async fn a_query_ends_when_its_time_is_up() {
     }
 }
 
-/// Scenario: every form of nesting in the grammar but chains of calls, from harmless up to the maximum query length.
-/// Guarantees: a result or an error, never a crash.
+/// Scenario: every form of nesting in the grammar except chains of calls, from harmless depths up to the maximum query
+/// length.
+/// Guarantees: each query gives a result or an error, and never crashes.
 #[test]
 fn depth_is_bounded() {
     let chain = |unit: &str, n: usize| vec![unit; n].join(" ");
     let count = |unit: fn(usize) -> String, n: usize| (0..n).map(unit).collect::<String>();
-    // Planning takes more than linear time, and once a form has been planned, less depth would show nothing new.
+    // Planning takes more than linear time, so once a form has been planned, skip that form at smaller depths.
     let mut planned = HashSet::new();
     for n in [10_000, 3_000, 400, 190, 130, 90, 60, 40, 10] {
         let forms = [
@@ -139,8 +140,8 @@ fn depth_is_bounded() {
     }
 }
 
-/// DataFusion plans a chain of calls in cubic time, but its stack grows only with the length. So a quarter of the
-/// shortest chain that is refused must fit into a quarter of the stack.
+/// DataFusion takes cubic time to plan a chain of calls, but needs only a linear amount of stack. To stay fast, the
+/// test checks that a quarter of the shortest refused chain fits in a quarter of the stack.
 #[test]
 fn chains_of_calls_are_bounded() {
     const REFUSED: usize = 200;
@@ -174,7 +175,8 @@ async fn long_lists_are_not_deep() {
     check(outcome(Config::default(), &sql).await, json!([{"n": 5_000}]));
 }
 
-/// Hot rows travel to a worker in slices of limited size. Measured by their whole batch, they went one at a time.
+/// Hot rows travel to a worker in slices of limited size. If a slice were measured by the whole underlying batch, rows
+/// would travel one at a time.
 #[test]
 fn a_slice_of_lists_and_maps_is_measured_by_its_own_rows() {
     let [all, few] = [1_000, 10].map(|rows| messages(HOUR, &vec!["payload"; rows]));

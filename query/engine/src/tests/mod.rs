@@ -1,4 +1,4 @@
-//! The crate as its users see it: an engine over an in-memory store and a fake listener.
+//! Shared fixtures for the engine's tests: an engine over an in-memory store, and a fake listener.
 mod attacks;
 mod casts;
 mod corrections;
@@ -46,7 +46,8 @@ use std::time::Duration;
 /// 2026-03-04T05:00:00Z.
 const HOUR: Hour = Hour(492_389);
 
-/// Messages with these payloads, one second apart from the start of an hour, in the layout of hot and stored rows.
+/// Returns messages with these payloads, one second apart from the start of `hour`, in the layout of hot and stored
+/// rows.
 fn messages(hour: Hour, payloads: &[&str]) -> RecordBatch {
     let mut rows = MessageRows::default();
     for (at, payload) in payloads.iter().enumerate() {
@@ -124,7 +125,7 @@ impl ColdSegment for FakeCold {
     }
 }
 
-/// Decodes a [`FakeCold`].
+/// Returns the decoder for [`FakeCold`] segments.
 fn decoder() -> Decoder {
     Arc::new(|description, bytes| {
         assert_eq!(description, "described");
@@ -194,7 +195,7 @@ fn engine(store: &Arc<InMemory>, hot: Option<Arc<FakeHot>>) -> Engine {
     engine_with(Config::default(), store, hot)
 }
 
-/// A time limit that only a query that hangs reaches, even on a busy machine.
+/// A time limit that only a hanging query reaches, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(300);
 
 fn engine_with(config: Config, store: &Arc<InMemory>, hot: Option<Arc<FakeHot>>) -> Engine {
@@ -220,7 +221,7 @@ fn check(found: Result<Value, Error>, expected: Value) {
 /// Stack size of the server's query threads.
 const STACK_BYTES: usize = 16 << 20;
 
-/// Runs on a thread with that stack size, propagating panics.
+/// Runs `work` on a thread with a worker's stack size, and propagates panics.
 fn on_a_workers_stack<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     on_a_stack_of(STACK_BYTES, work)
 }

@@ -1,4 +1,4 @@
-//! A user restricted to one logger can learn nothing about another logger's rows.
+//! Tests that a user who is restricted to one logger can learn nothing about another logger's rows.
 use super::*;
 use crate::{ErrorKind, Permissions};
 use datafusion::physical_plan::displayable;
@@ -8,7 +8,7 @@ use metlog_model::wire::Severity;
 use serde_json::json;
 use std::time::Duration;
 
-/// Belongs to another logger; must never appear in a response to a reader of `sync`.
+/// A payload of other loggers, which must never appear in a response to a reader of `sync`.
 const SECRET: &str = "hunter2";
 
 fn of_loggers(messages: &[(&str, &str)]) -> RecordBatch {
@@ -41,7 +41,7 @@ pub(super) fn series(names: &[(&str, &[(&str, &str)])]) -> RecordBatch {
         .unwrap()
 }
 
-/// Rows from two loggers: stored, hot, and in a segment that needs decoding.
+/// Returns an engine with rows of several loggers in each place: stored, hot, and in a cold segment.
 async fn two_services() -> Engine {
     let store = Arc::new(InMemory::new());
     let stored = of_loggers(&[("sync", "stored"), ("browserid", SECRET), ("sync", "0"), ("", SECRET)]);
@@ -129,7 +129,7 @@ async fn a_reader_of_a_logger_sees_its_rows_only() {
 }
 
 /// Scenario: conditions and columns that fail or succeed depending on a value in a hidden row.
-/// Guarantees: they are never evaluated for such a row, and reveal nothing about it.
+/// Guarantees: the expressions are never evaluated for a hidden row, and so reveal nothing about that row.
 #[tokio::test]
 async fn what_fails_on_others_rows_does_not_fail() {
     let engine = two_services().await;
@@ -147,7 +147,7 @@ async fn what_fails_on_others_rows_does_not_fail() {
         assert!(found.is_ok(), "{sql}: {found:?}");
         assert!(ask(&engine, sql).await.is_err(), "it does fail on the others': {sql}");
     }
-    // Errors on the user's own rows may quote values from those rows, but no others.
+    // An error on the user's own rows may quote values from these rows, but not from hidden rows.
     let error = ask_as(&reader, &engine, "select cast(payload as int) from messages").await.unwrap_err();
     assert!(!error.message.contains(SECRET), "{error}");
 }
@@ -177,14 +177,14 @@ async fn rows_of_other_loggers_stay_in_the_listener() {
         for payload in ["x", "y"] {
             let sql = format!("select payload from messages where payload = '{payload}'");
             let rows = engine.query_within(&sql, &reader(), PATIENCE, true).await.unwrap();
-            // A search that finds nothing needs no part of the plan.
+            // If the listener finds no rows, the plan has no node for hot rows.
             let plan = displayable(rows.plan().as_ref()).indent(false).to_string();
             assert_eq!(plan.contains("StreamingTableExec"), leaves, "{logger}: {plan}");
         }
     }
 }
 
-/// Guarantees: each table identifies row owners by existing columns, or is hidden.
+/// Guarantees: each table either has columns that identify a row's owner, or is hidden from restricted readers.
 #[test]
 fn each_table_has_owners_or_is_not_seen() {
     for table in Table::ALL {

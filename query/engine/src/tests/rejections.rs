@@ -1,4 +1,5 @@
-//! Refused queries: anything that would modify or open something, and invalid SQL, with the error position.
+//! Tests that the engine refuses statements that would modify or open something, and reports the position of invalid
+//! SQL.
 use super::*;
 use crate::ErrorKind;
 use serde_json::json;

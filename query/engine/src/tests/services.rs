@@ -1,4 +1,4 @@
-//! SQL, filters and permissions agree on the rows of a service.
+//! Tests that SQL, filters and permissions agree on which rows belong to a service.
 use super::permissions::{ask_as, series};
 use super::*;
 use crate::Permissions;
@@ -6,7 +6,7 @@ use crate::filter::Filter;
 use crate::service::{FIELD, OF_MESSAGE, Rules};
 use arrow::array::AsArray;
 
-/// The rules hold for the whole process, so no other test uses these names.
+/// Installs rules that assign rows to services. Rules apply to the whole process, so no other test may use these names.
 fn install_rules() {
     let mut rules = Rules::default();
     for (pattern, service) in [("legacy", "notes"), ("legacy.*", "notes"), ("legacy.pay*", "till")] {
@@ -16,7 +16,7 @@ fn install_rules() {
     rules.install();
 }
 
-/// Messages whose payloads are `a`, `b` and so on.
+/// Returns messages with the given loggers and fields, whose payloads are `a`, `b` and so on.
 fn lettered(messages: &[(&str, &[(&str, &str)])]) -> RecordBatch {
     let mut rows = MessageRows::default();
     for ((logger, fields), payload) in messages.iter().zip('a'..) {
@@ -72,7 +72,7 @@ async fn message_belongs_to_its_field_or_else_its_rule_or_else_its_logger() {
         }
         let from = format!("messages where {OF_MESSAGE} = 'notes'");
         assert_eq!(found(&all, &engine, "payload", &from).await.concat(), "abcd");
-        // The reader of a logger keeps its messages, whatever their service.
+        // A user who may read a logger sees all of that logger's messages, whichever service they belong to.
         for (name, expected) in [("notes", "abcd"), ("till", "ef"), ("legacy", "cf")] {
             let reader = Permissions::reader("ann", Some(vec![name.into()]));
             assert_eq!(found(&reader, &engine, "payload", "messages").await.concat(), expected, "{name}");

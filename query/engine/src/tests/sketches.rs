@@ -5,7 +5,7 @@ use arrow::array::{BinaryArray, Float64Array, new_null_array};
 use serde_json::json;
 use sketches_ddsketch::{Config as Accuracy, DDSketch};
 
-/// One `metrics` row each; only time, name, host and sketch matter.
+/// Returns one row of `metrics` for each name and sketch. Only the time, name, host and sketch are meaningful.
 fn timers(hour: Hour, rows: &[(&str, Option<Vec<u8>>)]) -> RecordBatch {
     let schema = Table::Metrics.schema();
     let names = rows.iter().map(|(name, _)| *name);

@@ -1,11 +1,11 @@
-//! A `WITH` step has the same rows wherever it is used.
+//! Tests that a `WITH` step has the same rows wherever a query uses the step.
 use super::*;
 use crate::plan::statistics::scanned;
 use serde_json::json;
 
 const OBJECTS: u64 = 12;
 
-/// An object for each hour. All 600 payloads differ, and any other key of a sort ties.
+/// Returns an engine with one object per hour. All 600 payloads differ, but a sort by any other column has ties.
 async fn tied() -> Engine {
     let store = Arc::new(InMemory::new());
     for nth in 0..OBJECTS {
@@ -17,7 +17,7 @@ async fn tied() -> Engine {
     engine_with(Config { cache_bytes: 0, ..Config::default() }, &store, None)
 }
 
-/// The result, and how many objects the query's plan reads.
+/// Returns a query's result, and how many objects the query's plan reads.
 async fn with_objects(engine: &Engine, sql: &str) -> (Value, u64) {
     let objects = scanned(&engine.query(sql).await.unwrap().plan()).objects;
     (ask(engine, sql).await.unwrap(), objects)

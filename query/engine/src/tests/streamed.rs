@@ -1,11 +1,11 @@
-//! Streamed results, for interfaces that show the first rows immediately and report scan progress.
+//! Tests streamed results, with which interfaces show the first rows immediately and report scan progress.
 use super::workers::Server;
 use super::*;
 use crate::{ErrorKind, Permissions, PoolConfig, Query, Scanned};
 use object_store::local::LocalFileSystem;
 use tokio::sync::watch;
 
-/// Far more than can be in flight to a reader.
+/// A query with far more rows than the buffers between worker and client can hold.
 const LONG: &str = "select value as n from range(900000)";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,7 +38,7 @@ async fn the_first_rows_come_before_the_last_and_an_error_comes_behind_them() {
     assert_eq!(wrong.err().map(|error| error.kind), Some(ErrorKind::Sql));
 }
 
-/// Pruning depends on other users' rows, so it is not reported to users who cannot see them.
+/// Scan statistics depend on other users' rows, and so are not reported to restricted users.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_read_and_pruned_is_said_to_those_who_see_all() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Windows that are computed a batch at a time give the right values, also where a partition spans batches.
+//! Tests that window functions computed a batch at a time give the right values, also where a partition spans batches.
 use super::*;
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;

@@ -1,4 +1,5 @@
-//! Queries in separate processes. The worker is this test binary, running one of the tests below as its entry point.
+//! Tests queries in separate processes. The worker is this test binary, with the ignored test `worker` as the entry
+//! point.
 use super::fake_store::{Behavior, FakeStore};
 use super::*;
 use crate::{ErrorKind, Launch, Opened, Pool, PoolConfig, Query, run_worker};
@@ -69,7 +70,7 @@ impl Server {
         Server::new(config, tempfile::tempdir().unwrap(), None)
     }
 
-    /// Uses a store that hangs the worker's thread.
+    /// Starts a server whose store blocks the worker's thread for ever.
     fn stuck(config: PoolConfig, hot: Arc<FakeHot>) -> Server {
         Server::start(config, tempfile::tempdir().unwrap(), Some(hot), true)
     }
@@ -79,7 +80,7 @@ impl Server {
         self.router.clone().oneshot(request).await.unwrap()
     }
 
-    /// Status and body.
+    /// Runs a query, and returns the response's status and JSON body.
     async fn ask(&self, sql: &str) -> (StatusCode, Value) {
         let response = self.response(sql).await;
         let status = response.status();
@@ -91,7 +92,7 @@ impl Server {
         assert_eq!(self.ask(sql).await, (StatusCode::OK, expected));
     }
 
-    /// An error's kind and message.
+    /// Runs a query that must fail, and returns the error's kind and message.
     async fn error(&self, sql: &str) -> (String, String) {
         let (status, body) = self.ask(sql).await;
         assert_ne!(status, StatusCode::OK, "{sql}: {body}");
@@ -100,7 +101,7 @@ impl Server {
     }
 }
 
-/// For queries that must finish, or reach another limit, however slow the machine is.
+/// Returns limits for queries that must finish, or reach another limit, however slow the machine is.
 fn patient() -> Config {
     Config { time_max: PATIENCE, ..Config::default() }
 }
@@ -155,7 +156,8 @@ async fn stored_hot_and_cold_rows_come_over_the_channel() {
     let hot = FakeHot::new(2, vec![messages(HOUR, &many), no_rows(Table::Messages), messages(HOUR, &["hot"])]);
     let segment = FakeCold::of(&[(Table::Messages, messages(HOUR, &["cold"]))]);
     hot.cold.lock().push(segment.clone());
-    // One at a time: a query that comes before the last one's worker is back would start another.
+    // Run one query at a time. Otherwise a query that arrives before the previous worker is idle would start a second
+    // worker.
     let query = Config { concurrency: 1, store_wait: Duration::from_secs(30), ..Config::default() };
     let server = Server::new(config(query), folder, Some(hot.clone()));
     server.check("select count(*) as n from messages", json!([{"n": 20_003}])).await;
@@ -176,8 +178,8 @@ async fn stored_hot_and_cold_rows_come_over_the_channel() {
     );
 }
 
-/// Scenario: queries that exceed their limit with memory that DataFusion does not track.
-/// Guarantees: each kills only its own process and reports why, and the next query succeeds.
+/// Scenario: queries exceed the limit with memory that DataFusion does not track.
+/// Guarantees: each query kills only its own process and reports why, and the next query succeeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_beyond_its_limit_ends_only_the_query() {
     let server = Server::empty(config(Config { memory_bytes: 64 << 20, ..patient() }));
@@ -192,7 +194,7 @@ async fn memory_beyond_its_limit_ends_only_the_query() {
     }
 }
 
-/// Waits until this many queries have asked for hot rows, which shows that their workers run them.
+/// Waits until this many queries have asked for hot rows, which shows that workers are running the queries.
 async fn running(hot: &FakeHot, queries: usize) {
     let started = std::time::Instant::now();
     while *hot.calls.lock() < queries {
@@ -201,8 +203,8 @@ async fn running(hot: &FakeHot, queries: usize) {
     }
 }
 
-/// Scenario: queries that never yield, up to and beyond the concurrency limit.
-/// Guarantees: each ends at its deadline along with its process, and SQL keeps working.
+/// Scenario: queries never yield, and there are more of them than the concurrency limit.
+/// Guarantees: each query's process is killed at the deadline, and SQL keeps working.
 #[tokio::test]
 async fn what_never_pauses_ends_with_its_time() {
     let hot = FakeHot::new(0, Vec::new());
@@ -211,7 +213,7 @@ async fn what_never_pauses_ends_with_its_time() {
     server.check("select 1 as n", json!([{"n": 1}])).await;
     *hot.calls.lock() = 0;
     let all = futures::future::join_all((0..4).map(|_| server.error("select count(*) from messages")));
-    // The clock skips to the deadline, since a short limit would also apply to the queries that must succeed.
+    // Advance the clock to the deadline, because a short time limit would also apply to the queries that must succeed.
     let skip = async {
         running(&hot, 2).await;
         tokio::time::pause();
@@ -298,7 +300,7 @@ async fn readers_that_do_not_read_hold_nobody_up() {
     }
     server.check("select 1 as n", json!([{"n": 1}])).await;
     for response in unread {
-        // The last two or so have not been dropped.
+        // The last two or so readers have not been dropped, and get the whole result.
         let outcome = read(response.into_body().into_data_stream()).await;
         assert!(outcome.is_err() || outcome.unwrap() > 40 << 20);
     }
@@ -320,7 +322,7 @@ async fn stalled_reader_is_dropped_after_its_wait() {
     assert!(read(unread.into_body().into_data_stream()).await.is_err());
 }
 
-/// Scenario: after one worker has read an object, its bytes are wiped without a change of version.
+/// Scenario: after one worker has read an object, the object's bytes are wiped without a change of version.
 /// Guarantees: another worker still finds the rows, in the server's cache.
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_share_the_object_cache() {

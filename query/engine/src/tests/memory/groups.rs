@@ -1,8 +1,8 @@
-//! Groups of texts are merged bucket by bucket, with the results of a single table.
+//! Tests that merging text groups bucket by bucket gives the same results as a single hash table.
 use super::*;
 use datafusion::physical_plan::ExecutionPlan;
 
-/// The result, and the bytes that buckets have spilled for it.
+/// Runs a query, and returns the result with the number of bytes that the buckets spilled.
 async fn with_spilled_bytes(engine: &Engine, sql: &str) -> (Vec<RecordBatch>, usize) {
     fn spilled(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
         let own = plan.metrics().filter(|_| plan.name() == "BucketsExec").map(|it| it.spilled_bytes().unwrap_or(0));
@@ -14,7 +14,8 @@ async fn with_spilled_bytes(engine: &Engine, sql: &str) -> (Vec<RecordBatch>, us
     (batches, spilled(&plan.get().unwrap()).expect("the plan has no buckets"))
 }
 
-/// With 4 MiB the states are spilled, with 64 MiB divided but held, and without a disk DataFusion alone merges them.
+/// With 4 MiB the aggregate states are spilled. With 64 MiB they are divided into buckets but stay in memory. Without a
+/// disk, DataFusion merges the states alone.
 #[tokio::test(flavor = "multi_thread")]
 async fn held_and_spilled_buckets_give_the_groups_of_one_table() {
     let store = store(ROWS, 300).await;
@@ -37,7 +38,7 @@ async fn held_and_spilled_buckets_give_the_groups_of_one_table() {
     assert!(spilled_bytes > MEMORY_BYTES, "{spilled_bytes}");
 }
 
-/// Each side of the union brings the same 600 groups, which together are more than the memory holds.
+/// Each input of the union has the same 600 groups, and all inputs together exceed the memory limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_states_of_few_groups_need_no_disk() {
     let folder = tempfile::tempdir().unwrap();

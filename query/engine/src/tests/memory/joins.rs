@@ -1,4 +1,5 @@
-//! Joins: the small side is held and narrows the large one, whichever is named first, and two large sides spill.
+//! Tests the memory use of joins. Whichever side is named first, the small side is held in memory and narrows the scan
+//! of the large side. A join of two large sides spills.
 use super::*;
 use crate::plan::statistics::scanned;
 
@@ -23,7 +24,7 @@ async fn joins_of_two_large_sides_spill() {
     .await;
 }
 
-/// Without a disk, these succeed only if the small side is the one that is held.
+/// Without a disk, these queries succeed only if the join holds the small side in memory.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_small_side_is_held_and_its_keys_narrow_the_large_one() {
     let store = store(ROWS, 300).await;
@@ -45,7 +46,7 @@ async fn the_small_side_is_held_and_its_keys_narrow_the_large_one() {
         assert_eq!(Vec::from_iter(payloads.map(|it| &it.unwrap()[..6])), ["000005", "000007", "040000"], "{sql}");
         assert_eq!(scanned(&plan.get().unwrap()).rows, 2, "{sql}");
     }
-    // A missing field matches null here, so no list of values can stand for the keys.
+    // A missing field matches null here, so the scan must not be narrowed to a list of key values.
     let sql = "select count(*) as n from messages m join (values (null), ('1')) as few(g) \
                on m.fields['group'] is not distinct from few.g";
     check(ask(&engine, sql).await, json!([{"n": 13_334 + 13_333 + 1}]));
@@ -75,7 +76,7 @@ async fn join_without_an_equality_holds_whichever_side_fits() {
     for few in [
         "(select unnest(['000%', '001%']) as pattern) b",
         "(select '00' || value || '%' as pattern from generate_series(0, 1)) b",
-        // No estimate can tell this side from the other.
+        // No estimate can tell that this side is smaller than the other.
         "(select '00' || fields['n'] || '%' as pattern from messages where left(payload, 6) < '000002') b",
     ] {
         for (from, expected) in [

@@ -1,4 +1,5 @@
-//! Queries that need more than their memory: they spill, with the same results, or say what stops them.
+//! Tests queries that exceed their memory limit. Such a query either spills and gives the same result, or says why it
+//! cannot.
 mod groups;
 mod joins;
 mod responses;
@@ -10,13 +11,14 @@ use tempfile::TempDir;
 
 const MEMORY_BYTES: usize = 4 << 20;
 
-/// Messages in the store, of about 12 MB of payloads.
+/// The number of messages in the store, whose payloads total about 12 MB.
 const ROWS: usize = 40_000;
 
-/// The number of a message, from its payload.
+/// A SQL expression that extracts a message's number from the payload.
 const N: &str = "cast(substr(payload, 1, 6) as bigint)";
 
-/// Messages whose payloads and field `n` have these numbers. `group` is the number modulo 3, and missing for 0.
+/// Returns one message per number, with the number in the payload and in the field `n`. The field `group` is the number
+/// modulo 3, and is missing instead of 0.
 fn numbered(numbers: impl Iterator<Item = usize>, payload_bytes: usize) -> RecordBatch {
     let mut rows = MessageRows::default();
     for n in numbers {
@@ -29,7 +31,7 @@ fn numbered(numbers: impl Iterator<Item = usize>, payload_bytes: usize) -> Recor
     rows.finish().unwrap()
 }
 
-/// Ten objects that have each number below `rows` once, in no order.
+/// Returns a store with ten objects, which hold each number below `rows` once, in shuffled order.
 async fn store(rows: usize, payload_bytes: usize) -> Arc<InMemory> {
     let store = Arc::new(InMemory::new());
     for object in 0..10 {
@@ -59,7 +61,7 @@ async fn check_spilled(cases: &[(String, Value)]) {
     }
 }
 
-/// The numbers in a result's column `payload`, in order, and the bytes of its largest batch.
+/// Returns the numbers in a result's column `payload`, in order, and the size of the largest batch in bytes.
 async fn numbers(engine: &Engine, sql: &str, folder: &TempDir) -> (Vec<usize>, usize) {
     let mut result = engine.query(sql).await.unwrap();
     let mut numbers = Vec::new();

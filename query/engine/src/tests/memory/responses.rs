@@ -1,4 +1,5 @@
-//! Responses in the server: whole ones count against its budget, and streamed ones say why they were cut short.
+//! Tests responses in the server. A buffered response counts against the memory budget, and a streamed response says
+//! why it was cut short.
 use crate::ResultBudget;
 use crate::api::responses::{explained, within_budget};
 use crate::error::{Error, ErrorKind};
@@ -40,7 +41,7 @@ async fn a_result_waits_for_memory_unless_it_can_never_fit() {
     assert_eq!(grown, Ok(()));
 }
 
-/// Each of these results fits alone. Growing side by side, they would fill the budget before any is complete.
+/// Each of these results fits alone. If all grew at the same time, they would fill the budget before any was complete.
 #[tokio::test(start_paused = true)]
 async fn results_that_grow_in_steps_take_turns() {
     let results = ResultBudget::within(Budget::new(16 << 20));

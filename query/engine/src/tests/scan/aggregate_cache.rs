@@ -1,4 +1,5 @@
-//! Cached partial aggregates: results equal those of an engine without the cache, and repeated queries read less.
+//! Tests the cache of partial aggregates. Results must equal the results without the cache, and repeated queries must
+//! read less.
 use super::fake_store::{Behavior, FakeStore};
 use super::store_outage::lenient;
 use super::*;
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 const HOURS: i64 = 40;
 const COUNT: &str = "select count(payload) as n from messages where payload <> 'none'";
 
-/// Pairs that differ in one detail follow each other, so that a key that misses the detail gives a wrong result.
+/// Neighbouring queries differ in one detail, so that a cache key that misses the detail gives a wrong result.
 const CACHEABLE: [&str; 14] = [
     COUNT,
     "select count(payload) as n from messages where payload <> 'p1'",
@@ -27,7 +28,8 @@ const CACHEABLE: [&str; 14] = [
     "select payload, count(*) as n from messages where timestamp >= '2026-03-04T09:00:02Z' group by 1 order by 1",
 ];
 
-/// Queries with a part that depends on more than the objects it reads, or that runs more than once.
+/// Queries with a part that cannot be cached, because the part depends on more than the objects read, or runs more than
+/// once.
 const OTHERS: [&str; 7] = [
     "select count(*) as n from messages where payload < (select max(payload) from messages)",
     "select count(payload) as n from (select payload from messages limit 17)",
@@ -39,7 +41,7 @@ const OTHERS: [&str; 7] = [
      select max(i) as i from r",
 ];
 
-/// The rows of the stored objects, by their keys.
+/// The rows of the stored objects, by object key.
 type Objects = BTreeMap<String, RecordBatch>;
 
 async fn store_hour(store: &FakeStore, objects: &mut Objects, nth: i64, segment: u64, payloads: &[&str]) {
@@ -77,9 +79,9 @@ fn results_stay_exact_while_objects_are_added_overwritten_and_deleted() {
         let hot = FakeHot::new(1, vec![messages(HOUR, &["hot"])]);
         let cached = store.engine(Config::default(), Some(hot.clone()));
         let compare = async |objects: &Objects| {
-            // As after a seal: the store is listed again.
+            // Pretend that a segment was stored, so that the store is listed again.
             *hot.first_segment.lock() += 1;
-            // One hot batch is read much sooner than all the objects.
+            // The reference engine gets all rows as one hot batch, which is much faster to read than all the objects.
             let unstored = hot.messages.lock().clone();
             let all = concat_batches(&Table::Messages.schema(), objects.values().chain(&unstored)).unwrap();
             let config = Config { cache_bytes: 0, ..Config::default() };

@@ -1,4 +1,5 @@
-//! A flipped bit gives an error that names its object, or the right rows; and no cache returns damaged or erased ones.
+//! Tests that a flipped bit gives either the correct rows or an error that names the object, and that no cache returns
+//! damaged or erased rows.
 use super::fake_store::{Behavior, FakeStore};
 use super::merged::{compact, keys, store_segment, warehouse};
 use super::rollups::{Matching, rows};
@@ -50,8 +51,8 @@ enum ExpectedOutcome {
     ReadsOthers,
 }
 
-/// Flips a bit in the first object with rows below a directory: in a page header, in pages, in the table of checksums, in their
-/// mark, in the footer and in its length.
+/// Flips a bit in the first object with rows below `directory`, and checks the outcome of `sql`. The bit is in turn in
+/// a page header, in pages, in the table of checksums, in that table's mark, in the footer, and in the footer's length.
 async fn damage(store: &Arc<FakeStore>, directory: &str, sql: &str, outcome: ExpectedOutcome) {
     let engine = || store.engine(Config::default(), None);
     let (key, intact) = first_with_rows(store, directory).await;
@@ -123,7 +124,8 @@ async fn a_flipped_bit_in_any_kind_of_object_changes_no_value() {
 
 const PAYLOADS: &str = "select count(payload) as n, max(length(payload)) as longest from messages";
 
-/// A store with one object that is too large to be fetched whole, and its key. Nearly all of it is payloads.
+/// Returns a store with one object that is too large to be fetched whole, and the object's key. The object consists
+/// almost entirely of payloads.
 async fn large() -> (Arc<FakeStore>, String) {
     let mut random = StdRng::seed_from_u64(1);
     let text = |_| String::from_iter((0..64).map(|_| format!("{:032x}", random.random::<u128>())));
@@ -190,8 +192,9 @@ async fn checksums_cost_no_request_and_damage_enters_no_cache() {
     assert!(cache.memory_bytes() < 200_000, "only the tail is intact");
 }
 
-/// Scenario: rows are erased from daily objects that a server has cached. Then its listings expire, or listing fails.
-/// Guarantees: it returns none of those rows.
+/// Scenario: rows are erased from daily objects that a server has cached. Then the server's listings expire, or listing
+/// fails.
+/// Guarantees: the server returns none of the erased rows.
 #[tokio::test(start_paused = true)]
 async fn erased_rows_leave_every_cache() {
     const ERASED: &str = "select count(payload) as n from messages where payload like 'x%'";

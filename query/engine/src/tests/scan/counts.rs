@@ -1,4 +1,4 @@
-//! Counts over busy hours equal those of the rows, without opening the hours' objects.
+//! Tests that counts over busy hours equal the counts from the rows, although the hours' objects are not opened.
 use super::fake_store::{Behavior, FakeStore};
 use super::merged::{compact, keys, store_segment, warehouse};
 use super::rollups::rows;
@@ -17,7 +17,7 @@ use serde_json::json;
 
 /// Three hours of one day, and one of the next.
 const HOURS: [Hour; 4] = [HOUR, Hour(HOUR.0 + 1), Hour(HOUR.0 + 2), Hour(HOUR.0 + 24)];
-/// The objects of each hour, each with three minutes of it.
+/// The number of objects per hour. Each object covers three minutes.
 const OBJECTS: i64 = 20;
 
 fn random_message(start: i64, has_tokens: bool, random: &mut StdRng) -> Message {
@@ -36,8 +36,9 @@ fn random_message(start: i64, has_tokens: bool, random: &mut StdRng) -> Message 
     }
 }
 
-/// The objects are named like merged ones, so that a pass leaves them apart although they are small. The first two
-/// have a search index, and only one of those has tokens.
+/// Returns a store with busy hours, and all its messages. The objects have the names of merged objects, so that the
+/// compactor does not merge them although they are small. The first two objects have a search index, and only one of
+/// the two has tokens.
 async fn busy_hours() -> (Arc<FakeStore>, Vec<Message>) {
     let store = FakeStore::new(Arc::default());
     let mut random = StdRng::seed_from_u64(1);
@@ -73,7 +74,7 @@ async fn archive_rows(store: &FakeStore) {
     store.reading_of.lock().extend(others.map(|key| (key, Behavior::Archived)));
 }
 
-/// A limit keeps the query as it was written.
+/// Rewrites a query to read the rows. The added limit keeps the optimiser from substituting counts.
 fn from_rows(sql: &str) -> String {
     sql.replace("from messages", "from (select * from messages limit 100000) messages")
 }

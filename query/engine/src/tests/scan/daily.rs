@@ -1,4 +1,4 @@
-//! Daily objects give the same results as the objects of their hours, in fewer requests.
+//! Tests that daily objects give the same results as the hourly objects that they duplicate, with fewer requests.
 use super::fake_store::{Behavior, FakeStore};
 use super::merged::{compact, keys, store_segment};
 use super::rollups::{rows, window};
@@ -15,7 +15,8 @@ use serde_json::json;
 /// 2026-03-04T00:00:00Z.
 const MIDNIGHT: Hour = Hour(HOUR.0 - 5);
 
-/// Two segments with rows of three tables in each of the first seven hours of some days, up to that of [`HOUR`].
+/// Returns a store with two segments of `tables` in each of the first seven hours of `days` days. The last day is the
+/// day of [`HOUR`].
 pub(super) async fn filled(days: i64, tables: &[Table]) -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     let mut random = StdRng::seed_from_u64(1);
@@ -77,13 +78,13 @@ async fn results_from_daily_objects_equal_those_from_originals() {
     }
     for replace_after in [None, Some(Duration::ZERO)] {
         compact(&store, 8, replace_after).await;
-        // Rows of three tables, two summaries and two rollups.
+        // Each of the two days has seven daily objects: three tables, two summaries and two rollups.
         assert_eq!(daily_keys(&store).await.len(), 2 * 7);
         for (expected, sql) in &expected {
             assert_eq!(rows(&engine, sql).await.as_ref(), Ok(expected), "{sql}");
         }
     }
-    // Nothing else is needed for whole days.
+    // Queries over whole days need only the daily objects, so make all other objects unreadable.
     let others = [keys(&store, "merged").await, keys(&store, "messages").await, keys(&store, "metrics").await];
     let others = others.concat().into_iter().chain(keys(&store, "spans").await).filter(|key| !key.contains(".daily-"));
     store.reading_of.lock().extend(others.map(|key| (key, Behavior::Archived)));

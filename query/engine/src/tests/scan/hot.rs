@@ -1,4 +1,5 @@
-//! Rows that are searched in the listener give the results of SQL, and only their matches leave it.
+//! Tests that searching hot rows in the listener gives the same results as SQL, and that only matches leave the
+//! listener.
 use super::{FakeCold, FakeHot, HOUR, ask, engine};
 use crate::HotRows;
 use crate::peers::{Selection, Selector};
@@ -72,7 +73,7 @@ fn fields(random: &mut StdRng) -> Vec<(&'static str, &'static str)> {
     keys.into_iter().map(|key| (*key, pick(random, if *key == "n" { NUMBERS } else { TEXTS }))).collect()
 }
 
-/// Any key may be a row's own or its stream's. The rows are numbered in `pid`.
+/// Returns random messages, numbered in `pid`. Any field may be stored in the row itself or in the row's stream.
 fn random_rows(random: &mut StdRng, numbers: std::ops::Range<i64>, has_streams: bool) -> RecordBatch {
     let mut rows = MessageRows::default();
     let streams = [(); 5].map(|()| rows.stream(fields(random).into_iter().filter(|_| has_streams)));
@@ -129,7 +130,7 @@ async fn random_conditions_find_in_memory_what_sql_finds_in_all_rows() {
     ];
     let all = Vec::from_iter(batches.iter().map(|batch| expand(batch).unwrap()));
     let all = arrow::compute::concat_batches(&Table::Messages.schema(), &all).unwrap();
-    // A segment in the journal is not searched unless it is compact: the query gets all its rows.
+    // A cold segment is filtered early only if it is compact. This one is not, so SQL alone filters the rows.
     let cold = FakeHot::new(0, Vec::new());
     cold.cold.lock().push(FakeCold::of(&[(Table::Messages, all)]));
     let store = Arc::new(InMemory::new());
@@ -171,9 +172,9 @@ async fn spans_that_hold_their_resource_once_are_found_by_it() {
     }
 }
 
-/// What listeners are told for a query.
+/// Returns the pushdown that listeners would get for a query.
 async fn pushdown_of(sql: &str) -> Pushdown {
-    // A table that takes filters is given them before entries are moved out of them.
+    // A real table receives the filters before this optimiser rule moves map entries out of them, so disable the rule.
     let config = SessionConfig::new().set_bool("datafusion.optimizer.enable_leaf_expression_pushdown", false);
     let context = SessionContext::new_with_config(config);
     context.register_udf(crate::functions::attributes::values());
@@ -205,7 +206,7 @@ async fn only_the_keys_that_a_query_names_are_wanted() {
     }
 }
 
-/// 20,000 rows of ten pods, with a label of 1,000 bytes.
+/// Returns 20,000 rows from ten pods, whose streams have a label of 1,000 bytes.
 fn pods() -> RecordBatch {
     let mut rows = MessageRows::default();
     let label = "x".repeat(1_000);
@@ -221,7 +222,7 @@ fn pods() -> RecordBatch {
     rows.finish_compact().unwrap()
 }
 
-/// The replies with the columns `pid` and `fields`.
+/// Returns all of a listener's replies to a request for the columns `pid` and `fields`.
 fn replies(batch: &RecordBatch, pushdown: Pushdown) -> Vec<RecordBatch> {
     let mut batches = TableMap::default();
     batches[Table::Messages] = vec![batch.clone()];
@@ -298,7 +299,7 @@ async fn only_the_spans_with_a_tag_are_selected() {
         events: vec![Event { attributes: user(id, 3), ..Event::default() }; id as usize % 4],
         ..span(id, 0, id * 1_000, id * 1_000 + 1)
     };
-    // A span starts at the µs of its number.
+    // Span n starts at n µs, so the times identify the spans.
     let spans = batch(&Vec::from_iter((1..=40).map(of))).slice(1, 38);
     let times = spans["timestamp"].as_primitive::<TimestampMicrosecondType>();
     for (id, expected) in [(2, &[2][..]), (3, &[3]), (5, &[]), (39, &[39]), (40, &[])] {

@@ -1,4 +1,4 @@
-//! Row groups without a wanted map value are skipped, and no others, however their pages are encoded.
+//! Tests that exactly the row groups without a wanted map value are skipped, for each encoding of the pages.
 use super::*;
 use crate::trace::find::Search;
 use crate::trace::tests::{rows::batch, span};
@@ -6,7 +6,7 @@ use crate::trace::{Attribute, Event, Span};
 use parquet::basic::Compression;
 use parquet::file::properties::WriterVersion;
 
-/// Rows that were found, and row groups that were skipped.
+/// Returns the number of rows found, and the number of row groups skipped.
 async fn found(engine: &Engine, condition: &str) -> (usize, u64) {
     let rows = engine.query(&format!("select span_id from spans where {condition}")).await.unwrap();
     let plan = rows.plan();
@@ -39,7 +39,7 @@ async fn only_row_groups_with_the_value_are_decoded() {
             true,
         ),
         (four_groups().set_dictionary_enabled(false), true),
-        // Values share their prefixes, so they are not in the page as they are.
+        // This encoding shares prefixes between values, so the pages do not contain the values verbatim.
         (four_groups().set_dictionary_enabled(false).set_writer_version(WriterVersion::PARQUET_2_0), false),
     ] {
         let store = Arc::new(InMemory::new());

@@ -1,4 +1,4 @@
-//! Queries see each row once, and make few requests, while a real compactor merges and replaces objects.
+//! Tests that queries see each row once, and make few requests, while a real compactor merges and replaces objects.
 use super::fake_store::{Behavior, FakeStore};
 use super::store_outage::lenient;
 use super::*;
@@ -20,7 +20,7 @@ pub(super) fn warehouse(store: &FakeStore) -> Store {
     Store { objects: store.inner.clone(), prefix: Path::default(), folder: None }
 }
 
-/// Stores a segment as a listener does, with its trace index, summaries and markers.
+/// Stores a segment as a listener does, including the trace index, summaries and markers.
 pub(super) async fn store_segment(store: &FakeStore, listener: &str, segment: u64, tables: Vec<(Table, RecordBatch)>) {
     let mut rows = TableMap::default();
     tables.into_iter().for_each(|(table, batch)| rows[table] = vec![batch]);
@@ -33,7 +33,7 @@ async fn store_message(store: &FakeStore, listener: &str, segment: u64, hour: Ho
     store_segment(store, listener, segment, vec![(Table::Messages, rows)]).await;
 }
 
-/// Runs a pass as if it were this many days from now.
+/// Runs a pass of the compactor, with the clock set `days` days ahead.
 pub(super) async fn compact(store: &FakeStore, days: i64, replace_after: Option<Duration>) {
     let now = move || chrono::Utc::now().timestamp_micros().max(Hour(HOUR.0 + 100).start()) + days * 24 * HOUR_MICROS;
     let mut compactor =
@@ -46,7 +46,7 @@ pub(super) async fn keys(store: &FakeStore, directory: &str) -> Vec<String> {
     store.inner.list(Some(&directory.into())).map_ok(|meta| meta.location.to_string()).try_collect().await.unwrap()
 }
 
-/// Two segments of each listener in each of ten hours.
+/// Returns a store with two segments from each listener in each of ten hours.
 async fn filled(listeners: u64) -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     for (listener, segment) in (0..listeners).flat_map(|listener| (0..20).map(move |segment| (listener, segment))) {
@@ -76,7 +76,7 @@ async fn results_do_not_change_while_objects_are_merged_and_replaced() {
         ("select sum(spans) as n from trace_summaries".into(), json!([{"n": 32}])),
     ];
     let hot = FakeHot::new(1, vec![messages(HOUR, &["hot"])]);
-    // The first keeps its listings, footers and aggregates from stage to stage.
+    // This engine keeps its cached listings, footers and aggregates from stage to stage.
     let lasting = store.engine(Config::default(), Some(hot.clone()));
     let replace = Some(Duration::from_secs(3_600));
     for stage in [None, Some((0, None)), Some((8, replace)), Some((9, replace)), Some((10, replace))] {
@@ -105,7 +105,7 @@ async fn requests_for_merged_hours_do_not_grow_with_the_originals() {
             !listed.iter().any(|name| name.starts_with("messages/dt=2026") && name.contains("hour=")),
             "{listed:?}"
         );
-        // Two manifests, four hours of one day, and the daily object of the other six.
+        // The reads are two manifests, four hours of one day, and one daily object for the other six hours.
         assert_eq!(reads, 7);
         requests.push(listed);
     }
@@ -215,9 +215,9 @@ async fn series_of_a_merged_hour_come_from_its_summary() {
     let expected = ask(&engine, &series("metrics")).await.unwrap();
     assert_eq!(expected.as_array().unwrap().len(), 4);
     check(ask(&engine, &series("metric_series")).await, expected);
-    // Three of the series later have longer windows.
+    // The summary has seven rows for four series, because three series later have longer windows.
     let rows = "select count(*) as n from metric_series";
     check(ask(&engine, rows).await, json!([{"n": 7}]));
-    // The summary does not say which series are in a part of the hour.
+    // The summary does not say which series occur in a part of the hour, so this query reads the rows.
     check(ask(&engine, &format!("{rows} where timestamp > '2026-03-04T05:00:20Z'")).await, json!([{"n": 20}]));
 }

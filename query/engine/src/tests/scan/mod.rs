@@ -1,4 +1,4 @@
-//! What queries read from the store and the listener.
+//! Tests of which rows and objects queries read from the store and from the listener.
 mod aggregate_cache;
 mod checksums;
 mod counts;

@@ -1,10 +1,11 @@
-//! `order by timestamp desc limit n` returns what a full sort would, and leaves older hours alone.
+//! Tests that `order by timestamp desc limit n` returns what a full sort would, without reading older hours.
 use super::fake_store::FakeStore;
 use super::*;
 use metlog_model::object_path::Partition;
 use serde_json::json;
 
-/// An object of three rows in each of the hours up to [`HOUR`]. A payload is the hour's age and the row's second.
+/// Returns a store with an object of three rows in each of `hours` hours up to [`HOUR`]. A payload such as `2.1` gives
+/// the hour's age and the row's second.
 async fn filled(hours: i64) -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     for age in 0..hours {
@@ -52,7 +53,7 @@ fn agrees_with_a_full_sort_wherever_the_newest_rows_are() {
             ObjectPath { table: Table::Messages, partition: Partition::Unknown, listener: "b".into(), segment: 2 };
         put(&*store.inner, &unknown.key(), &mixed).await;
         put(&*store.inner, &key(Table::Messages, Hour(HOUR.0 + 9_000), "c", 1), &at(-9_000, "future")).await;
-        // Stored and still hot.
+        // This segment is both stored and still hot.
         put(&*store.inner, &key(Table::Messages, Hour(HOUR.0 - 3), "a", 5), &at(3, "late")).await;
         let hot = FakeHot::new(5, vec![at(3, "late"), at(0, "hot"), at(40, "old 1"), at(41, "old 2"), at(42, "old 3")]);
         let engine = store.engine(Config::default(), Some(hot));

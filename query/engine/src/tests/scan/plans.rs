@@ -1,7 +1,7 @@
-//! Which objects a plan reads, and which folders it lists to find them.
+//! Tests which objects a plan reads, and which folders are listed to find the objects.
 use super::*;
-/// One object every six hours for three days, with segments numbered in order: 0 is 2026-03-03T00, 4 is 2026-03-04T00,
-/// 11 is 2026-03-05T18.
+/// The hour of the first object. There is one object every six hours for three days, with segments numbered in order: 0
+/// is 2026-03-03T00, 4 is 2026-03-04T00, and 11 is 2026-03-05T18.
 const FIRST: Hour = Hour(HOUR.0 - 29);
 const OBJECTS: u64 = 12;
 
@@ -15,7 +15,7 @@ async fn filled() -> Arc<InMemory> {
     store
 }
 
-/// The segments in the plan, in order.
+/// Returns the segments of the objects in the plan for `filter`, in order.
 async fn planned(engine: &Engine, filter: &str) -> Vec<u64> {
     // A plain `explain` names only the first few files.
     let sql = format!("explain verbose select payload from messages where {filter}");
@@ -30,7 +30,7 @@ async fn planned(engine: &Engine, filter: &str) -> Vec<u64> {
 }
 
 /// Scenario: typical filters on the partition columns and on time.
-/// Guarantees: objects that cannot match are not in the plan, and the result equals that of a full scan.
+/// Guarantees: objects that cannot match are not in the plan, and the result equals the result of a full scan.
 #[tokio::test]
 async fn partitions_are_pruned() {
     let store = filled().await;
@@ -59,7 +59,7 @@ async fn partitions_are_pruned() {
     for (filter, expected) in cases {
         assert_eq!(planned(&engine, filter).await, expected, "{filter}");
         let pruned = ask(&engine, &format!("select count(*) as n from messages where {filter}")).await;
-        // In a form that cannot be pruned before the rows are read.
+        // Compare with the same filter in a form that cannot prune anything.
         let naive = format!("select count(*) filter (where {filter}) as n from messages");
         assert_eq!(pruned, ask(&engine, &naive).await, "{filter}");
     }

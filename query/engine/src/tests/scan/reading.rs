@@ -1,4 +1,5 @@
-//! How objects are fetched: how many at a time, with how many requests, and what one that cannot be read costs.
+//! Tests how objects are fetched: how many at a time, with how many requests, and what happens if an object is
+//! unreadable.
 use super::fake_store::{Behavior, FakeStore};
 use super::store_outage::lenient;
 use super::*;
@@ -17,7 +18,7 @@ fn object(segment: u64) -> String {
     key(Table::Messages, HOUR, "b", segment)
 }
 
-/// Small objects of one row each, in one hour.
+/// Returns a store with `count` objects of one row each, all in one hour.
 async fn small_objects(count: u64) -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     for segment in 0..count {
@@ -26,7 +27,7 @@ async fn small_objects(count: u64) -> Arc<FakeStore> {
     store
 }
 
-/// One object of about 12 MiB in 30 row groups, with 3,000 distinct payloads.
+/// Returns a store with one object of about 12 MiB, which has 30 row groups and 3,000 distinct payloads.
 async fn large_object() -> Arc<FakeStore> {
     let payloads: Vec<String> = (0..3_000).map(|n| format!("{n:04}").repeat(350)).collect();
     let rows = messages(HOUR, &payloads.iter().map(String::as_str).collect::<Vec<_>>());
@@ -54,7 +55,7 @@ async fn reads_ahead_only_as_far_as_memory_allows() {
     let store = small_objects(100).await;
     *store.reading.lock() = Behavior::Slow;
     let size = store.inner.head(&object(0).into()).await.unwrap().size as usize;
-    // An eighth of it holds four objects, and each thread may open one more.
+    // The read-ahead gets an eighth of the memory, which holds four objects. Each thread may open one more.
     let engine = store.engine(Config { memory_bytes: 32 * size, ..without_aggregate_cache() }, None);
     check(ask(&engine, COUNT).await, json!([{"n": 100}]));
     let threads = std::thread::available_parallelism().unwrap().get().max(2);
@@ -68,7 +69,7 @@ async fn reads_pieces_of_a_large_object_at_once_and_each_row_once() {
     let engine = store.engine(without_aggregate_cache(), None);
     let sql = "select count(*) as n, count(distinct payload) as d, count(type) + count(logger) as c from messages";
     check(ask(&engine, sql).await, json!([{"n": 3_000, "d": 3_000, "c": 6_000}]));
-    // The footer, and the three columns of each row group together.
+    // One request for the footer, and one for all three columns of each row group.
     assert!(store.requests().1 <= 1 + 30);
     assert!(store.most_in_flight() >= 3);
     let one = format!("select count(*) as n from messages where fields['headers.path'] = '/{}'", "2999".repeat(350));
@@ -119,7 +120,7 @@ async fn skips_only_the_object_that_cannot_be_read() {
                 store.inner.put(&object(unreadable).into(), "not parquet".into()).await.unwrap();
             }
             let engine = store.engine(Config::default(), None);
-            // Twice, since a cached aggregate must not hide the gap.
+            // Run the query twice, to check that a cached aggregate does not hide the gap.
             for _ in 0..2 {
                 let (rows, partial) = lenient(&engine, COUNT).await.unwrap();
                 assert_eq!(rows, json!([{"n": 11}]), "{behavior:?} at {unreadable}");

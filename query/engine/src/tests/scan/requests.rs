@@ -1,4 +1,4 @@
-//! The number of store requests per query, which must not depend on the size of the warehouse.
+//! Tests that the number of store requests per query does not depend on the size of the warehouse.
 use super::fake_store::FakeStore;
 use super::merged::{compact, store_segment};
 use super::*;
@@ -9,7 +9,7 @@ use serde_json::json;
 /// The folder for objects with rows from many hours.
 const UNPARTITIONED: &str = "messages/dt=__HIVE_DEFAULT_PARTITION__/hour=__HIVE_DEFAULT_PARTITION__";
 
-/// The given number of objects, one per hour and listener, up to [`HOUR`]. All are the same file.
+/// Returns a store with `objects` objects, one per hour and listener, up to [`HOUR`]. All objects have the same bytes.
 async fn filled(objects: usize) -> Arc<FakeStore> {
     let inner = Arc::new(InMemory::new());
     let first = key(Table::Messages, HOUR, "a", 1);
@@ -29,8 +29,8 @@ const LAST_HOURS: [&str; 4] = [
     "timestamp between '2026-03-04T05:00:00Z' and '2026-03-04T05:59:59Z' and payload = 'x'",
 ];
 
-/// Scenario: querying the last hour, with a hundred objects and with twenty thousand.
-/// Guarantees: the same few requests.
+/// Scenario: the last hour is queried in a store with a hundred objects, and in a store with twenty thousand.
+/// Guarantees: both queries make the same few requests.
 #[tokio::test]
 async fn the_last_hour_costs_a_handful() {
     let few = filled(100).await;
@@ -45,7 +45,8 @@ async fn the_last_hour_costs_a_handful() {
             check(ask(&engine, &sql).await, json!([{"n": n}]));
             let (listed, reads) = store.requests();
             let of_table = listed.iter().filter(|name| name.starts_with("messages")).count();
-            // The catalog is listed before and after the objects, and so are its markers of late objects before.
+            // Three listings are not of the table: the catalog before and after the objects, and the markers of late
+            // objects.
             assert!(of_table <= 4 && listed.len() == of_table + 3 && reads == 4, "{filter}: {listed:?}, {reads} reads");
             counts.push((listed.len(), reads));
         }
@@ -143,7 +144,7 @@ impl Workers {
         self.store.engine(Config::default(), Some(self.hot.clone())).with_listing_server(session)
     }
 
-    /// Has a new worker count the messages of the current hour and this many before it.
+    /// Counts, on a new worker, the messages of the current hour and of the `past_hours` before.
     async fn count(&self, past_hours: i64) -> Value {
         let [from, to] =
             [self.now.0 - past_hours, self.now.0 + 1].map(|it| metlog_model::time::rfc3339(Hour(it).start()));
@@ -158,7 +159,7 @@ impl Workers {
 }
 
 /// Scenario: the queries of a page run at once in several workers, over different ranges, and the page is reloaded.
-/// Guarantees: together they make two listings, and see at once what the listener has stored.
+/// Guarantees: the queries make two listings in total, and immediately see what the listener has stored.
 #[tokio::test(start_paused = true)]
 async fn the_queries_of_a_page_share_two_listings() {
     let workers = Workers::new().await;
@@ -176,7 +177,7 @@ async fn the_queries_of_a_page_share_two_listings() {
     assert_eq!(workers.count(30).await, 4, "older hours are listed as usual");
 }
 
-/// Guarantees: a worker that takes over another's listings does not use them for longer than that one would.
+/// Guarantees: a shared listing expires at the same time for a worker that received it as for the worker that made it.
 #[tokio::test(start_paused = true)]
 async fn shared_listings_expire_from_when_they_were_made() {
     let workers = Workers::new().await;

@@ -1,4 +1,5 @@
-//! Aggregates of `metrics` give the same results from rollups as from rows, and use rollups only where they do.
+//! Tests that aggregates of `metrics` give the same results from rollups as from rows, and that queries which rollups
+//! cannot answer read the rows.
 use super::fake_store::{Behavior, FakeStore};
 use super::merged::{compact, keys, store_segment, warehouse};
 use super::store_outage::lenient;
@@ -14,7 +15,7 @@ use serde_json::json;
 use sketches_ddsketch::DDSketch;
 use std::time::Duration;
 
-/// Whole numbers, so that the order of additions does not matter.
+/// Returns a window of random metrics. The values are whole numbers, so that the order of additions does not matter.
 pub(super) fn window(end: i64, hostname: &str, random: &mut StdRng) -> Window {
     let [a, b, c, d] = [(); 4].map(|()| f64::from(random.random_range(1..1_000)));
     let mut sketch = DDSketch::new(sketches_ddsketch::Config::defaults());
@@ -49,7 +50,7 @@ pub(super) fn window(end: i64, hostname: &str, random: &mut StdRng) -> Window {
     Window { end, length: 10 * SECOND, hostname: hostname.into(), values: 5, bad_lines: 0, packets: 1, lines: 5, rows }
 }
 
-/// The first three minutes of two hours, from two hosts; and a listener with one more window.
+/// Returns a store with the first three minutes of two hours from two hosts, and a listener with one more window.
 async fn filled() -> (Arc<FakeStore>, Arc<FakeHot>) {
     let store = FakeStore::new(Arc::default());
     let mut random = StdRng::seed_from_u64(1);
@@ -63,7 +64,7 @@ async fn filled() -> (Arc<FakeStore>, Arc<FakeHot>) {
     (store, hot)
 }
 
-/// Makes the merged rows unreadable, which leaves their rollups.
+/// Makes the merged objects unreadable, so that only rollups can answer a query.
 async fn archive_rows(store: &FakeStore) {
     let copies = keys(store, "merged/metrics").await;
     store.reading_of.lock().extend(copies.into_iter().map(|key| (key, Behavior::Archived)));
@@ -107,7 +108,7 @@ const FROM_ROWS: [&str; 18] = [
     "select name, kind, count(*) from metrics group by rollup (name, kind)",
 ];
 
-/// The rows of a result, in any order.
+/// Returns the rows of a result as sorted texts, so that results can be compared regardless of order.
 pub(super) async fn rows(engine: &Engine, sql: &str) -> Result<Vec<String>, Error> {
     let mut rows: Vec<String> = ask(engine, sql).await?.as_array().unwrap().iter().map(Value::to_string).collect();
     rows.sort();
@@ -120,7 +121,7 @@ async fn results_from_rollups_equal_those_from_rows() {
     let engine = || store.engine(Config::default(), Some(hot.clone()));
     let mut expected = Vec::new();
     for sql in FROM_ROLLUPS {
-        // A limit keeps the query as it was written.
+        // The added limit keeps the optimiser from substituting rollups.
         let plain = sql.replace("from metrics", "from (select * from metrics limit 10000) metrics");
         expected.push(rows(&engine(), &plain).await.unwrap());
     }
@@ -136,7 +137,7 @@ async fn queries_that_tell_combined_rows_apart_read_the_rows() {
     let (store, hot) = filled().await;
     compact(&store, 0, None).await;
     let engine = store.engine(Config::default(), Some(hot));
-    // Windows 2 to 17 of the first hour and 0 to 17 of the second: one hour from rows, one from its rollup.
+    // The range has windows 2 to 17 of the first hour, read from rows, and 0 to 17 of the second, read from a rollup.
     let cut = "select count(*) as n from metrics where name = 'disk' and timestamp > '2026-03-04T05:00:10Z'";
     check(ask(&engine, cut).await, json!([{"n": 2 * (16 + 18)}]));
     archive_rows(&store).await;

@@ -1,4 +1,4 @@
-//! Scans of series return the rows that SQL does, wherever those are kept.
+//! Tests that series scans return the same rows as SQL, wherever the rows are kept.
 use super::daily::{daily_keys, filled};
 use super::fake_store::FakeStore;
 use super::merged::{compact, store_segment};
@@ -25,7 +25,7 @@ fn texts(batches: &[RecordBatch], columns: &[&str]) -> Vec<Vec<String>> {
     rows
 }
 
-/// Each condition in SQL too.
+/// Returns sets of conditions, each with the equivalent SQL.
 fn conditions() -> Vec<(Vec<TextCondition>, &'static str)> {
     let exactly = |column, texts: &[&str]| {
         TextCondition::new(column, texts.iter().map(|text| Values::Exactly((*text).to_owned())).collect())
@@ -43,7 +43,7 @@ fn conditions() -> Vec<(Vec<TextCondition>, &'static str)> {
     ]
 }
 
-/// The rows of a scan, which must be those of the query.
+/// Runs `scan`, checks that `sql` gives the same rows, and returns the rows.
 async fn checked_scan(engine: &Engine, reader: &Permissions, scan: SeriesScan, sql: &str) -> Vec<RecordBatch> {
     let add = |all: &mut Vec<RecordBatch>, _, rows: &RecordBatch| {
         all.push(rows.clone());
@@ -60,7 +60,7 @@ fn row_count(batches: &[RecordBatch]) -> usize {
     batches.iter().map(RecordBatch::num_rows).sum()
 }
 
-/// Asserts that they agree, and returns how many rows each scan found.
+/// Checks that scans and SQL agree for all conditions and ranges, and returns how many rows each scan found.
 async fn compare(engine: &Engine, reader: &Permissions) -> Vec<usize> {
     let mut counts = Vec::new();
     for times in
@@ -83,7 +83,7 @@ async fn compare(engine: &Engine, reader: &Permissions) -> Vec<usize> {
     counts
 }
 
-/// Two days, and an object of many row groups and pages.
+/// Returns a store with two days of metrics, and an object with many row groups and pages.
 async fn stored() -> Arc<FakeStore> {
     let store = filled(2, &[Table::Metrics]).await;
     let mut many = window(HOUR.start(), "d", &mut StdRng::seed_from_u64(1));
@@ -158,8 +158,8 @@ async fn merged_samples_are_read_through_the_directory_of_their_series() {
     compact(&store, 0, None).await;
     let merged = checked_scan(&store.engine(Config::default(), None), &everyone, scan, sql).await;
     assert_eq!((row_count(&originals), row_count(&merged)), (4_000, 4_000));
-    // The wanted series are in two row groups, and only the directory names both and no other. Arrow's reader gives the
-    // texts of one row group.
+    // This proves that the directory was used. The wanted series are in two row groups, and only the directory gives a
+    // dictionary of exactly these series. Arrow's reader would give the texts of one row group.
     for rows in &merged {
         let named = rows["labels"].as_any_dictionary().values().as_string::<i32>();
         assert_eq!(BTreeSet::from_iter(named.iter().flatten().map(str::to_owned)), BTreeSet::from(wanted.map(labels)));

@@ -1,4 +1,5 @@
-//! A query gives the same result, or fails alike, whether its rows are hot, on a peer, stored, merged or in a daily object.
+//! Tests that a query gives the same result or error whether the rows are hot, on a peer, stored, merged or in a daily
+//! object.
 use super::fake_store::FakeStore;
 use super::merged::{compact, keys, store_segment};
 use super::*;
@@ -11,20 +12,20 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
-/// A message. Only `web` has nothing but numbers in `v`; `unit` is missing unless `v` is a number.
+/// A test message. Only the logger `web` always has a number in `v`. `unit` is missing unless `v` is a number.
 struct Row {
     pid: usize,
     logger: &'static str,
     v: Option<i64>,
     parts: i64,
-    /// After [`HOUR`].
+    /// The message's time, in hours after [`HOUR`].
     hours: i64,
 }
 
-/// Three batches are enough for a search index.
+/// The rows in one batch. Three batches together are enough to get a search index.
 const BATCH_ROWS: usize = 1_400;
 
-/// `web` has a tenth of the first batch, half of the second, and nine tenths of the third.
+/// Returns the test rows. `web` logs a tenth of the first batch, half of the second, and nine tenths of the third.
 fn rows() -> Vec<Row> {
     let row = |pid: usize| {
         let logger = if pid % 10 < [1, 5, 9][pid / BATCH_ROWS] { "web" } else { "db" };
@@ -55,7 +56,7 @@ fn batch(rows: &[Row]) -> RecordBatch {
     batch.finish().unwrap()
 }
 
-/// Another listener, which selects rows as a real one does.
+/// A fake peer, which selects rows as a real listener does.
 #[derive(Clone)]
 struct Peer(Vec<RecordBatch>);
 
@@ -92,7 +93,7 @@ async fn stages() -> Vec<(&'static str, Engine)> {
     let merged = stored(&batches).await;
     compact(&merged, 0, None).await;
     assert!(!keys(&merged, "merged/messages").await.is_empty());
-    // The first of seven hours has enough rows for an index, and each has two originals.
+    // Spread the rows over seven hours with two objects each. The first hour has enough rows for an index.
     let spread = rows().into_iter().map(|row| Row { hours: (row.pid as i64 / 300 - 7).max(0), ..row });
     let (even, odd): (Vec<Row>, Vec<Row>) = spread.partition(|row| row.pid.is_multiple_of(2));
     let daily = stored(&[batch(&even), batch(&odd)]).await;
@@ -108,7 +109,7 @@ async fn stages() -> Vec<(&'static str, Engine)> {
         ("in a daily object", engine(&daily.inner, None)),
         ("everywhere", engine(&stored(&batches[..1]).await.inner, hot(&batches[1..2])).with_peers(peer(&batches[2..]))),
     ];
-    // An optimised plan is the same for every stage, so one cache spares the others that work.
+    // The optimised plan is the same for every stage, so a shared plan cache saves planning time.
     let plans = Arc::clone(&stages[0].1.plans);
     for (_, engine) in &mut stages {
         engine.plans = Arc::clone(&plans);
@@ -116,7 +117,7 @@ async fn stages() -> Vec<(&'static str, Engine)> {
     stages
 }
 
-/// `Err` if it cannot be computed, `Ok(None)` for null.
+/// A condition's value for a row: `Err` if evaluation fails, and `Ok(None)` for null.
 type Truth = Result<Option<bool>, ()>;
 type Term = (&'static str, fn(&Row) -> Truth);
 
@@ -145,7 +146,7 @@ const FALLIBLE: [Term; 7] = [
 enum Tree {
     Of(Term),
     Not(Box<Tree>),
-    /// `and` if true, `or` if false.
+    /// Two conditions, joined by `and` if the flag is true and by `or` otherwise.
     Both(bool, Box<[Tree; 2]>),
     Case(Box<[Tree; 3]>),
 }
@@ -180,7 +181,8 @@ impl Tree {
         }
     }
 
-    /// Whether its value for a row is `wanted`; `Err` if that depends on a term that fails.
+    /// Returns whether the condition's value for `row` is `wanted`, or `Err` if the answer depends on a term that
+    /// fails.
     fn is(&self, wanted: bool, row: &Row) -> Result<bool, ()> {
         match self {
             Tree::Of((_, truth)) => Ok(truth(row)? == Some(wanted)),
@@ -195,7 +197,7 @@ impl Tree {
     }
 }
 
-/// Each counts the rows for which `?` is true.
+/// Query templates that each count the rows for which the condition `?` is true.
 const FORMS: [&str; 6] = [
     "select count(*) as n from messages where ?",
     "select count(v) as n from (select fields['v'] as v from messages where ?)",
@@ -282,7 +284,7 @@ async fn guards_protect_across_clauses_and_subqueries() {
                 wrong.push(format!("{stage}: {sql}: {found:?}"));
             }
         }
-        // Only the join drops the bad rows, and it comes after the subquery.
+        // Only the join would drop the bad rows, but the subquery's cast runs before the join, so the query must fail.
         let sql = "select count(*) as n from (select max(value)::int as p from range(1)) join (select * from messages where payload::int >= 0) on pid = p";
         let found = count(&engine, sql).await;
         wrong.extend((found != Err(ErrorKind::Sql)).then(|| format!("{stage}: {sql}: {found:?}")));

@@ -1,4 +1,4 @@
-//! Store outages: known rows remain available, and the result is marked as partial.
+//! Tests that during a store outage the known rows remain available, and the result is marked as partial.
 use super::fake_store::{Behavior, FakeStore};
 use super::*;
 use crate::ErrorKind;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 const PAYLOADS: &str = "select payload from messages order by 1";
 
-/// The rows, and why they are incomplete.
+/// Runs a query that is not strict, and returns the rows with the reason if the result is partial.
 pub(super) async fn lenient(engine: &Engine, sql: &str) -> Result<(Value, Option<String>), Error> {
     let mut answer =
         engine.query_within(sql, &crate::Permissions::everything(), Duration::from_secs(30), false).await?;
@@ -61,7 +61,7 @@ async fn what_was_listed_is_still_read() {
         let hot = FakeHot::new(2, vec![messages(HOUR, &["hot"])]);
         let engine = store.engine(impatient(), Some(hot.clone()));
         assert_eq!(lenient(&engine, PAYLOADS).await.unwrap().1, None);
-        // The cached listing is no longer complete.
+        // Pretend that a segment was stored, so that the cached listing is no longer complete.
         *hot.first_segment.lock() = 3;
         *store.listing.lock() = behavior;
         let (rows, partial) = lenient(&engine, PAYLOADS).await.unwrap();

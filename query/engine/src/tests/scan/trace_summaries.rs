@@ -1,4 +1,5 @@
-//! `trace_summaries` agrees with `spans`, wherever the spans of a trace are and whichever summaries are stored.
+//! Tests that `trace_summaries` agrees with `spans`, wherever the spans of a trace are and whichever summaries are
+//! stored.
 use super::*;
 use crate::Permissions;
 use crate::trace::find::Traces;
@@ -11,7 +12,7 @@ use serde_json::json;
 const MINUTE: u64 = 60_000_000_000;
 const START: u64 = HOUR.0.unsigned_abs() * 60 * MINUTE;
 
-/// Stores spans of one hour, and as their summaries those of `summarized`.
+/// Stores `spans`, which must be from one hour, together with a summary that is computed from `summarized`.
 async fn store_spans(store: &InMemory, (listener, segment): (&str, u64), spans: &[Span], summarized: &[Span]) {
     let Some(first) = spans.first() else { return };
     let partition = Hour::of((first.start / 1_000).cast_signed()).into();
@@ -22,12 +23,14 @@ async fn store_spans(store: &InMemory, (listener, segment): (&str, u64), spans: 
     }
 }
 
-/// A span and its place, 0 to 5. Ids are few, so that shared spans, copies, cycles and orphans are common; the service
-/// follows from id and kind, so that it does not matter which of two copies is taken for the parent.
+/// Generates a span, and a number from 0 to 5 that says where the span is kept.
+///
+/// There are few ids, so that shared spans, copies, cycles and orphans are common. The service follows from the id and
+/// the kind, so it does not matter which of two copies is taken as the parent.
 fn placed() -> impl Strategy<Value = (u64, Span)> {
     let kind = prop::sample::select(vec![SpanKind::Server, SpanKind::Client, SpanKind::Internal]);
     (0..6_u64, 0..150_u64, 1..7_u64, 0..7_u64, kind, 0..20_u64).prop_map(|(place, trace, id, parent, kind, minute)| {
-        // One trace is longer than a summary, some are in one object, and the others are everywhere.
+        // Trace 0 is too long for one summary row, some traces are in a single object, and the rest are scattered.
         let (trace, place) = match trace {
             0..40 => (0, 1),
             40..90 => (trace, trace % 6),
@@ -88,9 +91,9 @@ proptest! {
     }
 }
 
-/// Scenario: the stored summary of an object has a span more than the object, which shows when it is read.
-/// Guarantees: it is read for a range that holds the whole object, never for a restricted reader, and not once the spans
-/// are deleted.
+/// Scenario: an object's stored summary has one span more than the object, which reveals when the summary is read.
+/// Guarantees: the summary is read for a range that holds the whole object, but never for a restricted reader, and not
+/// after the spans are deleted.
 #[test]
 fn a_stored_summary_stands_in_for_its_object() {
     on_a_workers_stack(async {

@@ -1,4 +1,5 @@
-//! Trace lookup by id alone: through the index, with few requests, even while index objects are merged and deleted.
+//! Tests that a trace is found by id alone through the trace index, with few requests, even while index objects are
+//! merged and deleted.
 use super::fake_store::FakeStore;
 use super::merged::{compact, keys, store_segment};
 use super::*;
@@ -8,10 +9,10 @@ use metlog_model::trace_index::{self, IndexPath};
 use serde_json::json;
 
 const TRACE: [u8; 16] = [7; 16];
-/// The first two tell what the index must cover.
+/// The folders that a lookup lists. The first two say what the index must cover.
 const LISTED_BY_A_LOOKUP: [&str; 3] = ["_owners/.stored", "catalog/spans", "trace_index"];
 
-/// One span per trace.
+/// Returns one span for each of `traces`.
 fn spans(hour: Hour, traces: &[[u8; 16]]) -> RecordBatch {
     let mut rows = SpanRows::default();
     rows.resource("otlp").attribute("service.name", span::Value::Str("shop"));
@@ -27,7 +28,7 @@ fn id(trace: [u8; 16]) -> String {
     trace.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The rows of an index object.
+/// Returns the rows of an index object, given each entry's trace, segment and hour.
 fn index(entries: &[([u8; 16], u64, Hour)]) -> RecordBatch {
     let mut entries: Vec<(String, i64, i64)> =
         entries.iter().map(|(trace, segment, hour)| (id(*trace), segment.cast_signed(), hour.0)).collect();
@@ -48,7 +49,7 @@ fn other(n: u64) -> [u8; 16] {
     (u128::from(n) + 1_000).to_be_bytes()
 }
 
-/// A warehouse with many objects, one per hour; the trace is in the first, the last, and one in between.
+/// Returns a warehouse with one object per hour. `TRACE` is in the first object, the last, and one in between.
 async fn filled(segments: u64) -> Arc<InMemory> {
     let store = Arc::new(InMemory::new());
     let mut entries = Vec::new();
@@ -61,7 +62,7 @@ async fn filled(segments: u64) -> Arc<InMemory> {
         put(&*store, &key(Table::Spans, hour, "a", segment), &spans(hour, &traces)).await;
         entries.extend(traces.iter().map(|trace| (*trace, segment, hour)));
     }
-    // The entries of one trace lie in several pages and row groups.
+    // Use tiny pages and row groups, so that the entries of one trace span several of each.
     let small = WriterProperties::builder()
         .set_write_batch_size(2)
         .set_data_page_row_count_limit(2)
@@ -74,8 +75,8 @@ fn query(of: &str) -> String {
     format!("select count(*) as n, count(distinct hour) as hours from spans where trace_id = '{of}'")
 }
 
-/// Guarantees: a trace whose spans arrived over several hours is complete, and the lookup lists no table folders and
-/// reads only objects that contain its spans.
+/// Guarantees: a trace whose spans arrived over several hours is complete. The lookup lists no table folders, and reads
+/// only objects that contain the trace's spans.
 #[tokio::test]
 async fn a_trace_is_found_by_its_id_with_few_requests() {
     let store = FakeStore::new(filled(60).await);
@@ -145,8 +146,8 @@ async fn a_restricted_reader_uses_the_index_too() {
     }
 }
 
-/// Guarantees: only the rows of the trace leave the scan, and once a small index object has been read whole, a lookup
-/// of an id that it lacks reads nothing.
+/// Guarantees: only the rows of the trace leave the scan. Once a small index object has been read whole, looking up an
+/// id that the object lacks reads nothing.
 #[tokio::test]
 async fn a_lookup_reads_only_what_has_the_trace() {
     let store = FakeStore::new(filled(3).await);
@@ -162,8 +163,8 @@ async fn a_lookup_reads_only_what_has_the_trace() {
     assert_eq!(store.requests().1, 0);
 }
 
-/// Guarantees: once a compactor has merged the index, a lookup costs the same for any number of listeners. It still
-/// finds what is stored later, and all spans if the merged object is lost.
+/// Guarantees: once a compactor has merged the index, a lookup costs the same for any number of listeners. The lookup
+/// still finds spans that are stored later, and finds all spans even if the merged index object is lost.
 #[tokio::test]
 async fn a_fleet_has_one_index() {
     let store = FakeStore::new(Arc::default());
@@ -176,7 +177,7 @@ async fn a_fleet_has_one_index() {
     assert_eq!(merged.len(), 1);
     let earlier = Hour(HOUR.0 - 30);
     store_segment(&store, "h0", 2, vec![(Table::Spans, spans(earlier, &[TRACE]))]).await;
-    // Reading one of these would make the lookup search all spans.
+    // Damage the shards that cannot have the trace. Reading one would make the lookup search all spans.
     for shard in Shard::ROOT.children().unwrap().into_iter().filter(|shard| !shard.may_have(id(TRACE).as_bytes())) {
         let path = IndexPath { listener: shard.name(), level: 0, first: 1, last: 1 };
         store.inner.put(&Path::from(path.key()), "damaged".into()).await.unwrap();

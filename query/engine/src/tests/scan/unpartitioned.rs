@@ -1,9 +1,10 @@
-//! Rows in multi-hour objects are found like any others.
+//! Tests that rows in objects of the unknown partition, which span many hours, are found like any other rows.
 use super::*;
 use metlog_model::object_path::Partition;
 use serde_json::json;
 
-/// Two hourly objects, and one object with a row from each of those hours and from 1999.
+/// Returns a store with two hourly objects, and an unpartitioned object with a row from each of these hours and from
+/// 1999.
 async fn filled() -> Arc<InMemory> {
     let store = Arc::new(InMemory::new());
     let next = Hour(HOUR.0 + 1);
@@ -51,7 +52,7 @@ async fn their_day_and_hour_are_those_of_their_time() {
     check(ask(&engine, "select max(hour) as h from messages limit 1").await, json!([{"h": 6}]));
 }
 
-/// Guarantees: the segment of a stray object is hidden while its rows are hot, as for every object.
+/// Guarantees: like any other object, an unpartitioned object is hidden while its segment is hot.
 #[tokio::test]
 async fn they_are_hidden_while_their_segment_is_hot() {
     let hot = FakeHot::new(2, vec![messages(HOUR, &["hot"])]);

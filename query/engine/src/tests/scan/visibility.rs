@@ -1,4 +1,4 @@
-//! What a query sees: stored, hot and cold rows, each once.
+//! Tests that a query sees each stored, hot and cold row exactly once.
 use super::*;
 use crate::ErrorKind;
 use object_store::local::LocalFileSystem;
@@ -62,9 +62,9 @@ async fn a_segment_that_is_hot_hides_its_objects_and_no_others() {
     assert_eq!(payloads, ["another listener's", "both", "both, late", "new", "stored"]);
 }
 
-/// Scenario: a segment is stored after the hot rows were taken and before the store is listed; then it is
-/// stored but still hot; then it is no longer hot.
-/// Guarantees: its message is counted once at each stage.
+/// Scenario: a segment is stored after the hot rows were taken and before the store is listed. Then the segment is both
+/// stored and hot, and finally only stored.
+/// Guarantees: the segment's message is counted once at each stage.
 #[tokio::test]
 async fn a_message_counts_once_while_its_segment_is_stored() {
     let store = Arc::new(InMemory::new());
@@ -103,8 +103,8 @@ async fn one_query_sees_one_moment() {
     check(ask(&engine, twice).await, json!([{"a": 2, "b": 2}]));
 }
 
-/// Scenario: a query names both tables, one of them twice, and their rows are in a cold segment.
-/// Guarantees: the segment is read and decoded once; the next query reads it again.
+/// Scenario: a query reads two tables, one of them twice, and the rows of both are in a cold segment.
+/// Guarantees: the segment is read and decoded once, and the next query reads the segment again.
 #[tokio::test]
 async fn several_tables_read_a_cold_segment_once() {
     let hot = FakeHot::new(1, Vec::new());

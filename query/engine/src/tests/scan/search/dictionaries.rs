@@ -1,8 +1,9 @@
-//! What is computed once for each list of tokens, or each value of a field, equals the result of a plain scan.
+//! Tests that values computed once per distinct token list or field value equal the results of a plain scan.
 use super::skipping::counter;
 use super::*;
 
-/// Its tokens may be none, empty or repeated. A `status` is a number unless there is no token.
+/// Returns a message whose token list may be empty, or have empty or repeated tokens. The field `status` is a number in
+/// every message that has a token.
 fn with_tokens(row: usize) -> Message {
     let mut message = message(row);
     message.tokens = (0..row % 4).map(|at| ["open", "save", ""][(row >> (2 + at)) % 3].to_owned()).collect();
@@ -36,7 +37,7 @@ const QUERIES: [&str; 9] = [
 async fn dictionaries_give_the_results_of_a_plain_scan() {
     let store = FakeStore::new(Arc::default());
     let rows = batch_of((0..ROWS).map(with_tokens));
-    // Smaller scans are not tallied.
+    // Store nine objects, because smaller scans are not tallied.
     for segment in 0..9 {
         store_segment(&store, "b", segment as u64, vec![(Table::Messages, rows.slice(500 * segment, 500))]).await;
     }

@@ -1,4 +1,4 @@
-//! Searches give what a plain scan gives, whatever the state of the objects and their indexes.
+//! Tests that searches give the same results as a plain scan, whatever the state of the objects and indexes.
 mod dictionaries;
 mod released;
 mod skipping;
@@ -40,7 +40,7 @@ fn id(row: usize) -> String {
 }
 
 fn payload(row: usize) -> String {
-    // Each line is missing from some blocks.
+    // Vary the lines by block, so that each line is missing from some blocks.
     let line = LINES[(row % 4 + row / 1_024) % LINES.len()].replace('#', &(row % 300).to_string());
     if line.is_empty() { line } else { format!("{line} request={}", id(row)) }
 }
@@ -80,7 +80,7 @@ fn rows(places: impl Iterator<Item = usize>) -> RecordBatch {
     batch_of(places.map(message))
 }
 
-/// Two objects with interleaved rows, each with an index.
+/// Returns a store with two indexed objects, whose rows are interleaved.
 async fn stored() -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     for segment in 0..2 {
@@ -89,14 +89,14 @@ async fn stored() -> Arc<FakeStore> {
     store
 }
 
-/// All rows in one object, which has no index.
+/// Returns a store with all rows in one object without an index.
 async fn unindexed() -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     put(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &rows(0..ROWS)).await;
     store
 }
 
-/// The bytes with each of three parts of an index damaged.
+/// Returns three copies of `intact`, each with a different part of the index damaged.
 fn with_damage(intact: &[u8], index: Range<usize>) -> [(&'static str, Vec<u8>); 3] {
     let Range { start, end } = index;
     let middle = start.midpoint(end);
@@ -206,7 +206,7 @@ impl RowFilter for Erased {
     }
 }
 
-/// No condition is pushed below a limit, so a query that starts with this has its rows filtered by DataFusion alone.
+/// A query prefix that gives a plain scan. No condition is pushed below a limit, so DataFusion alone filters the rows.
 const UNSEARCHED: &str = "with messages as (select * from public.messages limit 1000000)";
 
 #[tokio::test]
@@ -219,7 +219,7 @@ async fn no_condition_reaches_a_plain_scan() {
     }
 }
 
-/// Compares the store with a plain scan of a listener that holds these rows.
+/// Checks that `queries` give the same results on the store as on a plain scan of a listener that holds `rows`.
 async fn compare(store: &Arc<FakeStore>, rows: RecordBatch, queries: &[String], stage: &str) {
     let plain = engine(&Arc::default(), Some(FakeHot::new(0, vec![rows])));
     let engine = store.engine(Config::default(), None);
@@ -283,14 +283,14 @@ async fn damaged_section_changes_no_result() {
     let object = store.inner.get(&path).await.unwrap().bytes().await.unwrap();
     let footer = parquet::file::metadata::ParquetMetaDataReader::new().parse_and_finish(&object).unwrap();
     let section = embedded::places(&footer).remove(0).unwrap().section;
-    // So small an object is fetched whole, and would be refused whole.
+    // Remove the checksums. Such a small object is fetched whole, so any damage would make the whole object unreadable.
     let object = metlog_store::checksum::without_checksums(&object);
     let queries = queries(4, &[FIXED[0], FIXED[4], FIXED[8]], 3);
     for (stage, bytes) in with_damage(&object, section.start as usize..section.end as usize) {
         store.inner.put(&path, bytes.into()).await.unwrap();
         compare(&store, rows(0..ROWS), &queries, stage).await;
     }
-    // Another program has written other rows, and kept the key-values.
+    // Simulate another program that rewrote the object with other rows, but kept the footer's key-value metadata.
     let layout =
         WriterProperties::builder().set_key_value_metadata(footer.file_metadata().key_value_metadata().cloned());
     put_as(&*store.inner, path.as_ref(), &rows(1..ROWS + 1), layout.build()).await;

@@ -1,12 +1,13 @@
-//! The indexes that earlier releases wrote beside their objects are still used, and change no result.
+//! Tests that the separate index objects written by earlier releases are still used, and change no result.
 use super::skipping::counter;
 use super::*;
 use metlog_catalog::search::Directory;
 
-/// Of `rows(0..ROWS)`.
+/// An index of `rows(0..ROWS)`, as an earlier release wrote it.
 pub(super) const PLAIN: &[u8] = include_bytes!("released/plain.mls");
 
-/// A store in which these rows are merged as an earlier release did it: in their order, and with this index beside them.
+/// Returns a store in which `rows` are merged as an earlier release did it: in the original order, and with `index` as
+/// a separate object.
 pub(super) async fn with_released_index(rows: &RecordBatch, index: &[u8], layout: WriterProperties) -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     put(&*store.inner, &key(Table::Messages, HOUR, "b", 1), rows).await;
@@ -36,7 +37,7 @@ fn crc32c(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), step))
 }
 
-/// [`PLAIN`] for its rows twice: a second section names the same parts.
+/// Returns an index for the rows of [`PLAIN`] repeated twice. The second section refers to the same bytes as the first.
 fn index_of_two_sections() -> Vec<u8> {
     let place = Directory::locate(PLAIN, PLAIN.len() as u64).unwrap();
     let (parts, stored) = PLAIN[..place.end as usize].split_at(place.start as usize);

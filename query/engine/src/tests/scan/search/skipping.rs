@@ -1,4 +1,4 @@
-//! Searches skip what indexes, bounds and pages rule out.
+//! Tests that searches skip the rows that indexes, bounds and pages rule out.
 use super::*;
 use crate::Scanned;
 use crate::trace::find::Search;
@@ -6,7 +6,7 @@ use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Event, Span};
 use metlog_model::window::{Metric, MetricData};
 
-/// The number of rows, and what was read for them.
+/// Runs a query, and returns the number of rows with the scan statistics.
 pub(super) async fn scan(engine: &Engine, sql: &str) -> (usize, Scanned) {
     let rows = engine.query(sql).await.unwrap();
     let plan = rows.plan();
@@ -15,7 +15,7 @@ pub(super) async fn scan(engine: &Engine, sql: &str) -> (usize, Scanned) {
     (count, crate::plan::statistics::scanned(&plan))
 }
 
-/// A counter of all scans of a query.
+/// Runs a query, and returns the sum of the counter `name` over all scans.
 pub(super) async fn counter(engine: &Engine, sql: &str, name: &str) -> usize {
     fn sum(plan: &Arc<dyn datafusion::physical_plan::ExecutionPlan>, name: &str) -> usize {
         let own = plan.metrics().and_then(|all| all.sum_by_name(name)).map_or(0, |count| count.as_usize());
@@ -27,7 +27,7 @@ pub(super) async fn counter(engine: &Engine, sql: &str, name: &str) -> usize {
     sum(&plan, name)
 }
 
-/// A store with these rows in an original whose pages are all overwritten, so that only its index can answer.
+/// Returns a store with `rows` in an object whose pages are all zeroed, so that only the index can answer a query.
 pub(super) async fn with_index_alone(rows: RecordBatch) -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     store_segment(&store, "b", 0, vec![(Table::Messages, rows)]).await;
@@ -37,7 +37,7 @@ pub(super) async fn with_index_alone(rows: RecordBatch) -> Arc<FakeStore> {
     store
 }
 
-/// An object with zeros in place of the pages of some row groups.
+/// Returns a copy of `object` with zeros in place of the pages of `groups`.
 fn without_pages(object: &bytes::Bytes, groups: Range<usize>) -> Vec<u8> {
     let footer = parquet::file::metadata::ParquetMetaDataReader::new().parse_and_finish(object).unwrap();
     let mut object = metlog_store::checksum::without_checksums(object).into_owned();
@@ -56,7 +56,7 @@ async fn index_answers_without_reading_a_page() {
     let [errors, failures] =
         ["error", "Failed"].map(|word| (0..ROWS).filter(|row| payload(*row).contains(word)).count());
     for condition in ["payload like '%0123456789abcde#%'", "fields['trace'] = '#' or array_has(tokens, '#')"] {
-        // Each key is a false positive once in 32 lookups.
+        // A lookup gives a false positive about once in 32, so try several absent values.
         let mut skipped = 0;
         for absent in 0..8 {
             let sql = format!("select * from messages where {}", condition.replace('#', &absent.to_string()));
@@ -104,7 +104,7 @@ async fn field_is_read_from_the_pages_of_its_rows_only() {
     let trace = id(ROWS + 3_001);
     let of_all = bytes(&format!("upper(fields['trace']) = upper('{trace}')")).await;
     let of_one = bytes(&format!("fields['trace'] = '{trace}'")).await;
-    // The values are searched once in either case.
+    // Both queries read the map's values once, so selecting a second field must add few bytes.
     assert!(of_one < of_all * 11 / 10, "{of_one} bytes against {of_all}");
 }
 
@@ -185,7 +185,7 @@ async fn traces_are_looked_up_in_the_index_of_their_object() {
     use metlog_sink::Sink;
     let store = FakeStore::new(Arc::default());
     let start = HOUR.start().unsigned_abs() * 1_000;
-    // Six row groups of two blocks. The first and the last have a trace together.
+    // The object has six row groups of two blocks each. The first and the last group share a trace.
     let of = |n: u64| Span {
         trace_id: crate::trace::TraceId(u128::from(n % 12_000 / 2 + 1)),
         name: "work".into(),
@@ -202,7 +202,7 @@ async fn traces_are_looked_up_in_the_index_of_their_object() {
     let engine = store.engine(Config::default(), None);
     let mut found = 0;
     for (trace, spans) in [(1, 4), (600, 4), (601, 2), (1_024, 2), (1_025, 2), (1_100, 2), (1_101, 2), (2_200, 2)] {
-        // A lookup that finds a wrong block fails on its pages.
+        // A false positive of the index reads zeroed pages and fails, so only most lookups must succeed.
         if let Ok(rows) = ask(&engine, &format!("select span_id from spans where trace_id = '{trace:032x}'")).await {
             assert_eq!(rows.as_array().unwrap().len(), spans, "{trace}");
             found += 1;
@@ -220,7 +220,7 @@ async fn assert_tags_use_the_index(store: &Arc<FakeStore>, start: u64) {
     for (key, value, count) in [("user", "u7", 1), ("k", "e2100", 1), ("service.name", "shop", 2_200)] {
         assert_eq!(tagged(key, value).await.0, count, "{key}={value}");
     }
-    // Pages are searched for values only, so they would not rule out a value of another key.
+    // A search of pages looks only at values, so only the index can rule out a value that occurs under another key.
     let mut skipped = 0;
     for user in 0..8 {
         let (found, scanned) = tagged("k", &format!("u{user}")).await;

@@ -1,14 +1,16 @@
-//! The tallies in an index answer the aggregates that they are fine enough for, and give the results of a plain scan.
+//! Tests that the tallies in an index answer the aggregates for which they are detailed enough, with the same results
+//! as a plain scan.
 use super::skipping::{counter, with_index_alone};
 use super::*;
 use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Resource, Span, SpanKind, Status};
 
 const SPANS: u64 = 6_000;
-/// As [`UNSEARCHED`], for spans.
+/// Like [`UNSEARCHED`], but for spans.
 const PLAIN_SPANS: &str = "with spans as (select * from public.spans limit 1000000)";
 
-/// Three minutes of a server and its calls. Every span has a port and a URL of its own, as real ones do.
+/// Returns three minutes of a server's spans and outgoing calls. As in real data, every span has a different port and
+/// URL.
 fn spans() -> RecordBatch {
     let of_number = |number: u64| {
         let is_call = number.is_multiple_of(3);
@@ -34,12 +36,12 @@ fn spans() -> RecordBatch {
     batch(&Vec::from_iter((0..SPANS).map(of_number)))
 }
 
-/// The numbers are whole, so their sums do not depend on the order.
+/// The aggregates to compare. The values are whole numbers, so the sums do not depend on the order of additions.
 const FIGURES: &str = "count(*) as n, sum(coalesce(1 / sampling_probability, 1)) filter (where status = 'error') as e, \
      avg(duration_nanos) as mean, sum(cast(duration_nanos as double)) filter (where kind = 'client') as total, \
      min(timestamp) filter (where status != 'error') as earliest, max(timestamp) as latest";
 
-/// A key, a condition, and whether the tally is fine enough for them.
+/// Each case is a grouping key, a condition, and whether the stored tally is detailed enough for both.
 const CASES: [(&str, &str, bool); 18] = [
     ("time_bucket(interval '1 minute', timestamp)", "true", true),
     ("duration_bucket(duration_nanos)", "true", true),
@@ -61,7 +63,7 @@ const CASES: [(&str, &str, bool); 18] = [
     ("duration_bucket(duration_nanos + 50000)", "true", false),
 ];
 
-/// Stores these rows seven times. A scan of fewer objects is too small for the cache of aggregates, and for tallies.
+/// Stores `rows` seven times, because a scan of fewer objects is too small to use the aggregate cache or tallies.
 async fn add_small_objects(store: &Arc<FakeStore>, table: Table, rows: &RecordBatch) {
     for segment in 1..8 {
         store_segment(store, "b", segment, vec![(table, rows.clone())]).await;

@@ -1,4 +1,5 @@
-//! A cluster's logs, whose objects are sorted by logger, shape and stream, give the results of a plain scan.
+//! Tests that a cluster's logs, whose objects are sorted by logger, shape and stream, give the same results as a plain
+//! scan.
 use super::skipping::{counter, scan};
 use super::*;
 
@@ -6,7 +7,8 @@ const ROWS: usize = 12_000;
 /// Rows are this many µs apart on average, and some have the same time.
 const STEP: i64 = 1_000;
 
-/// Pods take turns at random. Labels come first or last, and some rows contradict them or have none.
+/// Returns messages from randomly alternating pods. The pod's labels are the first or the last fields, and some rows
+/// have conflicting labels or none.
 pub(super) fn cluster(seed: u8) -> Vec<Message> {
     let mut random = Queries(TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]));
     let of_row = |row: usize| {
@@ -32,7 +34,7 @@ pub(super) fn cluster(seed: u8) -> Vec<Message> {
     (0..ROWS).map(of_row).collect()
 }
 
-/// Two originals, each with two row groups.
+/// Returns a store with the messages in two unmerged objects of two row groups each.
 pub(super) async fn store_of(messages: &[Message]) -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     let config = metlog_sink::parquet::Config { row_group_rows: 4_000, ..Default::default() };
@@ -112,7 +114,7 @@ async fn rows_are_chosen_by_time_before_other_pages_are_read() {
     let between = |first, last| format!("timestamp >= {} and timestamp < {}", time_of(first), time_of(last));
     let bytes = async |sql: String| scan(&engine, &sql).await.1.bytes;
     let of_all = bytes(format!("select payload from messages where {}", between(0, 2 * ROWS))).await;
-    // Times are multiples of three steps, so the bounds of a row group hold this range, but no row is in it.
+    // All times are multiples of three steps, so this range is within a row group's bounds but contains no row.
     let of_none = bytes(format!("select payload from messages where {}", between(1_501, 1_502))).await;
     assert!(of_none * 10 < of_all, "{of_none} bytes against {of_all}");
     let in_one_group = format!("select 1 from messages where {} and fields['pod'] = 'pod-3'", between(1_000, 2_000));

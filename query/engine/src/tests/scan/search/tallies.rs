@@ -1,4 +1,4 @@
-//! Aggregates over tallied rows give the results of a plain scan, and read little.
+//! Tests that aggregates over tallied rows give the same results as a plain scan, and read little.
 use super::skipping::{counter, scan};
 use super::streams::{cluster, store_of, time_of};
 use super::*;
@@ -18,7 +18,7 @@ const KEYS: [&str; 12] = [
     "log_pattern(payload)",
 ];
 
-/// The numbers are whole, so their sums do not depend on the order.
+/// The aggregates to compare. The values are whole numbers, so the sums do not depend on the order of additions.
 const FUNCTIONS: [&str; 11] = [
     "count(*)",
     "count(fields['status'])",

@@ -1,4 +1,5 @@
-//! What people type finds the rows of a plain scan, and skips what its exact form skips.
+//! Tests searches as users type them in the filter language. Such a search must find the same rows as a plain scan, and
+//! skip as much as the equivalent exact SQL condition.
 use super::released::{PLAIN, with_released_index};
 use super::skipping::{counter, scan, with_index_alone};
 use super::*;
@@ -13,12 +14,12 @@ fn filter(table: Table, typed: &str) -> Filter {
 }
 
 fn select(typed: &str) -> String {
-    // With a time range, as the web UI has it.
+    // Add a time range, as the web UI does.
     let filter = filter(Table::Messages, typed).to_sql();
     format!("select pid from messages where timestamp >= timestamp '2026-03-04T05:00:00Z' and ({filter}) order by pid")
 }
 
-/// One row in 700 has an exception.
+/// Returns the test rows, with an exception added to one row in 700.
 fn rows_with_exceptions(places: impl Iterator<Item = usize>) -> RecordBatch {
     let mut rows = MessageRows::default();
     for row in places {
@@ -43,7 +44,7 @@ async fn stored_with_exceptions() -> Arc<FakeStore> {
     store
 }
 
-/// Each finds some rows, but not all.
+/// Returns searches that each find some rows, but not all.
 fn searches() -> Vec<String> {
     let fixed = [
         "FAILED",
@@ -63,7 +64,7 @@ fn searches() -> Vec<String> {
     fixed.into_iter().map(str::to_owned).chain(ids).collect()
 }
 
-/// Compares the store with the filters' own evaluation of its rows.
+/// Checks that each search finds the same rows in the store as the filter selects from `rows` in memory.
 async fn compare_typed(store: &Arc<FakeStore>, rows: &RecordBatch, searches: &[String], stage: &str) {
     let engine = store.engine(Config::default(), None);
     for typed in searches {
@@ -109,12 +110,12 @@ async fn words_are_found_without_reading_a_page() {
     }
 }
 
-/// The blocks of this many rows that the index leaves for a query.
+/// Returns how many blocks of `block_rows` rows the index does not rule out for a query.
 async fn blocks(engine: &Engine, sql: &str, block_rows: usize) -> usize {
     (ROWS - counter(engine, sql, "rows_pruned_search_index").await).div_ceil(block_rows)
 }
 
-/// Eight IDs leave one block each, and few by mistake.
+/// Checks that searches for eight IDs each read one block, plus a few false positives.
 async fn assert_ids_skip_blocks(store: &Arc<FakeStore>, first: usize, block_rows: usize) {
     let engine = store.engine(Config::default(), None);
     let mut left = 0;
@@ -143,7 +144,7 @@ async fn objects_without_an_index_are_searched_in_their_pages() {
     let (rows, exact) = count("contains(payload, 'Failed')".to_owned()).await;
     for typed in ["FAILED", "fail*"] {
         let (found, scanned) = of_typed(typed).await;
-        // Of the fields, only the dictionary of their keys is read, and no row is decoded.
+        // The search reads only the key dictionary of `fields`, and decodes no row.
         assert_eq!((found, scanned.row_groups_pruned), (rows, exact.row_groups_pruned), "{typed}");
         assert!(scanned.bytes < exact.bytes + 1_000, "{typed}: {scanned:?} against {exact:?}");
     }
@@ -164,7 +165,7 @@ async fn released_indexes_miss_no_row_and_still_skip_blocks() {
     for first in [0, ROWS] {
         assert_ids_skip_blocks(&store, first, BLOCK_ROWS).await;
     }
-    // A text without case is looked up whole.
+    // A text whose letters have no case is looked up whole, like an exact search.
     let engine = store.engine(Config::default(), None);
     let exact = blocks(&engine, "select pid from messages where contains(payload, '数据库连接失败')", BLOCK_ROWS).await;
     assert_eq!(blocks(&engine, &select("数据库连接失败"), BLOCK_ROWS).await, exact);

@@ -1,14 +1,14 @@
-//! The index's column of users gives the results of a plain scan, and keeps nothing of an erased user.
+//! Tests that the index's column of users gives the same results as a plain scan, and keeps nothing of an erased user.
 use super::skipping::with_index_alone;
 use super::*;
 use std::io::Read;
 
-/// The rows of each of two originals. Nearly all have another user.
+/// The number of rows in each of the two unmerged objects. Nearly every row has a different user.
 const SEGMENT_ROWS: usize = 5_000;
 const USERS: usize = 9_000;
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
-/// So long and random that the column is larger than the pages of most other fields.
+/// Returns a user name so long and random that the index column is larger than the pages of most other fields.
 fn user(row: usize) -> String {
     String::from_iter((1..=5).map(|part| id((row % USERS + 1) * (part * USERS + 1))))
 }
@@ -30,7 +30,7 @@ async fn originals() -> Arc<FakeStore> {
     store
 }
 
-/// Queries that need only fields. The first two read users as the charts do.
+/// Returns queries that need only fields. The first two read users as the web UI's charts do.
 fn queries_of_fields() -> Vec<String> {
     let who = "text_hash(nullif(fields['user'], ''))";
     vec![
@@ -50,19 +50,19 @@ async fn objects(store: &FakeStore) -> Vec<(String, bytes::Bytes)> {
     objects
 }
 
-/// True if the text is in these bytes, or in any zstd frame among them.
+/// Returns true if `text` occurs in `bytes`, either directly or inside a zstd frame.
 fn has_text(bytes: &[u8], text: &str) -> bool {
     let contains = |content: &[u8]| memchr::memmem::find(content, text.as_bytes()).is_some();
     let is_in_frame = |start: usize| {
         let mut content = Vec::new();
-        // Other bytes may look like the start of a frame.
+        // Ignore errors, because other bytes may look like the start of a frame.
         _ = zstd::Decoder::with_buffer(&bytes[start..]).unwrap().single_frame().read_to_end(&mut content);
         contains(&content)
     };
     contains(bytes) || memchr::memmem::find_iter(bytes, &ZSTD_MAGIC).any(is_in_frame)
 }
 
-/// The number of sections in the objects of messages that have the text.
+/// Counts the index sections, in all objects of `messages`, that contain `text`.
 async fn sections_with(store: &FakeStore, text: &str) -> usize {
     let mut count = 0;
     for (_, object) in objects(store).await.iter().filter(|(key, _)| key.starts_with("messages/")) {
