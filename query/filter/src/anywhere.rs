@@ -1,5 +1,5 @@
-//! The two terms that search several columns at once: `text`, which ignores case and includes a row's exception, and
-//! `any_field`, which finds a value under whichever key.
+//! The two terms that search several columns at once. `text` searches a row's text and exception, ignoring case.
+//! `any_field` finds a value under any key of the row's maps.
 use super::column::{self, Column, ColumnType};
 use arrow::array::{Array, AsArray, BooleanArray, RecordBatch, StringArray};
 use arrow::buffer::BooleanBuffer;
@@ -12,17 +12,18 @@ use regex::Regex;
 pub(super) const TEXT: &str = "text";
 pub(super) const ANY_FIELD: &str = "any_field";
 
-/// The columns that `text` searches, in the tables that have them: as they are, and for exceptions.
+/// The text columns that `text` searches, where the table has them.
 const TEXTS: [&str; 3] = ["payload", "name", "status_message"];
+/// The columns from which `text` extracts the text of exceptions.
 const EXCEPTIONS: [&str; 2] = ["fields", "events"];
 
-/// One of these terms.
+/// A `text` or `any_field` term, with the columns to search.
 #[derive(Debug, Clone)]
 pub(super) struct Anywhere {
-    /// As it was written.
+    /// The value as the user wrote it, without escapes or flags added.
     pub(super) value: String,
     pub(super) kind: Kind,
-    /// At least one.
+    /// The columns to search. Never empty.
     sources: Vec<Source>,
 }
 
@@ -36,7 +37,8 @@ pub(super) enum Kind {
     Field,
 }
 
-/// What is searched in a column. None of these is ever null.
+/// A column to search, and which part: the text itself, the exception text in it, or the values of a map. Only
+/// non-nullable columns are used, so the SQL needs no null checks.
 #[derive(Debug, Clone)]
 enum Source {
     Text(String),
@@ -45,7 +47,7 @@ enum Source {
 }
 
 impl Anywhere {
-    /// `None` if the table has nothing to search.
+    /// Builds the term for a table. Returns `None` if the table has no column to search.
     pub(super) fn new(table: Table, kind: Kind, value: &str) -> Option<Anywhere> {
         let sources: Vec<Source> = if let Kind::Field = kind {
             column::maps(table).into_iter().filter(|map| is_required(table, map)).map(Source::Values).collect()
@@ -59,13 +61,15 @@ impl Anywhere {
         (!sources.is_empty()).then(|| Anywhere { value: value.to_owned(), kind, sources })
     }
 
-    /// What it searches a column's text for.
+    /// Returns the regular expression that the term searches for in `column`, or `None` if it does not search that
+    /// column's text.
     pub(super) fn pattern(&self, column: &str) -> Option<&Regex> {
         let (Kind::Contains(pattern) | Kind::Matches(pattern)) = &self.kind else { return None };
         self.sources.iter().any(|source| matches!(source, Source::Text(name) if name == column)).then_some(pattern)
     }
 
-    /// The term or its negation, in the forms that scans look up in the search index.
+    /// Returns the term as SQL, negated unless `is_wanted`. The SQL uses only forms that scans can look up in the
+    /// search index.
     pub(super) fn sql(&self, is_wanted: bool) -> String {
         let (not, operator, with) = if is_wanted { ("", "~", " or ") } else { ("not ", "!~", " and ") };
         let of_source = |source: &Source| {
@@ -86,7 +90,7 @@ impl Anywhere {
         self.sources.iter().map(of_source).collect::<Vec<_>>().join(with)
     }
 
-    /// True or false for each row, never null.
+    /// Returns whether each row matches. The result has no nulls.
     pub(super) fn select(&self, batch: &RecordBatch) -> Result<BooleanArray, ArrowError> {
         let mut found = BooleanBuffer::new_unset(batch.num_rows());
         for source in &self.sources {
@@ -119,7 +123,7 @@ impl Anywhere {
     }
 }
 
-/// False for a character that matches only itself when case is ignored, as those of Chinese do.
+/// Returns whether a character has upper and lower case forms. Chinese characters, for example, do not.
 pub fn has_case(letter: char) -> bool {
     letter.to_lowercase().ne([letter]) || letter.to_uppercase().ne([letter])
 }

@@ -3,24 +3,25 @@ use crate::nearest;
 use arrow::datatypes::{DataType, Field};
 use metlog_model::table::Table;
 
-/// Not a stored column: the pattern of a message's payload.
+/// A computed column: the pattern of a message's payload.
 pub(super) const PATTERN: &str = "pattern";
 
-/// Not a stored column of messages and metrics: see [`crate::service`].
+/// A computed column of messages and metrics: see [`crate::service`].
 pub(super) const SERVICE: &str = "service";
-/// Not a stored column: see [`crate::exception`].
+/// A computed column of messages: see [`crate::exception`].
 pub(super) const EXCEPTION: &str = "exception";
 
 /// Where a value is found in a row.
 #[derive(Debug, Clone)]
 pub(super) struct Column {
     pub(super) name: String,
-    /// The key, for a map.
+    /// The key to look up, if the column is a map.
     pub(super) key: Option<String>,
     pub(super) kind: ColumnType,
     /// True if a row may have no value.
     pub(super) is_nullable: bool,
-    /// True for the [`EXCEPTION`] and [`SERVICE`] of a message, which are text, and the list of a series' services.
+    /// True for [`EXCEPTION`] and [`SERVICE`] where they are computed from other columns. Both are text for a message,
+    /// while a metric series has a list of services.
     pub(super) is_derived: bool,
 }
 
@@ -38,7 +39,7 @@ pub(super) enum ColumnType {
 }
 
 impl ColumnType {
-    /// Its name for use in a sentence.
+    /// Returns the type's name for use in an error message.
     pub(super) fn noun(self) -> &'static str {
         match self {
             ColumnType::Text | ColumnType::Map => "text",
@@ -68,7 +69,8 @@ impl ColumnType {
     }
 }
 
-/// Finds a column by name; a list also by its singular. A map is returned without a key.
+/// Finds a column by name. A list is also found by its singular (`token` for `tokens`). A map is returned without a
+/// key.
 pub(super) fn find(table: Table, name: &str) -> Option<Column> {
     if name == PATTERN {
         return find(table, "payload").map(|payload| Column { name: PATTERN.to_owned(), ..payload });
@@ -88,7 +90,7 @@ pub(super) fn find(table: Table, name: &str) -> Option<Column> {
     Some(Column { name: field.name().clone(), key: None, kind, is_nullable, is_derived: false })
 }
 
-/// The names of the maps of texts.
+/// Returns the names of the table's columns that map strings to strings.
 pub(super) fn maps(table: Table) -> Vec<String> {
     let schema = table.schema();
     let maps = schema.fields().iter().filter(|field| ColumnType::of(field.data_type()) == Some(ColumnType::Map));
@@ -100,7 +102,7 @@ pub(super) fn searched(table: Table) -> Option<Column> {
     ["payload", "name"].into_iter().filter_map(|name| find(table, name)).find(|column| column.kind == ColumnType::Text)
 }
 
-/// Every column as it is written in a filter: `type`, `token`, `fields.<key>`.
+/// Returns the name of every column as written in a filter: `type`, `token`, `fields.<key>`.
 pub(super) fn names(table: Table) -> Vec<String> {
     let schema = table.schema();
     let name = |field: &Field| match ColumnType::of(field.data_type())? {
@@ -114,7 +116,7 @@ pub(super) fn names(table: Table) -> Vec<String> {
     schema.fields().iter().filter_map(|field| name(field)).chain(pattern).chain(derived).collect()
 }
 
-/// The column that was probably meant by a name; a map without its key.
+/// Returns the column that an unknown name probably means. A map is returned without `.<key>`.
 pub(super) fn nearest(table: Table, name: &str) -> Option<String> {
     let names = names(table);
     let names: Vec<&str> = names.iter().map(|name| name.trim_end_matches(".<key>")).collect();

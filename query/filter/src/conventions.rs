@@ -1,14 +1,15 @@
-//! The names by which metrics say that they measure requests, and that some of these failed.
+//! Naming conventions that identify request metrics, and the tags that mark a request as failed.
 //!
-//! Incidents and the pages of services both go by these tables. Names are OpenTelemetry's; Prometheus has the same ones
-//! with `_` for each dot.
+//! Incident detection and the service pages share these tables. The names are OpenTelemetry's. Prometheus has the same
+//! names with `_` for each dot.
 use crate::service::entries;
 use arrow::array::{ArrayRef, BooleanArray, StringArray};
 use arrow::error::ArrowError;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// OpenTelemetry's histograms of requests and jobs, today's first, each with the unit in its name in Prometheus.
+/// OpenTelemetry's histograms of requests and jobs, with current names before older ones. Each is paired with the unit
+/// that is appended to the name in Prometheus.
 const STANDARD: [(&str, &str); 7] = [
     ("http.server.request.duration", "seconds"),
     ("rpc.server.call.duration", "seconds"),
@@ -18,7 +19,7 @@ const STANDARD: [(&str, &str); 7] = [
     ("messaging.process.duration", "seconds"),
     ("faas.invoke_duration", "seconds"),
 ];
-/// The histograms of common libraries and proxies for Prometheus.
+/// The request histograms that common libraries and proxies export to Prometheus.
 const OF_LIBRARIES: [&str; 12] = [
     "http_server_requests_seconds",
     "http_request_duration_seconds",
@@ -33,16 +34,16 @@ const OF_LIBRARIES: [&str; 12] = [
     "request_duration_seconds",
     "request_latency_seconds",
 ];
-/// Where such libraries count statuses if their histogram has none.
+/// The counters in which libraries count requests by status, for use when a histogram has no status label.
 pub const COUNTERS: [&str; 4] = [
     "http_requests_total",
     "http_server_requests_total",
     "django_http_responses_total_by_status_total",
     "grpc_server_handled_total",
 ];
-/// Any other timer or counter is about requests if its name has one of these words.
+/// A timer or counter with a non-standard name measures requests if the name contains one of these words.
 const WORDS: [&str; 2] = ["request", "response"];
-/// A name with one of these parts is about what a service calls.
+/// A name with one of these parts measures a service's outgoing calls, rather than the requests that it serves.
 const OF_CALLEES: [&str; 7] = ["cache", "client", "db", "outgoing", "redis", "sql", "upstream"];
 /// The start of the names of OpenTelemetry's metrics of outgoing requests.
 const OF_CLIENTS: &str = "http.client.";
@@ -54,16 +55,16 @@ pub const HAS_FAILED: &str = "request_failed(name, tags)";
 struct Statuses {
     /// The server is at fault.
     failed: &'static str,
-    /// The request was served, or its client is at fault.
+    /// The request was served, or the client is at fault.
     served: &'static str,
 }
 
-/// HTTP's codes, also as `5xx`, and gRPC's as its Go library writes them.
+/// HTTP status codes, including the form `5xx`, and gRPC codes as the Go library writes them.
 const CODES: Statuses = Statuses {
     failed: "5[0-9x][0-9x]|Unknown|DeadlineExceeded|Unimplemented|Internal|Unavailable|DataLoss",
     served: "[1-4][0-9x][0-9x]|OK",
 };
-/// The first of these tags that a series has decides.
+/// The tags that hold a request's status. If a series has several, the first in this list decides.
 const STATUS_TAGS: [(&str, Statuses); 9] = [
     ("http.response.status_code", CODES),
     ("http.status_code", CODES),
@@ -96,13 +97,13 @@ impl Outcomes {
     }
 }
 
-/// For each of the [`STATUS_TAGS`], its label in Prometheus and what failed and served requests have there.
+/// For each of the [`STATUS_TAGS`]: the label's name in Prometheus, and the patterns for failed and served requests.
 static STATUS_LABELS: LazyLock<[(String, Outcomes); STATUS_TAGS.len()]> =
     LazyLock::new(|| STATUS_TAGS.map(|(tag, statuses)| (tag.replace('.', "_"), Outcomes::new(&statuses))));
 static AT_END_OF_NAME: LazyLock<Outcomes> = LazyLock::new(|| Outcomes::new(&CODES));
 
-/// Prometheus's histograms of requests. A job's first one counts. Unlike a pattern, a list of names lets a query skip
-/// all other samples.
+/// The Prometheus names of request histograms, in order of preference for a job that has several. This is a list rather
+/// than a pattern, so that a query can skip all other samples.
 pub static HISTOGRAMS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let standard = STANDARD.iter().map(|(name, unit)| format!("{}_{unit}", name.replace('.', "_")));
     standard.chain(OF_LIBRARIES.map(str::to_owned)).collect()
@@ -117,17 +118,19 @@ fn standard_names() -> String {
     Vec::from_iter(STANDARD.iter().map(|(name, _)| format!("'{name}'"))).join(", ")
 }
 
-/// True if a name begins like that of a call. Unless such a service is known, `redis.request` is about calls to Redis.
+/// Returns whether a name begins with a word for outgoing calls. `redis.request` measures calls to Redis, unless a
+/// service named `redis` is known.
 pub fn may_be_callee(name: &str) -> bool {
     name.split(['.', '_']).next().is_some_and(|part| OF_CALLEES.contains(&part))
 }
 
-/// True if a series is about what its service calls. The first part of its name may be the service.
+/// Returns whether a series measures outgoing calls. The first part of the name is ignored, because that part may be
+/// the service's own name.
 pub fn is_of_callee(name: &str) -> bool {
     name.split(['.', '_']).skip(1).any(|part| OF_CALLEES.iter().any(|word| word.eq_ignore_ascii_case(part)))
 }
 
-/// True if a timer or counter is about its service's requests.
+/// Returns whether a timer or counter measures the requests that a service handles.
 pub fn is_of_requests(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     (is_standard(&name) || WORDS.iter().any(|word| name.contains(word))) && !is_of_callee(&name)
@@ -145,8 +148,8 @@ fn may_be_of_requests(name: &str) -> bool {
     (is_standard(name) || WORDS.iter().any(|word| lower_case.contains(word))) && !name.starts_with(OF_CLIENTS)
 }
 
-/// For each row of `metrics`: true if its requests failed, false if they were served, and null if the row does not say
-/// or is not about requests.
+/// Returns the outcome for each row of `metrics`: true if the requests failed, false if they were served, and null if
+/// the row has no status or does not measure requests.
 ///
 /// # Errors
 /// If the tags are not maps of strings.
@@ -156,7 +159,7 @@ pub fn have_failed(names: &StringArray, tags: &ArrayRef) -> Result<BooleanArray,
     let mut is_candidate = false;
     for (name, tags) in names.iter().zip(entries(tags)?) {
         let name = name.unwrap_or_default();
-        // Rows are stored in the order of their names.
+        // Rows are sorted by name, so the check is repeated only when the name changes.
         if name != previous {
             previous = name;
             is_candidate = may_be_of_requests(name);
@@ -166,8 +169,8 @@ pub fn have_failed(names: &StringArray, tags: &ArrayRef) -> Result<BooleanArray,
     Ok(BooleanArray::from(outcomes))
 }
 
-/// Without a status tag, the end of the name may say, as in `response.503`. A standard histogram has a tag whenever a
-/// request failed.
+/// Returns whether the requests of a series failed. Without a status tag, the end of the name may hold the status, as
+/// in `response.503`. A standard histogram always tags failures, so there a missing tag means success.
 fn series_has_failed<'t>(name: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> Option<bool> {
     let statuses = tags
         .filter(|(_, value)| !value.is_empty())
@@ -179,12 +182,12 @@ fn series_has_failed<'t>(name: &str, tags: impl Iterator<Item = (&'t str, &'t st
     }
 }
 
-/// The labels that tell how requests ended, for PromQL's `by`.
+/// Returns the status labels as a comma-separated list, for PromQL's `by`.
 pub fn status_labels() -> String {
     Vec::from_iter(STATUS_LABELS.iter().map(|(label, _)| label.as_str())).join(", ")
 }
 
-/// Like [`have_failed`], for a series of Prometheus's with this name and these labels.
+/// Like [`have_failed`], for one Prometheus series. `label` looks up the value of a label.
 pub fn has_failed<'l>(name: &str, label: impl Fn(&str) -> Option<&'l str>) -> Option<bool> {
     let Some((value, outcomes)) = STATUS_LABELS.iter().find_map(|(name, all)| Some((label(name)?, all))) else {
         return HISTOGRAMS[..STANDARD.len()].iter().any(|standard| standard == name).then_some(false);

@@ -1,4 +1,4 @@
-//! What is wrong with a filter, and where.
+//! The error for a filter that cannot be parsed, with the position of the mistake and a suggestion.
 use serde::Serialize;
 use std::fmt;
 

@@ -15,7 +15,7 @@ use metlog_search::pattern::patterns;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// True or false for each row, never null.
+/// Returns whether each row matches. A comparison with a missing value is false, so the result has no nulls.
 pub(super) fn select(expression: &Expression, batch: &RecordBatch) -> Result<BooleanArray, ArrowError> {
     let all = |parts: &[Expression], join: fn(&BooleanArray, &BooleanArray) -> Result<BooleanArray, ArrowError>| {
         let mut parts = parts.iter().map(|part| select(part, batch));
@@ -80,7 +80,7 @@ fn derived(column: &Column, batch: &RecordBatch) -> Result<ArrayRef, ArrowError>
 /// Maximum matches per search in one string.
 const PLACES_MAX: usize = 100;
 
-/// Finds the matches in a string.
+/// Appends the byte ranges in `text` that a search matches to `found`.
 pub(super) fn places(test: &Test, text: &str, found: &mut Vec<Range<usize>>) {
     match test {
         Test::Contains(part) => {
@@ -108,7 +108,7 @@ fn any(column: &Column, test: &Test, array: &ArrayRef) -> Result<BooleanArray, A
     Ok(found.enumerate().map(|(row, is_found)| Some(is_found && !lists.is_null(row))).collect())
 }
 
-/// The value under a key in each row.
+/// Returns the value under `key` in each row's map, or null where the key is missing.
 fn of_key(column: &Column, array: &ArrayRef, key: &str) -> Result<ArrayRef, ArrowError> {
     let maps = array.as_map_opt().ok_or_else(|| other_type(column))?;
     let keys = texts(column, maps.keys())?;
@@ -139,7 +139,7 @@ fn as_type(values: &ArrayRef, literal: &Literal) -> Result<ArrayRef, ArrowError>
         Literal::Truth(_) => DataType::Boolean,
     };
     let values = cast(values, &r#type)?;
-    // In SQL -0 equals 0, which it becomes by adding zero.
+    // In SQL, -0 equals 0, but Arrow's comparisons tell them apart. Adding zero turns -0 into 0.
     Ok(match values.as_primitive_opt::<Float64Type>() {
         Some(numbers) => Arc::new(numbers.unary::<_, Float64Type>(|number| number + 0.0)),
         None => values,

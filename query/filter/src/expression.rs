@@ -7,14 +7,14 @@ use std::cmp::Ordering;
 /// A condition on a row.
 #[derive(Debug, Clone)]
 pub(super) enum Expression {
-    /// At least one.
+    /// All parts must match. Never empty.
     And(Vec<Expression>),
-    /// At least one.
+    /// At least one part must match. Never empty.
     Or(Vec<Expression>),
     Not(Box<Expression>),
     Is(Column, Test),
     Anywhere(Anywhere),
-    /// `logger=name`, where `name` may be that of a rotated file.
+    /// `logger=name`, where `name` may be the name of a rotated log file. `meaning` is the expanded condition.
     Rotation {
         name: String,
         meaning: Box<Expression>,
@@ -22,13 +22,13 @@ pub(super) enum Expression {
 }
 
 impl Expression {
-    /// Visits each text search on a column that a row must or may match.
+    /// Calls `visit` for each test on `column` that is not negated, so that the matches can be highlighted.
     pub(super) fn searches(&self, column: &str, visit: &mut dyn FnMut(&Test)) {
         match self {
             Expression::And(parts) | Expression::Or(parts) => {
                 parts.iter().for_each(|part| part.searches(column, visit))
             }
-            // Negated searches and comparisons have no matches to find.
+            // Negated terms and comparisons of the logger have nothing to highlight.
             Expression::Not(_) | Expression::Rotation { .. } => (),
             Expression::Anywhere(search) => {
                 if let Some(pattern) = search.pattern(column) {
@@ -71,7 +71,7 @@ impl Order {
         }
     }
 
-    /// True if a value with this ordering against the bound passes.
+    /// Returns whether a value passes, given how the value compares with the bound.
     pub(super) fn allows(self, ordering: Ordering) -> bool {
         match self {
             Order::Less => ordering.is_lt(),
@@ -92,14 +92,14 @@ impl Order {
     }
 }
 
-/// A value with its column's type.
+/// A value from the filter, parsed as the type of the column that it is compared with.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Literal {
     Text(String),
     Whole(i64),
-    /// Finite.
+    /// Never NaN or infinite.
     Number(f64),
-    /// A bound for a map's values that a double would round.
+    /// An integer that is too large for a double to hold exactly, used as a bound for a map's values.
     Long(i128),
     /// Microseconds since 1970.
     Time(i64),

@@ -1,23 +1,26 @@
-//! The filter language used by the web UI, `metlog tail`, the API, traces and rules. It selects a table's rows with a line
-//! such as `type=login and severity<=4 and fields.userid=25 and not payload~"test"`.
+//! The filter language used by the web UI, `metlog tail`, the API, traces and rules. A filter selects a table's rows
+//! with a line such as `type=login and severity<=4 and fields.userid=25 and not payload~"test"`.
 //!
-//! A [`Filter`] is parsed once, against the columns in one table's definition, and then either tests rows in memory
-//! ([`Filter::apply`]), tests single messages ([`row`]) or becomes SQL ([`Filter::to_sql`]). All find the same rows.
+//! A [`Filter`] is parsed once, against the columns of one table. It can then test rows in memory ([`Filter::apply`]),
+//! test single messages ([`row`]) or become SQL ([`Filter::to_sql`]). All three find the same rows.
 //!
 //! ```text
 //! filter  = and { "or" and }
 //! and     = not { ["and"] not }                 terms side by side must all match
 //! not     = "not" not | "(" filter ")" | term
 //! term    = column operator value | text        text is searched in the payload (or in the name, without payloads)
-//! column  = name | map "." key | list           `fields.user.id`, `tags.host`; a list is any of its items
+//! column  = name | map "." key | list           `fields.user.id`, `tags.host`; a list matches if any item does
 //!         | "text" | "any_field"                several columns at once
 //! operator = "=" "!=" "~" "!~" "<" "<=" ">" ">="
 //! ```
 //!
-//! **Invariants.** `!=` and `!~` are the `not` of `=` and `~`: a row without the value matches them. Nothing recurses
-//! deeper than [`DEPTH_MAX`], and regular expressions have a bounded size. Filter input only ever reaches SQL as
-//! literals. Text that parses keeps its meaning in every release: new forms are ones that were errors, and what people
-//! type into a box is [written out](typed) first.
+//! # Invariants
+//!
+//! - `!=` and `!~` are the exact negations of `=` and `~`, so a row that lacks the value matches both.
+//! - Nothing recurses deeper than [`DEPTH_MAX`], and regular expressions have a bounded size.
+//! - Filter input reaches SQL only as literals.
+//! - A valid filter keeps its meaning in every release, so new syntax may only use text that was an error. The looser
+//!   syntax of search boxes is [translated](typed) into this language first.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod anywhere;
@@ -63,7 +66,7 @@ pub const PATTERN_BYTES_MAX: usize = 1_000;
 /// Memory limit for a compiled regular expression, in bytes.
 pub const PATTERN_MEMORY_BYTES_MAX: usize = 1 << 20;
 
-/// The names that a filter on this table can use, as written: `type`, `token`, `fields.<key>`.
+/// Returns the column names that a filter on this table can use: `type`, `token`, `fields.<key>`.
 pub fn names(table: Table) -> Vec<String> {
     column::names(table)
 }
@@ -77,28 +80,28 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// All rows.
+    /// Returns the filter that matches every row of the table.
     pub fn all(table: Table) -> Filter {
         Filter { table, wanted: None }
     }
 
-    /// Parses a filter against a table's columns; an empty one matches all rows.
+    /// Parses a filter against a table's columns. An empty text matches all rows.
     ///
     /// # Errors
-    /// What is wrong, where, and what was probably meant.
+    /// If the text is invalid. The error has the position of the mistake and, if possible, a suggestion.
     pub fn parse(table: Table, text: &str) -> Result<Filter, FilterError> {
         Ok(Filter { table, wanted: parse::parse(table, text)? })
     }
 
-    /// Rows whose column (`type`, `token`, `fields.user`) has this value, taken literally.
+    /// Returns a filter for the rows whose column (`type`, `token`, `fields.user`) has this value, taken literally.
     ///
     /// # Errors
-    /// If the table has no such column, or the value is not of its type.
+    /// If the table has no such column, or the value does not have the column's type.
     pub fn equal(table: Table, column: &str, value: &str) -> Result<Filter, FilterError> {
         Filter::parse(table, &term(column, "=", value))
     }
 
-    /// Rows whose payload contains this text, taken literally.
+    /// Returns a filter for the rows whose payload contains this text, taken literally.
     ///
     /// # Errors
     /// If the table has no text to search.
@@ -106,7 +109,7 @@ impl Filter {
         Ok(Filter { table, wanted: Some(parse::containing(table, text)?) })
     }
 
-    /// Rows that match both filters, which must be for the same table.
+    /// Returns a filter for the rows that match both filters, which must be for the same table.
     #[must_use]
     pub fn and(self, other: Filter) -> Filter {
         let both = match (self.wanted, other.wanted) {
@@ -120,7 +123,7 @@ impl Filter {
         Filter { wanted: both, ..self }
     }
 
-    /// The parts that must all match, each as its own filter, which a page shows as removable items.
+    /// Splits the filter at its top-level `and`s. The web UI shows the parts as removable items.
     pub fn parts(&self) -> Vec<Filter> {
         let part = |wanted: &Expression| Filter { wanted: Some(wanted.clone()), ..*self };
         match &self.wanted {
@@ -146,18 +149,18 @@ impl Filter {
         found
     }
 
-    /// The table it applies to.
+    /// Returns the table whose rows the filter selects.
     pub fn table(&self) -> Table {
         self.table
     }
 
-    /// True if it matches all rows.
+    /// Returns whether the filter is empty, and so matches all rows.
     pub fn is_all(&self) -> bool {
         self.wanted.is_none()
     }
 
-    /// The SQL condition for a `where`; `true` for all rows. Once parenthesised, it can be combined with `not`, `and`
-    /// and `or`.
+    /// Returns the condition for an SQL `where`, which is `true` for an empty filter. Put the condition in parentheses
+    /// before combining it with `not`, `and` or `or`.
     pub fn to_sql(&self) -> String {
         self.wanted.as_ref().map_or_else(|| "true".to_owned(), sql::condition)
     }
@@ -185,7 +188,8 @@ impl Filter {
     }
 }
 
-/// The filter in its own language, with `and`, parentheses and quotes as needed. Parsed again, it finds the same rows.
+/// Prints the filter with explicit `and`s, and parentheses and quotes as needed. The text parses to an equivalent
+/// filter.
 impl fmt::Display for Filter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.wanted {

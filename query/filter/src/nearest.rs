@@ -1,6 +1,6 @@
-//! Suggestions for a name that does not exist: the nearest one that does, or ours for a name of other systems.
+//! Suggests a replacement for an unknown name: the closest spelling, or metlog's name for another system's column.
 
-/// Column names used by other systems.
+/// Column names that other systems use, each with metlog's equivalent.
 const COLUMNS_ELSEWHERE: [(&str, &str); 17] = [
     ("app", "logger"),
     ("body", "payload"),
@@ -21,12 +21,13 @@ const COLUMNS_ELSEWHERE: [(&str, &str); 17] = [
     ("process_id", "pid"),
 ];
 
-/// Our name for a column that has this name elsewhere.
+/// Returns metlog's name for a column that other systems call `name`.
 pub fn called_elsewhere(name: &str) -> Option<&'static str> {
     COLUMNS_ELSEWHERE.iter().find(|(other, _)| other.eq_ignore_ascii_case(name)).map(|(_, ours)| *ours)
 }
 
-/// The closest name, if close enough: up to one letter in three differs, or it is a longer form.
+/// Returns the closest of `names`, if any is close enough: at most one letter in three differs, or one name is a prefix
+/// of the other.
 pub fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let written = name;
     let name = name.to_lowercase();

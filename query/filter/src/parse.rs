@@ -15,7 +15,7 @@ use regex::{Regex, RegexBuilder};
 /// Longer operators come before their prefixes.
 pub(super) const OPERATORS: [&str; 8] = ["!=", "!~", "<=", ">=", "=", "~", "<", ">"];
 
-/// `None` matches all rows.
+/// Parses a filter. Returns `None` for an empty filter, which matches all rows.
 pub(super) fn parse(table: Table, text: &str) -> Result<Option<Expression>, FilterError> {
     if text.len() > FILTER_BYTES_MAX {
         return Err(FilterError::new(0, format!("longer than {FILTER_BYTES_MAX} bytes")));
@@ -27,11 +27,11 @@ pub(super) fn parse(table: Table, text: &str) -> Result<Option<Expression>, Filt
     let end = text.chars().count();
     let mut parser = Parser { table, pieces: &pieces, at: 0, end, depth: 0, terms: 0 };
     let wanted = parser.any()?;
-    // Only a `)` ends a group early, and one occurs only if a group is open.
+    // No pieces are left over: only a `)` ends `any` early, and `cut` produces one only inside an open group.
     Ok(Some(wanted))
 }
 
-/// Rows that contain a string.
+/// Returns the expression for a bare word: the table's main text column contains `text`.
 pub(super) fn containing(table: Table, text: &str) -> Result<Expression, FilterError> {
     let none = || FilterError::new(0, format!("{} has no text to search: specify a column", table.name()));
     Ok(Expression::Is(column::searched(table).ok_or_else(none)?, Test::Contains(text.to_owned())))
@@ -56,7 +56,7 @@ impl<'p> Parser<'p> {
         self.pieces.get(self.at).map_or(self.end, |(position, _)| *position)
     }
 
-    /// Consumes the next word and returns true if it is this keyword.
+    /// Consumes the next word if it is this keyword, and returns whether it was.
     fn takes(&mut self, keyword: &str) -> bool {
         let is_it = matches!(self.peek(), Some(Piece::Word(word)) if word.is(keyword));
         self.at += usize::from(is_it);
@@ -130,7 +130,8 @@ impl<'p> Parser<'p> {
     }
 
     fn term(&mut self, word: &Word, position: usize) -> Result<Expression, FilterError> {
-        // In quotes, or with spaces around the operator, these names have always been text to search for.
+        // In quotes, or with spaces around the operator, `text` and `any_field` are plain words to search for, because
+        // saved filters rely on that meaning.
         if let Some((left, operator, right)) = compared(word)
             && !word.is_quoted
             && [TEXT, ANY_FIELD].contains(&left.as_str())
@@ -153,7 +154,7 @@ impl<'p> Parser<'p> {
         containing(self.table, &text).map_err(|error| FilterError { position, ..error })
     }
 
-    /// `severity <= 4`, with spaces around the operator.
+    /// Parses a comparison with spaces around the operator, such as `severity <= 4`.
     fn apart(&mut self, word: &Word) -> Option<(Column, &'static str, String)> {
         if word.is_quoted {
             return None;
@@ -164,7 +165,7 @@ impl<'p> Parser<'p> {
             return None;
         };
         let operator = OPERATORS.into_iter().find(|operator| sign.is(operator))?;
-        // Released filters search for the three words `service = a`.
+        // Derived columns are excluded for compatibility: in saved filters, `service = a` searches for three words.
         let column = resolved(self.table, &word.text()).filter(|column| !column.is_derived)?;
         self.at += 2;
         Some((column, operator, value.text()))
@@ -197,9 +198,9 @@ pub(super) fn compared(word: &Word) -> Option<(String, &'static str, String)> {
     Some((text(&word.letters[..at]), operator, rest[operator.len()..].to_owned()))
 }
 
-/// The column named before an operator; `None` if the word is text to search for.
+/// Resolves the name before an operator to a column. Returns `None` if the whole word is text to search for.
 fn named(table: Table, name: &str, word: &Word, position: usize) -> Result<Option<Column>, FilterError> {
-    // Released filters search for the texts `"service=a"` and `service.name=a`.
+    // For compatibility with saved filters, `"service=a"` and `service.name=a` are text to search for.
     if let Some(column) = resolved(table, name).filter(|column| !(column.is_derived && word.is_quoted)) {
         return Ok(Some(column));
     }
@@ -231,7 +232,7 @@ fn named(table: Table, name: &str, word: &Word, position: usize) -> Result<Optio
     }
 }
 
-/// `type`, `token`, `fields.user.id`.
+/// Resolves a name such as `type`, `token` or `fields.user.id` to a column. A map needs a key.
 pub(super) fn resolved(table: Table, name: &str) -> Option<Column> {
     if let Some(column) = column::find(table, name).filter(|column| column.kind != ColumnType::Map) {
         return Some(column);
@@ -281,7 +282,7 @@ impl Term<'_> {
         Ok(if operator.starts_with('!') { Expression::Not(Box::new(is)) } else { is })
     }
 
-    /// A term of `text` or `any_field`.
+    /// Builds a `text` or `any_field` term.
     fn anywhere(&self, table: Table, name: &str, operator: &str, value: &str) -> Result<Expression, FilterError> {
         let kind = match (name, operator) {
             (TEXT, "=" | "!=") => Kind::Contains(self.compile(&format!("(?i){}", regex::escape(value)), value)?),
@@ -295,7 +296,8 @@ impl Term<'_> {
         Ok(if operator.starts_with('!') { Expression::Not(Box::new(is)) } else { is })
     }
 
-    /// Map values are compared as numbers, since `fields.ms>100` can mean nothing else.
+    /// Parses the right side of `<`, `<=`, `>` or `>=`. Map values are compared as numbers, since `fields.ms>100` can
+    /// mean nothing else.
     fn bound(&self, column: &Column, value: &str) -> Result<Literal, FilterError> {
         match column.kind {
             ColumnType::Whole | ColumnType::Time | ColumnType::Number => self.literal(column, value),
@@ -335,7 +337,7 @@ impl Term<'_> {
 
     fn number(&self, value: &str) -> Result<f64, FilterError> {
         let number = value.parse().ok().filter(|number: &f64| number.is_finite());
-        // -0 is 0.
+        // Adding zero turns -0 into 0.
         number.map(|number: f64| number + 0.0).ok_or_else(|| self.wrong(format!("`{value}` is not a number")))
     }
 
@@ -346,7 +348,8 @@ impl Term<'_> {
         self.compile(&format!("{flags}{value}"), value)
     }
 
-    /// `value` is what was written for the pattern.
+    /// Compiles a regular expression within the memory limit. Error messages quote `value`, the text that the user
+    /// wrote.
     fn compile(&self, pattern: &str, value: &str) -> Result<Regex, FilterError> {
         RegexBuilder::new(pattern).size_limit(PATTERN_MEMORY_BYTES_MAX).build().map_err(|error| {
             let text = error.to_string();

@@ -1,5 +1,7 @@
-//! Gives `logger=app.log.1` its meaning. The rows of a rotation have their log's name as their logger, so the term also
-//! selects the rows of `app.log` whose file is `app.log.1`.
+//! Expands a term that names a rotated log file, such as `logger=app.log.1`.
+//!
+//! Rows that were read from `app.log.1` are stored with the logger `app.log`. The term therefore also selects the rows
+//! of `app.log` whose file path ends in `/app.log.1`.
 use super::column::{self, Column};
 use super::expression::{Expression, Literal, Test};
 use metlog_model::rotation::{PATH_FIELD, logs_of_logger};
@@ -9,7 +11,8 @@ use std::collections::BTreeSet;
 
 pub(super) const LOGGER: &str = "logger";
 
-/// The term, if it compares a message's logger with a name that a rotation could have.
+/// Returns the expanded term, or `None` unless the test compares a message's logger with a name that a rotated file
+/// could have.
 pub(super) fn term(table: Table, column: &Column, test: &Test) -> Option<Expression> {
     let (Table::Messages, LOGGER, Test::Equal(Literal::Text(name))) = (table, column.name.as_str(), test) else {
         return None;
@@ -22,10 +25,10 @@ pub(super) fn term(table: Table, column: &Column, test: &Test) -> Option<Express
     let fields = column::find(table, "fields")?;
     let ends_with_name = Test::Matches(Regex::new(&format!("/{}$", regex::escape(name))).ok()?);
     let has_path = |key: String| Expression::Is(Column { key: Some(key), ..fields.clone() }, ends_with_name.clone());
-    // The first part is about the logger alone, so that a scan can still skip the rows of other loggers.
+    // The first part tests only the logger, so that a scan can still skip the rows of other loggers.
     let meaning = Expression::And(vec![
         Expression::Or(logs.iter().chain([name]).map(has_logger).collect()),
-        // If a line has a path of its own, that of its file is the second one.
+        // If the log line already had a path field, the file's path is stored under the same key with `#2`.
         Expression::Or(vec![has_logger(name), has_path(PATH_FIELD.to_owned()), has_path(format!("{PATH_FIELD}#2"))]),
     ]);
     Some(Expression::Rotation { name: name.clone(), meaning: Box::new(meaning) })

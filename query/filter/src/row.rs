@@ -1,4 +1,5 @@
-//! Evaluates a filter on a single message that is no row yet. It finds the same messages as SQL does once they are.
+//! Evaluates a filter on a single message, before the message is stored. The result is the same as SQL would give for
+//! the stored row.
 use crate::anywhere::Kind;
 use crate::column::{Column, ColumnType, EXCEPTION, PATTERN, SERVICE};
 use crate::expression::{Expression, Literal, Test};
@@ -16,7 +17,7 @@ use std::borrow::Cow;
 /// A field's key and value.
 pub type Pair<'a> = (&'a str, &'a str);
 
-/// A message that borrows its texts. Each part is the column with its name.
+/// A message that borrows its strings. Each undocumented field holds the column of the same name.
 #[derive(Debug, Clone, Default)]
 #[allow(missing_docs)]
 pub struct Row<'a> {
@@ -30,16 +31,16 @@ pub struct Row<'a> {
     pub tokens: Vec<&'a str>,
     pub payload: &'a str,
     pub env_version: &'a str,
-    /// The first of its fields. A key may be repeated.
+    /// The message's own fields, which come first in the `fields` column. A key may be repeated.
     pub own: Vec<Pair<'a>>,
-    /// The fields of its stream, which follow them.
+    /// The fields that all messages of the stream share. These follow `own`.
     pub shared: Cow<'a, [Pair<'a>]>,
-    /// The last fields, of which it has those with keys that it lacks otherwise.
+    /// Constant fields, which come last. Each applies only if `own` and `shared` lack the key.
     pub constants: &'a [(String, String)],
 }
 
 impl<'a> Row<'a> {
-    /// The row of a message without constants.
+    /// Borrows a message as a row without shared or constant fields.
     pub fn of(message: &'a Message) -> Row<'a> {
         Row {
             timestamp: message.timestamp,
@@ -56,7 +57,7 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// The message, without the constants.
+    /// Copies the row into an owned message, leaving out the constant fields.
     pub fn to_message(&self) -> Message {
         let fields = self.own.iter().chain(self.shared.iter());
         Message {
@@ -81,7 +82,7 @@ impl<'a> Row<'a> {
         find(&self.own).or_else(|| find(&self.shared)).or_else(constant)
     }
 
-    /// All its fields, in the order of the column.
+    /// Returns all fields, in the order of the stored `fields` column.
     pub fn fields(&self) -> impl Iterator<Item = Pair<'a>> + Clone {
         let sent = self.own.iter().chain(self.shared.iter()).copied();
         let has = sent.clone();
@@ -89,7 +90,7 @@ impl<'a> Row<'a> {
         sent.chain(constants.filter(move |(key, _)| has.clone().all(|(known, _)| known != *key)))
     }
 
-    /// The value of a key such as `tag#2`, which a repeated key gets when the row is built.
+    /// Looks up a key such as `tag#2`. Repeated keys are numbered only when a stored row is built, so this builds one.
     #[cold]
     fn numbered_field(&self, key: &str) -> Option<&'a str> {
         let mut rows = MessageRows::default();
@@ -100,7 +101,7 @@ impl<'a> Row<'a> {
     }
 }
 
-/// A filter of messages, with its columns resolved and its cheapest terms first.
+/// A filter compiled for single messages, with the columns resolved and the cheapest terms first.
 #[derive(Debug, Clone)]
 pub struct RowFilter(Node);
 
@@ -121,7 +122,7 @@ enum Node {
 }
 
 impl RowFilter {
-    /// `None` if the filter is for another table.
+    /// Compiles a filter. Returns `None` if the filter is for a table other than `messages`.
     pub fn new(filter: &Filter) -> Option<RowFilter> {
         let root = filter.wanted.as_ref().map_or(Some(Node::And(Vec::new())), Node::of)?;
         (filter.table == Table::Messages).then_some(RowFilter(root))
@@ -175,7 +176,7 @@ impl Node {
         })
     }
 
-    /// Roughly how long it takes, relative to other nodes.
+    /// Estimates the time to evaluate this node, relative to other nodes.
     fn cost(&self) -> usize {
         let of_test = |test: &Test| if matches!(test, Test::Equal(_) | Test::Order(..)) { 1 } else { 5 };
         match self {
@@ -221,7 +222,7 @@ impl Test {
             Test::Equal(Literal::Text(wanted)) => text == wanted,
             Test::Matches(pattern) => pattern.is_match(text),
             Test::Contains(part) => text.contains(part.as_str()),
-            // As SQL casts and compares. Adding zero turns -0 into 0.
+            // Cast and compare in the same way as SQL. Adding zero turns -0 into 0.
             Test::Order(order, Literal::Number(bound)) => {
                 Float64Type::parse(text).is_some_and(|number| order.allows((number + 0.0).total_cmp(bound)))
             }

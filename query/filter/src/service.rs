@@ -1,12 +1,12 @@
-//! Which service a row belongs to: the one definition behind SQL, filters, permissions and the web UI.
+//! Decides which service a row belongs to. SQL, filters, permissions and the web UI all use this definition.
 //!
-//! | row | its service |
+//! | row | service |
 //! |---|---|
 //! | span | the column `service` |
-//! | message | the field [`FIELD`]; or else that of the rule for its logger; or else its logger |
-//! | series | each of: its name up to any dot; those of the rules for these prefixes; its [`OWNER_TAGS`] |
+//! | message | the field [`FIELD`]; or else the service that a rule gives to the logger; or else the logger |
+//! | series | all of: each dotted prefix of the name, the services that rules give, and the values of [`OWNER_TAGS`] |
 //!
-//! Nothing is stored for this, so a rule also applies to the rows that were stored before it.
+//! The service is computed at query time, so a new rule also applies to rows that are already stored.
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, ListBuilder, StringArray, StringBuilder};
 use arrow::datatypes::{DataType, Field};
 use arrow::error::ArrowError;
@@ -18,28 +18,28 @@ use std::sync::OnceLock;
 /// often names the service that was called, so it must not decide who may read the message.
 pub const FIELD: &str = "service.name";
 
-/// A message's service, in SQL.
+/// The SQL expression for a message's service.
 pub const OF_MESSAGE: &str = "service_of(logger, fields['service.name'])";
 
-/// The tags of a series that name its logger. OpenTelemetry's metrics have `service.name`.
+/// The tags that name the logger or service of a series. OpenTelemetry's metrics have `service.name`.
 pub const OWNER_TAGS: [&str; 3] = ["logger", "service", "service.name"];
 
-/// The configured services of loggers and metrics whose senders name none.
+/// The configured rules that assign loggers and metrics to services, for senders that name no service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rules {
-    /// By name, or by a prefix followed by `*`.
+    /// Maps a logger's name, or a prefix followed by `*`, to a service.
     loggers: BTreeMap<String, String>,
-    /// By the first parts of a name.
+    /// Maps the leading dotted parts of a metric's name to a service.
     metrics: BTreeMap<String, String>,
 }
 
 /// Why a rule was not added.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    /// It would match no logger.
+    /// The pattern is malformed, and would match no logger.
     #[error("`{0}` must be a logger's name, or a prefix followed by a single `*`")]
     Logger(String),
-    /// It would match no metric.
+    /// The prefix is malformed, and would match no metric.
     #[error("`{0}` must be the first parts of metric names, such as `http` or `app.db`, without `*`")]
     Metric(String),
     /// Another service has the same rule.
@@ -52,17 +52,18 @@ pub enum RuleError {
     },
 }
 
-/// Filters and permissions are evaluated in many places that know nothing else of the configuration.
+/// The rules are global, because filters and permissions are evaluated in many places that have no access to the
+/// configuration.
 static INSTALLED: OnceLock<Rules> = OnceLock::new();
 
-/// The rules of this process.
+/// Returns the rules installed in this process, or empty rules if none are installed.
 pub fn rules() -> &'static Rules {
     static NONE: Rules = Rules { loggers: BTreeMap::new(), metrics: BTreeMap::new() };
     INSTALLED.get().unwrap_or(&NONE)
 }
 
 impl Rules {
-    /// Gives a service the messages of a logger, or of all that match `prefix*`.
+    /// Assigns the messages of a logger, or of all loggers that match `prefix*`, to a service.
     ///
     /// # Errors
     /// If the pattern is invalid, or belongs to another service.
@@ -73,7 +74,7 @@ impl Rules {
         add(&mut self.loggers, pattern, service)
     }
 
-    /// Gives a service the series named `prefix` or `prefix.…`.
+    /// Assigns the series named `prefix` or `prefix.…` to a service.
     ///
     /// # Errors
     /// If the prefix is invalid, or belongs to another service.
@@ -85,8 +86,8 @@ impl Rules {
         add(&mut self.metrics, parts, service)
     }
 
-    /// Makes these the rules of this process, and of the query workers that it starts. Only the first call counts,
-    /// because cached aggregates depend on the rules.
+    /// Installs the rules for this process and the query workers that it starts. Later calls are ignored, because
+    /// cached aggregates depend on the rules.
     pub fn install(self) {
         INSTALLED.get_or_init(|| self);
     }
@@ -96,12 +97,12 @@ impl Rules {
         field.filter(|service| !service.is_empty()).or_else(|| self.of_logger(logger)).unwrap_or(logger)
     }
 
-    /// The names and `prefix*` patterns of a service's rules for loggers.
+    /// Returns the logger names and `prefix*` patterns that are assigned to a service.
     pub fn logger_patterns<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a str> {
         self.loggers.iter().filter(move |(_, owner)| owner.as_str() == service).map(|(pattern, _)| pattern.as_str())
     }
 
-    /// The rule for the name itself, or else for its longest prefix.
+    /// Returns the service that a rule gives to a logger. An exact name takes precedence, and then the longest prefix.
     fn of_logger(&self, logger: &str) -> Option<&str> {
         let matches = |pattern: &str| pattern.strip_suffix('*').is_some_and(|prefix| logger.starts_with(prefix));
         let by_prefix = || {
@@ -111,7 +112,7 @@ impl Rules {
         self.loggers.get(logger).or_else(by_prefix).map(String::as_str)
     }
 
-    /// The services that a series belongs to; one may be repeated.
+    /// Returns the services that a series belongs to, possibly with duplicates.
     pub fn of_series<'a>(
         &'a self,
         name: &'a str,
@@ -120,7 +121,8 @@ impl Rules {
         prefixes(name).chain(self.named_for_series(name, tags))
     }
 
-    /// Those of [`Rules::of_series`] that a tag or a rule names, which unlike a prefix are services for certain.
+    /// Like [`Rules::of_series`], but returns only the services that a tag or a rule names. These are certain to be
+    /// services, whereas a prefix of the name may not be one.
     pub fn named_for_series<'a>(
         &'a self,
         name: &'a str,
@@ -141,12 +143,12 @@ fn add(rules: &mut BTreeMap<String, String>, pattern: &str, service: &str) -> Re
     }
 }
 
-/// The services that a series belongs to by its name alone: `a`, `a.b` and `a.b.c`.
+/// Returns the services that a series belongs to by name alone. For `a.b.c`, these are `a`, `a.b` and `a.b.c`.
 pub fn prefixes(name: &str) -> impl Iterator<Item = &str> {
     name.match_indices('.').map(move |(at, _)| &name[..at]).chain([name]).filter(|prefix| !prefix.is_empty())
 }
 
-/// The service of each message.
+/// Returns the service of each message, given the loggers and the values of [`FIELD`].
 pub fn of_messages<'a>(loggers: &'a StringArray, fields: impl Iterator<Item = Option<&'a str>>) -> StringArray {
     loggers.iter().zip(fields).map(|(logger, field)| Some(rules().of_message(logger?, field))).collect()
 }
@@ -169,7 +171,7 @@ pub fn of_all_series(names: &StringArray, tags: &ArrayRef) -> Result<ListArray, 
     Ok(lists.finish())
 }
 
-/// The keys and values of each map.
+/// Iterates over the keys and values of each map in an array. Null values are skipped, and a null map is empty.
 pub fn entries(maps: &ArrayRef) -> Result<impl Iterator<Item = impl Iterator<Item = (&str, &str)>>, ArrowError> {
     let parts = maps
         .as_map_opt()

@@ -1,15 +1,19 @@
-//! A filter as an SQL `where` condition, with every value as a literal.
+//! Translates a filter into an SQL `where` condition, with every value as a literal.
 //!
-//! In SQL, a comparison with a missing value is neither true nor false, and the same goes for its negation. Here it is
-//! false, and its negation true. So negations are pushed down to the terms, where `is null` is added if a value may be
-//! missing.
+//! In SQL, a comparison with a missing value is null, and so is its negation. In a filter, the comparison is false and
+//! its negation is true. Negations are therefore pushed down to the terms, which add `is null` if a value may be
+//! missing:
+//!
+//! ```text
+//! not (pid=1 or fields.a=b)    pid != 1 and (fields['a'] is null or fields['a'] != 'b')
+//! ```
 use super::column::{Column, ColumnType, EXCEPTION, PATTERN, SERVICE};
 use super::expression::{Expression, Literal, Order, Test};
 use super::long_integer;
 use metlog_model::sql;
 use metlog_model::time::rfc3339;
 
-/// Longer chains are split in halves: a chain in SQL is as deep as it is long.
+/// Longer chains of `and` or `or` are split in halves, because each term adds a level to the SQL syntax tree.
 const CHAIN_MAX: usize = 8;
 
 pub(super) fn condition(expression: &Expression) -> String {
@@ -33,8 +37,8 @@ fn stated(expression: &Expression, is_wanted: bool) -> String {
     }
 }
 
-/// A test of a message's service, as one of the field and one of the logger. The search index and the dictionaries
-/// answer each of those, but not a test of both together.
+/// Writes a test of a message's service as separate tests of the field and of the logger. The search index and the
+/// dictionaries can answer a test of one column, but not a function of both.
 fn of_service(column: &Column, test: &Test, is_wanted: bool) -> String {
     let field = format!("coalesce(fields[{}], '')", sql::string(crate::service::FIELD));
     let [of_field, of_logger] = [field.as_str(), "service_of(logger, '')"].map(|value| {
@@ -122,7 +126,7 @@ fn written(literal: &Literal) -> String {
         Literal::Text(value) => sql::string(value),
         Literal::Whole(number) => number.to_string(),
         Literal::Long(number) => number.to_string(),
-        // Includes a decimal point or exponent, so that it is not an integer.
+        // `Debug` prints a decimal point or an exponent, so SQL does not read the number as an integer.
         Literal::Number(number) => format!("{number:?}"),
         Literal::Time(time) => sql::string(&rfc3339(*time)),
         Literal::Truth(truth) => truth.to_string(),

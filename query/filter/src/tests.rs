@@ -1,5 +1,5 @@
-//! Tests what filters match in memory, how they are printed, and their error messages. `tests/filters.rs` compares them
-//! with SQL.
+//! Tests what filters match in memory, how filters are printed, and the error messages. The comparison with SQL is in
+//! `query/engine/src/tests/filters.rs`.
 use super::*;
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
@@ -103,7 +103,7 @@ fn the_name_of_a_rotation_finds_its_rows_under_the_name_of_its_log() {
     assert_eq!(read("logger=web-1").to_sql(), "logger = 'web-1'");
 }
 
-/// The 0.1 syntax: adjacent terms, quotes around whole terms, text without a column.
+/// Covers the basic syntax: adjacent terms, quotes around whole terms, and text without a column.
 #[test]
 fn words_side_by_side_must_all_match() {
     finds("", &[0, 1, 2]);
@@ -157,7 +157,7 @@ fn a_phrase_with_colour_codes_inside_is_found_by_an_alternative() {
     assert_eq!(found, [0]);
 }
 
-/// A search box reads all of these differently, but saved filters and URLs rely on them.
+/// A search box reads these texts differently, but saved filters and URLs rely on the parser's meaning.
 #[test]
 fn released_filters_keep_their_meaning() {
     for text in ["Timeout", "-pool", "!pool", "user:u3", "pool*", "text:a", "4bf92f3577b34da6", "http.route=/"] {

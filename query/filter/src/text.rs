@@ -6,7 +6,7 @@ use super::long_integer;
 use super::rotation::LOGGER;
 use metlog_model::time::rfc3339;
 
-/// A value in filter syntax, quoted if necessary.
+/// Returns a value in filter syntax, quoted if necessary.
 pub fn quoted(value: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "_-.:/@%+,".contains(c);
     let is_keyword = ["and", "or", "not"].iter().any(|keyword| value.eq_ignore_ascii_case(keyword));
@@ -19,7 +19,7 @@ fn in_quotes(value: &str) -> String {
     while let Some(c) = letters.next() {
         match c {
             '"' => text.push_str("\\\""),
-            // Before a quote it would be read as an escape, so put it outside the quotes.
+            // A backslash before a quote would be read as an escape, so write the backslash outside the quotes.
             '\\' if matches!(letters.peek(), None | Some('"')) => text.push_str("\"\\\""),
             c => text.push(c),
         }
@@ -28,7 +28,8 @@ fn in_quotes(value: &str) -> String {
     text
 }
 
-/// One term: `term("fields.user id", "=", "25")`. `column` is a column, a list by its singular, or a map with its key.
+/// Writes one term with the necessary quotes, as in `term("fields.user id", "=", "25")`. `column` is a column's name,
+/// the singular of a list's name, or a map with a key.
 pub fn term(column: &str, operator: &str, value: &str) -> String {
     let column = match column.split_once('.') {
         // Without quotes, a search box could take the colon for the end of the key.
@@ -69,7 +70,8 @@ pub(super) fn written(expression: &Expression) -> String {
     }
 }
 
-/// Search text that must not be parsed as a term; falls back to a regular expression if nothing else is safe.
+/// Writes a search for plain text. Text that contains an operator could be parsed as a comparison, so it is written as
+/// an escaped regular expression instead.
 fn searched(column: &Column, text: &str) -> String {
     match text.contains(['=', '~', '<', '>']) {
         true => term(&column.name, "~", &regex::escape(text)),
@@ -95,7 +97,7 @@ fn value(literal: &Literal) -> String {
     }
 }
 
-/// A large number gets an exponent, because its digits alone would be read as an exact integer.
+/// Prints a double. A large one gets an exponent, because plain digits would be parsed as an exact integer.
 fn number_text(number: f64) -> String {
     let digits = number.to_string();
     if long_integer::parse(&digits).is_some() { format!("{number:e}") } else { digits }

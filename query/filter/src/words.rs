@@ -22,7 +22,7 @@ pub(super) enum Piece {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Word {
     pub(super) letters: Vec<Letter>,
-    /// It begins with a quote.
+    /// True if the word begins with a quote.
     pub(super) is_quoted: bool,
 }
 
@@ -31,19 +31,19 @@ impl Word {
         self.letters.iter().map(|letter| letter.c).collect()
     }
 
-    /// True if it is this word, unquoted, ignoring case.
+    /// Returns whether the word is `keyword`, unquoted and ignoring case.
     pub(super) fn is(&self, keyword: &str) -> bool {
         let is_bare = !self.is_quoted && self.letters.iter().all(|letter| !letter.is_quoted);
         is_bare && self.text().eq_ignore_ascii_case(keyword)
     }
 }
 
-/// All pieces, each with the number of characters before it.
+/// Splits a filter into words and parentheses, each with its offset in characters.
 pub(super) fn cut(text: &str) -> Result<Vec<(usize, Piece)>, FilterError> {
     cut_before_groups(text, &["not", "and", "or"])
 }
 
-/// Cuts a text into pieces like [`cut`], given the words that a group may follow without a space, as in `not(…)`.
+/// Like [`cut`], with a custom list of the keywords that a `(` may follow without a space, as in `not(…)`.
 pub(super) fn cut_before_groups(
     text: &str,
     keywords: &'static [&'static str],

@@ -1,12 +1,15 @@
-//! The name under which earlier releases kept what editors decided about an exception. It is the key of stored
-//! decisions, so it must not change, even where it is a poor name.
+//! Computes the name that earlier releases gave to an exception, such as `Timeout at app.py:17`.
+//!
+//! Those releases stored editors' decisions about an exception under this name. The rules here must not change, even
+//! where they give a poor name, or the stored decisions would no longer be found.
 
 const TYPE_FIELDS: [&str; 3] = ["exception.type", "err.type", "error.type"];
 const STACK_FIELDS: [&str; 4] = ["exception.stacktrace", "err.stack", "error.stack", "error.stack_trace"];
-/// Parts of the paths of frames that are not the application's. Many unrelated errors are raised in the same library.
+/// Path fragments that mark a frame as a library's. Such frames make poor names, because many unrelated errors are
+/// raised in the same library.
 const LIBRARIES: [&str; 6] = ["site-packages", "dist-packages", "/lib/python", "node_modules", "node:", "java.base/"];
 
-/// Empty if those releases found no exception in the message.
+/// Returns the former name of a message's exception, or an empty string if these rules find no exception.
 pub(super) fn name<'a>(payload: &str, fields: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let mut kind = None;
     let mut stack = None;
@@ -20,16 +23,16 @@ pub(super) fn name<'a>(payload: &str, fields: impl Iterator<Item = (&'a str, &'a
 fn describe(kind: Option<&str>, stack: &str) -> String {
     let raised = python(stack).or_else(|| java_or_javascript(stack));
     let Some(kind) = kind.or(raised.as_ref().map(|(kind, _)| *kind)) else { return String::new() };
-    // A stack trace has the type's module, which a field may lack.
+    // Drop the type's module, which a stack trace includes but a field may lack.
     let kind = kind.rsplit('.').next().filter(|kind| !kind.is_empty()).unwrap_or("Exception");
     raised.map_or_else(|| kind.to_owned(), |(_, place)| format!("{kind} at {place}"))
 }
 
-/// The innermost frame comes last, and is followed by the type.
+/// Returns the type and place of a Python exception. Python prints the innermost frame last, followed by the type.
 fn python(stack: &str) -> Option<(&str, String)> {
     let last = stack.rfind("\n  File \"")?;
     let kind = stack[last + 1..].lines().find(|line| !line.starts_with(' ')).and_then(|line| line.split(':').next());
-    // Earlier tracebacks are those of its causes.
+    // Use only the last traceback. The earlier ones belong to the exception's causes.
     let own = &stack[stack[..last].rfind("Traceback (most").unwrap_or(0)..];
     let frames = own.lines().rev().filter_map(|line| {
         let (path, rest) = line.strip_prefix("  File \"")?.split_once("\", line ")?;
@@ -38,7 +41,8 @@ fn python(stack: &str) -> Option<(&str, String)> {
     Some((kind.unwrap_or_default(), place(frames)?))
 }
 
-/// The type comes first, and is followed by the innermost frame: `at a.B.c(B.java:7)` or `at c (/a/b.js:7:12)`.
+/// Returns the type and place of a Java or JavaScript exception. The type is printed first, followed by the innermost
+/// frame: `at a.B.c(B.java:7)` or `at c (/a/b.js:7:12)`.
 fn java_or_javascript(stack: &str) -> Option<(&str, String)> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let frames = stack.lines().filter(|line| line.starts_with([' ', '\t'])).filter_map(|line| {

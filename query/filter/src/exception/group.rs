@@ -1,7 +1,17 @@
-//! Which exceptions are the same bug: those with the same type, causes, and functions of the application.
+//! Groups exceptions by the bug behind them. Two exceptions are in the same group if they have the same type, the same
+//! causes and the same application functions. For a `KeyError` raised in `pay` at `/srv/v1/shop/cart.py:17`:
 //!
-//! **Invariant.** Decisions are stored under a group's ID, so a change to these rules must leave a way to compute the
-//! ID that a release gave it.
+//! | another exception | same group? |
+//! |---|---|
+//! | `KeyError` in `pay` at `/srv/v2/shop/cart.py:21` | yes: line numbers and release directories are ignored |
+//! | `KeyError` in `refund` at `/srv/v1/shop/cart.py:40` | no: the function differs |
+//! | `TypeError` in `pay` at `/srv/v1/shop/cart.py:17` | no: the type differs |
+//!
+//! The ID is a hash of these *parts*. There are two sets of rules for choosing the parts: the *first* rules, and
+//! *refined* rules for the kinds of stack trace that the first rules group badly.
+//!
+//! **Invariant.** Editors' decisions are stored under a group's ID. After any change to the rules, it must still be
+//! possible to compute the ID that each earlier release gave to the group.
 use super::{Frame, Raised, Thrown, former, read, short_kind};
 use metlog_search::pattern;
 use regex::Regex;
@@ -9,54 +19,59 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-/// How many of a file's directories count. Those further up depend on where the application is installed.
+/// How many directories above a file count towards the ID. Higher ones depend on where the application is installed.
 const DIRECTORIES: usize = 2;
-/// A part of a file's name that is this long and has a digit is taken for a bundler's hash.
+/// A part of a file name is treated as a bundler's hash if it is at least this long and contains a digit.
 const HASH_BYTES_MIN: usize = 8;
-/// Parts of the names that compilers and runtimes give to functions without one.
+/// Fragments of the names that compilers and runtimes give to anonymous functions.
 const ANONYMOUS: [&str; 7] = ["<anonymous>", "<lambda>", "<module>", "lambda$", "$lambda", ">b__", "{closure"];
-/// The types whose text quotes the code. That of others quotes data.
+/// Exception types whose messages put identifiers from the code in quotes. Other types quote data, which varies.
 const QUOTING_CODE: [&str; 5] = ["TypeError", "ReferenceError", "NullPointerException", "AttributeError", "NameError"];
 
-/// The data in a text: what is quoted, and a single word after the last colon. An apostrophe within a word is no quote.
+/// Matches the variable data in a message: quoted text, and a single word after the last colon. An apostrophe within a
+/// word does not count as a quote.
 static DATA: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"\B'.*?'\B|"[^"]*"|: [^\sA-Z]\S*$"#).expect("a constant pattern is valid"));
 
-/// How Ruby and PHP name a method that does not exist. The object that follows in Ruby is data.
+/// Matches the part of a Ruby or PHP message that names a missing method. The match ends before the object that Ruby
+/// prints next, which varies.
 static MISSING_METHOD: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"^undefined [a-z ]*method [`'][^']*'|^Call to [^(]*").expect("a constant pattern is valid")
 });
-/// A variable with up to three characters, between what JavaScript's errors say around one.
+/// Matches a variable name of up to three characters, as minifiers produce, in the places where JavaScript's error
+/// messages name a variable.
 static MANGLED_WORD: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(^|[ (\[]|(?:of|access|evaluating) ')[A-Za-z_$][A-Za-z0-9_$]{0,2}([.(\[\]']| is )")
         .expect("a constant pattern is valid")
 });
 
-/// What one occurrence says about the bug behind it.
+/// The group of one occurrence of an exception.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// Identifies the bug: 16 hexadecimal digits that all its occurrences share.
+    /// Identifies the bug: 16 hexadecimal digits that are the same for every occurrence.
     pub id: String,
-    /// Its type and place, which changes when the line moves.
+    /// The exception's type and place, such as `KeyError at cart.py:17`. Unlike the ID, the name changes when the line
+    /// moves.
     pub name: String,
-    /// Its type, as it was reported.
+    /// The exception's type, as reported.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Its name in earlier releases; may be empty.
+    /// The name that earlier releases gave to the exception. May be empty.
     pub former_name: String,
-    /// Its ID under the first rules, if that was another.
+    /// The ID under the first rules, if the refined rules give a different one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_id: Option<String>,
-    /// A hash of each thing that the ID depends on, with the outermost call last. Python prints only the calls that an
-    /// exception has left so far, so this is a prefix of the same in a report from further up.
+    /// The concatenated hashes of the parts that make up the ID, with the outermost call last. A Python traceback has
+    /// only the calls that the exception has unwound so far. If the same exception is logged again further up the
+    /// stack, the earlier value is therefore a prefix of the later one.
     pub parts: String,
 }
 
 impl Group {
-    /// The length of each of its `parts`, of which the first is its type.
+    /// The number of digits of each hash in `parts`. The first hash is of the exception's type.
     pub const PART_DIGITS: usize = 8;
 
-    /// The group of a message's exception, if it has one.
+    /// Returns the group of a message's exception, or `None` if the message reports no exception.
     pub fn of(payload: &str, fields: &[(&str, &str)]) -> Option<Group> {
         read(payload, fields.iter().copied(), |thrown| {
             let id_of = |parts: &[String]| format!("{:016x}", hash(&parts.join("\n")));
@@ -76,24 +91,25 @@ impl Group {
     }
 }
 
-/// FNV-1a, which is the same in every release.
+/// Hashes with FNV-1a, because stored IDs need a hash that is the same in every release.
 fn hash(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// The parts under the first rules, which still hold for most exceptions.
+/// Returns the parts under the first rules, which apply to most exceptions.
 fn first_parts(thrown: &Thrown<'_>) -> Vec<String> {
     if thrown.is_of_script { vec![short_kind(thrown.kind).to_owned()] } else { parts(thrown, calls, false) }
 }
 
-/// The parts of an exception for which the first rules merge or split bugs.
+/// Returns the parts under the refined rules, for the kinds of exception where the first rules merge different bugs or
+/// split one. Returns `None` for all other exceptions.
 fn refined_parts(thrown: &Thrown<'_>) -> Option<Vec<String>> {
     if thrown.chain.is_empty() && !thrown.stack.is_empty() {
         let message = thrown.message.lines().next().unwrap_or_default();
         let text = masked(&Raised { kind: thrown.kind, message, frames: Vec::new() });
         return Some(vec![short_kind(thrown.kind).to_owned(), text]);
     }
-    // Tasks fail in any order.
+    // Concurrent tasks fail in any order, so the causes of such an exception are sorted.
     let is_of_tasks =
         |raised: &Raised<'_>| ["ExceptionGroup", "AggregateException"].iter().any(|it| raised.kind.ends_with(it));
     if thrown.chain.iter().flat_map(|raised| &raised.frames).any(|frame| frame.is_own && is_minified(frame)) {
@@ -109,7 +125,8 @@ fn refined_parts(thrown: &Thrown<'_>) -> Option<Vec<String>> {
 
 fn parts(thrown: &Thrown<'_>, calls: fn(&Raised<'_>, bool) -> Vec<String>, sorts_causes: bool) -> Vec<String> {
     let Some((outermost, causes)) = thrown.chain.split_first() else { return vec![short_kind(thrown.kind).to_owned()] };
-    // Node's spans have an error's code as its type, and its logs have its class, but both have the same stack trace.
+    // Node reports an error's code as the type in spans, but its class in logs. The stack trace is the same in both, so
+    // prefer the type that the trace names.
     let is_unnamed = matches!(outermost.kind, "" | "error");
     let mut parts = vec![short_kind(if is_unnamed { thrown.kind } else { outermost.kind }).to_owned()];
     let has_own = thrown.chain.iter().flat_map(|raised| &raised.frames).any(|frame| frame.is_own);
@@ -122,33 +139,35 @@ fn parts(thrown: &Thrown<'_>, calls: fn(&Raised<'_>, bool) -> Vec<String>, sorts
     parts
 }
 
-/// Without repetitions, so that the depth of a recursion or the number of failed tasks does not count.
+/// Removes duplicates, so that the ID does not depend on the depth of a recursion or the number of failed tasks.
 fn distinct(parts: impl Iterator<Item = String>) -> Vec<String> {
     let mut seen = HashSet::new();
     parts.filter(|part| seen.insert(part.clone())).collect()
 }
 
-/// The application's calls, the innermost first. If no exception of the chain has one, the application is probably
-/// installed like a library, and all calls count.
+/// Returns the application's calls, innermost first. If the whole chain has no application frame (`has_own` is false),
+/// the application is probably installed like a library, and all calls count.
 fn calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let mut own = raised.frames.iter().filter(|frame| frame.is_own || !has_own).peekable();
-    // Only the text tells bugs apart if no function does, as with the handlers of a router and Node's network errors.
+    // An anonymous function, such as a route handler, or a frame inside Node, as in a network error, does not identify
+    // a bug. The message has to tell such bugs apart.
     let says_little = |frame: &&Frame<'_>| is_anonymous(frame.function) || frame.path.starts_with("node:");
     let needs_text = own.peek().is_some_and(says_little);
-    // Go has one type for all the faults that its runtime detects.
+    // Go has one type for all the faults that the runtime detects, so the message counts there too.
     let text = (needs_text || raised.message.starts_with("runtime error: ")).then(|| masked(raised));
     distinct(text.into_iter().chain(own.map(call)))
 }
 
-/// Like [`calls`], for what `scripts` reads.
+/// Like [`calls`], for the stack traces that the `scripts` module parses.
 fn script_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let own = Vec::from_iter(raised.frames.iter().filter(|frame| frame.is_own || !has_own));
-    // A built-in function has the place of its caller. Ruby calls the block of a route `block in <class:App>`.
+    // A built-in function is reported at its caller's line, so check every frame at the innermost line. Ruby names the
+    // block of a route `block in <class:App>`, which says as little as an anonymous function.
     let mut innermost = own.iter().take_while(|frame| frame.path == own[0].path && frame.line == own[0].line);
     let says_little = innermost.any(|frame| is_anonymous(frame.function) || frame.function.ends_with('>'));
     let missing = MISSING_METHOD.find(raised.message).map(|found| found.as_str().replace('`', "'"));
     let text = missing.or_else(|| says_little.then(|| masked(raised)));
-    // Rails compiles a template into a method with numbers in its name.
+    // Rails compiles a template into a method whose name contains generated numbers, so only the file counts.
     let calls = own.iter().map(|frame| match frame.function.contains("_app_views_") {
         true => call(&Frame { function: "", ..**frame }),
         false => call(frame),
@@ -160,15 +179,16 @@ fn is_of_coroutines(frame: &Frame<'_>) -> bool {
     ["kotlin.coroutines.", "kotlinx.coroutines."].iter().any(|package| frame.function.starts_with(package))
 }
 
-/// Like [`calls`], for Kotlin's coroutines. One that was suspended has lost its callers, so only the innermost call is
-/// in every occurrence. The start of the text, which is rarely data, stands in for the callers.
+/// Like [`calls`], for Kotlin's coroutines. A coroutine that was suspended has lost its callers, so only the innermost
+/// call appears in every occurrence. The first word of the message, which is rarely variable data, is used in place of
+/// the callers.
 fn coroutine_calls(raised: &Raised<'_>, _has_own: bool) -> Vec<String> {
-    // Beyond these is whoever happened to run the coroutine.
+    // The frames beyond the dispatcher belong to whichever code happened to run the coroutine.
     let is_dispatch = |frame: &Frame<'_>| {
         is_of_coroutines(frame) && [".resumeWith", ".run"].iter().any(|name| frame.function.ends_with(name))
     };
     let mut inside = raised.frames.iter().take_while(|frame| !is_dispatch(frame));
-    // In debug mode, made-up frames mark where a coroutine was suspended.
+    // In debug mode, synthetic frames mark where a coroutine was suspended.
     let innermost = inside.find(|frame| frame.is_own && !frame.function.starts_with("_COROUTINE."));
     let text = masked(raised);
     match innermost {
@@ -181,14 +201,14 @@ fn coroutine_calls(raised: &Raised<'_>, _has_own: bool) -> Vec<String> {
     }
 }
 
-/// `withTimeout` fails on a timer's thread, so only its limit tells one call from another. A limit that is not round was
-/// probably computed, and differs each time.
+/// Returns whether the exception is a timeout with a round limit. `withTimeout` fails on a timer thread, so only the
+/// limit tells one call site from another. A limit that is not round was probably computed, and differs each time.
 fn has_fixed_timeout(raised: &Raised<'_>) -> bool {
     let limit = raised.message.strip_prefix("Timed out waiting for ").and_then(|rest| rest.strip_suffix(" ms"));
     limit.is_some_and(|digits| digits.trim_end_matches('0').len() <= 2)
 }
 
-/// True if a frame's line is longer than people write them, or its names look like those of a minifier.
+/// Returns whether a frame looks minified: the line is longer than people write, or the names are a minifier's.
 fn is_minified(frame: &Frame<'_>) -> bool {
     let is_mangled = (1..=2).contains(&frame.function.rsplit('.').next().unwrap_or_default().len());
     let is_first_line = frame.line == "1";
@@ -197,8 +217,8 @@ fn is_minified(frame: &Frame<'_>) -> bool {
         || (frame.column > 0 && (frame.path.contains(".min.") || (is_mangled && is_first_line)))
 }
 
-/// Like [`calls`], for minified JavaScript. Each build renames its files, functions and variables, which leaves the
-/// text and the names of methods.
+/// Like [`calls`], for minified JavaScript. Each build renames files, functions and variables, so only the message and
+/// the names of methods are stable.
 fn minified_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let message = MANGLED_WORD.replace_all(raised.message, "$1$2");
     let text = masked(&Raised { kind: raised.kind, message: &message, frames: Vec::new() });
@@ -213,7 +233,7 @@ fn is_anonymous(function: &str) -> bool {
     function.is_empty() || is_of_go || ANONYMOUS.iter().any(|part| function.contains(part))
 }
 
-/// An exception's text without the data in it.
+/// Returns an exception's message with the variable data masked.
 fn masked(raised: &Raised<'_>) -> String {
     let unquoted = DATA.replace_all(raised.message, "");
     let quotes_code = QUOTING_CODE.contains(&short_kind(raised.kind));
@@ -222,8 +242,8 @@ fn masked(raised: &Raised<'_>) -> String {
     masked
 }
 
-/// A frame without what changes from one release to the next: its line, the directory of the release, a bundler's hash,
-/// and the numbers that compilers give to anonymous functions.
+/// Describes a frame, leaving out what changes between the application's releases: the line number, the release
+/// directory, a bundler's hash, and the numbers that compilers give to anonymous functions.
 fn call(frame: &Frame<'_>) -> String {
     let has_digit = |text: &str| text.contains(|c: char| c.is_ascii_digit());
     let mut elements = frame.path.rsplit(['/', '\\']);

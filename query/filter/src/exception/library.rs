@@ -1,13 +1,15 @@
-//! Which frames are not the application's. Many unrelated errors are raised in the same library.
+//! Recognises the stack frames of libraries and runtimes. Such frames do not identify a bug, because many unrelated
+//! errors are raised in the same library.
 //!
-//! A path tells that for Python, JavaScript, Ruby, PHP, Go's modules and Rust's crates. Elsewhere only a list of names
-//! can. A library that is missing from it counts as the application, which gives a poorer name but merges no bugs.
+//! The file's path is enough for Python, JavaScript, Ruby, PHP, Go modules and Rust crates. Other frames are checked
+//! against lists of names. A library that is missing from the lists counts as application code, which gives the
+//! exception a poorer name but never merges different bugs.
 
 /// Parts of the paths of runtimes and installed packages.
 const PATHS: &str = "site-packages dist-packages /lib/python /lib64/python \\Lib\\ <frozen node_modules node: \
     /pkg/mod/ /vendor/ @v /rustc/ .cargo/ .cargo\\ .rustup/";
 
-/// The packages of the JVM, the namespaces of .NET, and those of their common libraries.
+/// The packages and namespaces of the JVM, of .NET, and of common libraries for both.
 const NAMESPACES: &str = "java javax jakarta jdk sun com.sun kotlin kotlinx scala groovy clojure akka play reactor \
     feign okhttp3 okio retrofit2 brave graphql kafka liquibase oracle zio cats ch.qos redis.clients software.amazon \
     com.amazonaws com.azure com.datastax com.fasterxml com.github.benmanes com.google com.ibm com.microsoft \
@@ -21,7 +23,7 @@ const NAMESPACES: &str = "java javax jakarta jdk sun com.sun kotlin kotlinx scal
     FluentValidation Google Grpc Hangfire MassTransit MediatR MongoDB MySql MySqlConnector Newtonsoft NHibernate \
     Npgsql OpenTelemetry Polly RabbitMQ Serilog StackExchange Swashbuckle";
 
-/// Parts of the names of generated classes and methods, which differ from one start to the next.
+/// Fragments of the names of generated classes and methods. These names change each time the program starts.
 const GENERATED: [&str; 5] = ["CGLIB$$", "$Proxy", "$$Lambda", "$HibernateProxy$", "lambda_method"];
 
 /// Go's standard library, by the first element of a package's path.
@@ -29,7 +31,7 @@ const GO_PACKAGES: &str = "archive bufio bytes cmp compress container context cr
     hash html image internal io iter log maps math mime net os panic path reflect regexp runtime slices sort strconv \
     strings sync syscall testing text time unicode";
 
-/// The crates that are in most backtraces, for those that have no paths.
+/// The crates that appear in most Rust backtraces. The list is needed for backtraces that have no file paths.
 const CRATES: &str = "std core alloc __rustc anyhow axum futures futures_util hyper rayon_core tokio tower tracing";
 
 pub(super) fn has_path(path: &str) -> bool {
@@ -40,7 +42,7 @@ pub(super) fn has_ruby_path(path: &str) -> bool {
     ["/gems/", "/lib/ruby/", "vendor/", "<internal:"].iter().any(|part| path.contains(part))
 }
 
-/// For a method of the JVM or .NET, with its class and namespace.
+/// Returns whether a fully qualified JVM or .NET method belongs to a library or to generated code.
 pub(super) fn has_method(method: &str) -> bool {
     let is_in = |namespace| method.strip_prefix(namespace).is_some_and(|rest: &str| rest.starts_with('.'));
     NAMESPACES.split(' ').any(is_in) || GENERATED.iter().any(|part| method.contains(part))
@@ -50,7 +52,7 @@ pub(super) fn has_go_function(function: &str) -> bool {
     GO_PACKAGES.split(' ').any(|package| function.split(['/', '.']).next() == Some(package))
 }
 
-/// The C library's functions have no `::`.
+/// Returns whether a function in a Rust backtrace belongs to a library. A name without `::` is from the C library.
 pub(super) fn has_rust_function(function: &str) -> bool {
     let name = function.trim_start_matches('<').split([':', '[']).next();
     !function.contains("::") || CRATES.split(' ').any(|known| name == Some(known))

@@ -1,8 +1,9 @@
-//! The exception that a message reports: its name, such as `KeyError at cart.py:17`, its text, and its [`Group`].
+//! Extracts the exception that a log message reports: a name such as `KeyError at cart.py:17`, the exception's own
+//! message, and a [`Group`].
 //!
-//! This file finds it in the fields of common loggers, or else in the payload, where a log file has it. `stack` and
-//! `scripts` read stack traces, `library` tells the application's frames from others, and `group` decides which are the
-//! same bug.
+//! This file looks for the exception in the fields that common loggers use, and then in the payload, where a plain log
+//! file has it. `stack` and `scripts` parse stack traces, `library` tells application frames from library frames, and
+//! `group` decides which exceptions are the same bug.
 mod former;
 mod group;
 mod library;
@@ -20,11 +21,11 @@ use arrow::error::ArrowError;
 use metlog_search::fields::is_exception_key;
 use serde_json::Value;
 
-/// The fields of OpenTelemetry, pino, the Elastic Common Schema and OpenTracing.
+/// The fields that hold an exception's type in OpenTelemetry, pino, the Elastic Common Schema and OpenTracing.
 const TYPE_FIELDS: [&str; 4] = ["exception.type", "err.type", "error.type", "error.kind"];
 const MESSAGE_FIELDS: [&str; 3] = ["exception.message", "err.message", "error.message"];
-/// Also those of Logstash's encoder, zap, winston, python-json-logger, structlog, Serilog and others. The first that
-/// holds a stack trace counts.
+/// The fields that may hold a stack trace, in order of preference. Besides the conventions above, the list covers
+/// Logstash's encoder, zap, winston, python-json-logger, structlog, Serilog and others.
 const STACK_FIELDS: [&str; 19] = [
     "exception.stacktrace",
     "err.stack",
@@ -50,20 +51,21 @@ const STACK_FIELDS: [&str; 19] = [
 /// The exception of one message.
 #[derive(Debug)]
 pub struct Thrown<'a> {
-    /// Its type, as it was reported.
+    /// The exception's type, as reported.
     pub kind: &'a str,
-    /// What it says.
+    /// The exception's own message, or the log message's payload if there is none.
     pub message: &'a str,
-    /// Its stack trace as it was printed; empty if it has none.
+    /// The stack trace as printed. Empty if there is none.
     pub stack: &'a str,
-    /// What that holds: the exception itself, and then its causes. Empty if it is not understood.
+    /// The parsed stack trace: the exception itself, followed by its causes. Empty if the trace could not be parsed.
     pub chain: Vec<Raised<'a>>,
-    /// True if `scripts` read the chain.
+    /// True if the `scripts` module parsed the chain. Such exceptions are grouped by different rules.
     is_of_script: bool,
 }
 
 impl Thrown<'_> {
-    /// Its type, and the place of the application's innermost frame, or else of the innermost of all.
+    /// Returns a name such as `KeyError at cart.py:17`. The place is the innermost application frame, or the innermost
+    /// frame of all if none is the application's.
     pub fn name(&self) -> String {
         let kind = short_kind(self.kind);
         let mut frames = self.chain.iter().flat_map(|raised| &raised.frames);
@@ -74,7 +76,7 @@ impl Thrown<'_> {
     }
 }
 
-/// A type without its module, which a stack trace has and a field may lack.
+/// Strips the module from a type, because a stack trace includes the module but a field may lack it.
 fn short_kind(kind: &str) -> &str {
     kind.rsplit('.').next().filter(|kind| !kind.is_empty()).unwrap_or("Exception")
 }
@@ -83,15 +85,15 @@ fn is_about_exception(key: &str) -> bool {
     STACK_FIELDS.contains(&key) || TYPE_FIELDS.contains(&key) || MESSAGE_FIELDS.contains(&key)
 }
 
-/// An SQL condition that every message with an exception meets. A search index answers it without reading any row,
-/// whereas [`read`] needs a message's text and all of its fields.
+/// Returns an SQL condition that every message with an exception meets, for use as a cheap first filter. The search
+/// index answers the condition without reading any row, whereas [`read`] needs the payload and all fields.
 pub fn may_have_one_sql() -> String {
     let unindexed = STACK_FIELDS.into_iter().filter(|key| !is_exception_key(key.as_bytes()));
     let others: String = unindexed.map(|key| format!(" or fields['{key}'] is not null")).collect();
     format!("(contains(payload, chr(10)) or exception_text(fields) != ''{others})")
 }
 
-/// Passes a message's exception to `with`; `None` if it has none.
+/// Finds a message's exception and passes it to `with`. Returns `None` if the message reports no exception.
 pub fn read<'a, T>(
     payload: &str,
     fields: impl Iterator<Item = (&'a str, &'a str)>,
@@ -113,7 +115,8 @@ pub fn read<'a, T>(
     let parsed = texts().find_map(|text| Some((text, stack::parse(text)?, false)));
     let parsed = parsed.or_else(|| texts().find_map(|text| Some((text, scripts::parse(text)?, true))));
     let named = TYPE_FIELDS.into_iter().find_map(field);
-    // A trace that is not understood is still one if the name of its field says so, or if the message names a type.
+    // Text that cannot be parsed still counts as a stack trace if the field's name says so, or if another field names
+    // an exception type.
     let unparsed = || {
         let is_trace = |key: &str, text: &str| match key.contains("stack") || key == "traceback" {
             true => text.trim().contains('\n') || (named.is_some() && !text.trim().is_empty()),
@@ -139,18 +142,18 @@ pub(crate) fn of_message<'a>(payload: &str, fields: impl Iterator<Item = (&'a st
     read(payload, fields, |thrown| thrown.name()).unwrap_or_default()
 }
 
-/// The name of each message's exception; empty if it has none.
+/// Returns the name of each message's exception, or an empty string for a message without one.
 pub fn of_messages(payloads: &StringArray, fields: &ArrayRef) -> Result<StringArray, ArrowError> {
     each(payloads, fields, |payload, fields| Some(of_message(payload, fields.iter().copied())))
 }
 
-/// The first line of what each message's exception says.
+/// Returns the first line of each exception's own message, or an empty string for a row without an exception.
 pub fn messages(payloads: &StringArray, fields: &ArrayRef) -> Result<StringArray, ArrowError> {
     let first_line = |thrown: &Thrown<'_>| thrown.message.trim().lines().next().unwrap_or_default().to_owned();
     each(payloads, fields, |payload, fields| read(payload, fields.iter().copied(), first_line))
 }
 
-/// The [`Group`] of each message's exception, as JSON.
+/// Returns the [`Group`] of each message's exception as JSON, or an empty string for a message without one.
 pub fn groups(payloads: &StringArray, fields: &ArrayRef) -> Result<StringArray, ArrowError> {
     each(payloads, fields, |payload, fields| serde_json::to_string(&Group::of(payload, fields)?).ok())
 }
@@ -167,7 +170,7 @@ fn each(
     Ok(Vec::from_iter(texts).into())
 }
 
-/// For each span, the attributes of its first event that reports an exception; null if none does.
+/// Returns, for each span, the attributes of the first event that reports an exception, or null if no event does.
 pub fn of_events(events: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     let wrong = || ArrowError::SchemaError("expected a list of events".to_owned());
     let events = events.as_list_opt::<i32>().ok_or_else(wrong)?;

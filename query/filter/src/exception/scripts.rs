@@ -1,4 +1,4 @@
-//! Reads the stack traces of Ruby, PHP, Firefox and Safari, with any log line before them.
+//! Parses the stack traces of Ruby, PHP, Firefox and Safari. A log line may precede the trace.
 use super::library;
 use super::stack::{Frame, Raised, javascript_frame};
 use regex::{Captures, Regex};
@@ -8,11 +8,12 @@ fn pattern(text: &str) -> Regex {
     Regex::new(text).expect("a constant pattern is valid")
 }
 
-/// Rails names the gem before the path. The first frame of an uncaught exception is followed by its text.
+/// Matches a Ruby frame. Rails puts the gem before the path. For an uncaught exception, the message follows the first
+/// frame on the same line.
 static RUBY_FRAME: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"(?<gem>\([0-9][^ )]*\) )?(?<path>[^ \t]+):(?<line>[0-9]+):in [`'](?<function>[^']*)'(?:: (?<said>.*))?")
 });
-/// As Rails, Ruby with or without its logger, and Sidekiq announce an exception.
+/// The lines that announce an exception in Rails, in plain Ruby (with or without its logger), and in Sidekiq.
 static RUBY_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
     let kind = "(?<kind>(?:[A-Z][A-Za-z0-9_]*::)*[A-Z][A-Z0-9]*[a-z][A-Za-z0-9_]*)";
     [
@@ -24,7 +25,7 @@ static RUBY_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
 static PHP_CALL: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"^#[0-9]+ (?:(?:(?<path>.+?)\((?<line>[0-9]+)\)|\[internal function\]): (?<function>[^(]*)|\{main\})")
 });
-/// As Monolog and PHP itself announce an exception. Its text may have several lines.
+/// The forms in which Monolog and PHP itself announce an exception. The message may span several lines.
 static PHP_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
     let kind = r"(?<kind>[A-Za-z_\\][A-Za-z0-9_\\]*)";
     let rest = r"(?<message>[^\r\n]*)(?s:.*) (?:in|at) (?<path>[^ \n]+):(?<line>[0-9]+)";
@@ -35,7 +36,7 @@ static PHP_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
     ]
 });
 
-/// The exception in a text, and then its causes; `None` if the text has no frame.
+/// Returns the exception in a text, followed by its causes. Returns `None` if the text has no frame.
 pub(super) fn parse(text: &str) -> Option<Vec<Raised<'_>>> {
     if !text.contains('\n') {
         return None;
@@ -44,7 +45,7 @@ pub(super) fn parse(text: &str) -> Option<Vec<Raised<'_>>> {
     chains.find(|chain| chain.iter().any(|raised| !raised.frames.is_empty()))
 }
 
-/// A group of a match; empty if it took no part.
+/// Returns a named capture group, or an empty string if the group did not match.
 fn part<'a>(found: &Captures<'a>, name: &str) -> &'a str {
     found.name(name).map_or("", |part| part.as_str())
 }
@@ -53,7 +54,7 @@ fn announced<'a>(heading: &Captures<'a>) -> Raised<'a> {
     Raised { kind: part(heading, "kind"), message: part(heading, "message"), frames: Vec::new() }
 }
 
-/// The innermost frame comes first, and causes follow their effects.
+/// Parses a Ruby trace, which has the innermost frame first and each cause after the exception that it caused.
 fn ruby(text: &str) -> Vec<Raised<'_>> {
     let mut chain: Vec<Raised<'_>> = Vec::new();
     if !text.contains(":in ") {
@@ -87,14 +88,15 @@ fn ruby(text: &str) -> Vec<Raised<'_>> {
     chain
 }
 
-/// Each numbered line has a function and the place that called it, so a frame's own place is in the line before.
+/// Parses a PHP trace. Each numbered line has a function and the place that called it, so the place within a function
+/// comes from the previous line.
 fn php(text: &str) -> Vec<Raised<'_>> {
     let mut chain: Vec<Raised<'_>> = Vec::new();
     if !text.contains("#0 ") {
         return chain;
     }
     let mut place = ["", ""];
-    // The bytes since the last numbered line.
+    // The byte range of the text since the last numbered line, where the next exception's heading may be.
     let mut head = 0..0;
     for whole in text.split_inclusive('\n') {
         let before = &text[head.clone()];
@@ -107,22 +109,23 @@ fn php(text: &str) -> Vec<Raised<'_>> {
             chain.push(heading.as_ref().map(announced).unwrap_or_default());
         }
         let [path, line] = std::mem::replace(&mut place, [part(&call, "path"), part(&call, "line")]);
-        // Since PHP 8.4, the name of a closure has its place.
+        // Since PHP 8.4, a closure's name includes its file and line, which change between deployments.
         let function = Some(part(&call, "function")).filter(|name| !name.contains("{closure")).unwrap_or("{closure}");
         if let Some(raised) = chain.last_mut() {
-            // Without a place of its own, a function counts as its caller does.
+            // A function without a path is application code if its caller is.
             let is_own = !library::has_path(if path.is_empty() { place[0] } else { path });
             raised.frames.push(Frame { function, path, line, column: 0, is_own });
         }
     }
-    // PHP prints a cause before its effect, and Monolog after it.
+    // PHP prints causes before the exception, but Monolog prints them after it.
     if !text.contains("[previous exception]") {
         chain.reverse();
     }
     chain
 }
 
-/// Firefox and Safari print `function@https://host/file.js:7:12`, and neither a type nor a text.
+/// Parses a Firefox or Safari trace. These have lines like `function@https://host/file.js:7:12`, and neither a type nor
+/// a message.
 fn browser(text: &str) -> Vec<Raised<'_>> {
     let calls = text.lines().filter_map(|line| line.trim().split_once('@')).filter(|(_, place)| place.contains("://"));
     let frames =

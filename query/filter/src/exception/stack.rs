@@ -1,9 +1,9 @@
-//! Reads the stack traces of Python, the JVM, JavaScript, .NET, Go and Rust, with any log line before them.
+//! Parses the stack traces of Python, the JVM, JavaScript, .NET, Go and Rust. A log line may precede the trace.
 use super::library;
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 
-/// What the JVM's loggers, Node and pino put before the exception that caused another.
+/// The prefixes with which JVM loggers, Node and pino introduce the next exception of a chain.
 const CAUSE_PREFIXES: [&str; 4] = ["Caused by: ", "caused by: ", "[cause]: ", "Wrapped by: "];
 /// The type given to the panics of Go and Rust.
 const PANIC: &str = "panic";
@@ -11,31 +11,32 @@ const PANIC: &str = "panic";
 /// One exception of a stack trace.
 #[derive(Debug, Default)]
 pub struct Raised<'a> {
-    /// Its type; empty if the trace does not say.
+    /// The exception's type. Empty if the trace does not name one.
     pub kind: &'a str,
-    /// The first line of what it says.
+    /// The first line of the exception's message.
     pub message: &'a str,
-    /// The innermost comes first.
+    /// The calls, innermost first.
     pub frames: Vec<Frame<'a>>,
 }
 
-/// One call. Whatever the trace does not say is empty.
+/// One call in a stack trace. Fields that the trace does not provide are empty.
 #[derive(Debug, Default)]
 pub struct Frame<'a> {
-    /// The function, with its class or module where the language prints those.
+    /// The function's name, with the class or module if the language prints one.
     pub function: &'a str,
-    /// Its file.
+    /// The path or URL of the source file.
     pub path: &'a str,
-    /// The line's number.
+    /// The line number, as printed.
     pub line: &'a str,
-    /// The position in that line for JavaScript, and otherwise 0.
+    /// The column number for JavaScript, and 0 for other languages.
     pub column: u32,
-    /// True if it is the application's, and not that of a library or the runtime.
+    /// True if the frame is in application code, rather than in a library or the runtime.
     pub is_own: bool,
 }
 
 impl Frame<'_> {
-    /// The file and line, or else the class and function. The directory is left out, since it differs between releases.
+    /// Returns `file:line`, or `Class.function` if the frame has no line number. The directory is left out, because it
+    /// differs between releases.
     pub(super) fn place(&self) -> String {
         if self.line.is_empty() {
             let start = self.function.rmatch_indices('.').nth(1).map_or(0, |(at, _)| at + 1);
@@ -45,7 +46,7 @@ impl Frame<'_> {
     }
 }
 
-/// The exception in a text, and then its causes; `None` if the text has no frame.
+/// Returns the exception in a text, followed by its causes. Returns `None` if the text has no frame.
 pub(super) fn parse(text: &str) -> Option<Vec<Raised<'_>>> {
     if !text.contains('\n') {
         return None;
@@ -64,8 +65,8 @@ fn path_and_line(place: &str) -> Option<(&str, &str)> {
     Some(path.rsplit_once(':').filter(|(_, number)| is_number(number)).unwrap_or((path, number)))
 }
 
-/// The innermost frame comes last, and is followed by the type. Causes come before their effects, but the members of
-/// an exception group after it, behind bars.
+/// Parses a Python traceback, which has the innermost frame last, followed by the type. Causes are printed before the
+/// exception. The members of an exception group are printed after the group, with `|` before each line.
 fn python(text: &str) -> Vec<Raised<'_>> {
     let mut chain = VecDeque::new();
     let mut frames = Vec::new();
@@ -94,13 +95,14 @@ fn python(text: &str) -> Vec<Raised<'_>> {
     chain.into()
 }
 
-/// A panic has its place and text. A backtrace has numbered functions, each of which may be followed by its place.
+/// Parses a Rust panic or backtrace. A panic has a place and a message. A backtrace has numbered functions, each of
+/// which may be followed by a line with its place.
 fn rust(text: &str) -> Vec<Raised<'_>> {
     let (before, backtrace) = text.split_once("tack backtrace:").unwrap_or((text, ""));
     let mut frames: Vec<Frame<'_>> = Vec::new();
     for line in backtrace.lines().map(str::trim) {
         if let Some((_, function)) = line.split_once(": ").filter(|(number, _)| is_number(number)) {
-            // A full backtrace has an address before each name, and a hash after it.
+            // A full backtrace prints `address - name::hash`. Keep only the name.
             let function = function.rsplit(" - ").next().unwrap_or_default().trim();
             let hashed = function.rsplit_once("::h").filter(|(_, hash)| u64::from_str_radix(hash, 16).is_ok());
             let function = hashed.filter(|(_, hash)| hash.len() == 16).map_or(function, |(name, _)| name);
@@ -116,7 +118,7 @@ fn rust(text: &str) -> Vec<Raised<'_>> {
     };
     let mut lines = panic.lines();
     let first = lines.next().unwrap_or_default();
-    // Before Rust 1.73 the text came first, in quotes.
+    // Before Rust 1.73, the message came before the place, in quotes.
     let quoted = first.strip_prefix('\'').and_then(|rest| rest.rsplit_once("', "));
     let (message, place) = quoted.unwrap_or_else(|| (lines.next().unwrap_or_default(), first.trim_end_matches(':')));
     if let Some((path, line)) = path_and_line(place) {
@@ -130,7 +132,8 @@ fn rust(text: &str) -> Vec<Raised<'_>> {
     vec![Raised { kind: PANIC, message, frames }]
 }
 
-/// Each function is followed by its place, on an indented line. Only the first goroutine counts.
+/// Parses a Go trace, in which each function is followed by an indented line with its place. Only the first goroutine
+/// is read.
 fn go(text: &str) -> Vec<Raised<'_>> {
     if !text.contains(".go:") {
         return Vec::new();
@@ -144,7 +147,7 @@ fn go(text: &str) -> Vec<Raised<'_>> {
         if let Some((path, line)) = place.and_then(|it| path_and_line(it.trim())).filter(|it| it.0.ends_with(".go")) {
             let function = call.strip_suffix(')').and_then(|it| it.rsplit_once('(')).map_or(call, |(name, _)| name);
             if function == PANIC {
-                // What comes before is the handler that recovered.
+                // The frames so far belong to the handler that recovered from the panic.
                 raised.frames.clear();
                 raised.kind = PANIC;
             }
@@ -162,7 +165,8 @@ fn go(text: &str) -> Vec<Raised<'_>> {
     vec![raised]
 }
 
-/// The JVM, JavaScript and .NET print the type first, and then a line for each frame that begins with `at`.
+/// Parses a JVM, JavaScript or .NET trace. These print the type first, and then a line beginning with `at` for each
+/// frame.
 fn frames_with_at(text: &str) -> Vec<Raised<'_>> {
     let mut chain = vec![Raised::default()];
     // The lines before the first frame or cause.
@@ -201,7 +205,8 @@ fn frames_with_at(text: &str) -> Vec<Raised<'_>> {
     chain
 }
 
-/// `a.B.c(B.java:7) ~[app.jar:1]`, `A.B.C(String s) in /a/B.cs:line 7`, `c (/a/b.js:7:12)` or `/a/b.js:7:12`.
+/// Parses the text after `at`: `a.B.c(B.java:7) ~[app.jar:1]`, `A.B.C(String s) in /a/B.cs:line 7`, `c (/a/b.js:7:12)`
+/// or `/a/b.js:7:12`.
 fn frame_after_at(text: &str) -> Option<Frame<'_>> {
     let text = text.trim_end_matches(['{', ' ', ',']);
     let text = text.strip_prefix("async ").unwrap_or(text);
@@ -211,7 +216,7 @@ fn frame_after_at(text: &str) -> Option<Frame<'_>> {
     {
         let of_dotnet = after.strip_prefix(" in ").and_then(|place| place.rsplit_once(":line "));
         let (path, line) = of_dotnet.or_else(|| path_and_line(inside)).unwrap_or_default();
-        // The JVM may name a class loader and a module first, and a lambda's class has its address after a slash.
+        // Strip the class loader and module that the JVM may print first, and the address (`/0x…`) of a lambda's class.
         let function = method.split("/0x").next().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
         return Some(Frame { function, path, line, column: 0, is_own: !library::has_method(function) });
     }
@@ -225,8 +230,8 @@ pub(super) fn javascript_frame<'a>(function: &'a str, place: &'a str) -> Option<
     Some(Frame { function, path, line, column, is_own: !library::has_path(path) })
 }
 
-/// The type and text of the exception that these lines announce. A log line before it, or its own text, may have words
-/// such as `Error` too, so the word that looks most like a type wins, and of equal ones the first.
+/// Returns the type and message of the exception that these lines announce. Words such as `Error` may also occur in a
+/// preceding log line or in the message. The word that looks most like a type is chosen, and the first one in a tie.
 pub(super) fn heading<'a>(lines: &[&'a str]) -> Option<(&'a str, &'a str)> {
     let is_in_word = |c: char| c.is_alphanumeric() || "._$+`".contains(c);
     let mut candidates = Vec::new();

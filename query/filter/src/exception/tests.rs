@@ -1,4 +1,4 @@
-//! Names and groups of the stack traces that real programs printed, and of the forms that loggers give them.
+//! Tests the names and groups of exceptions, using stack traces from real programs and the formats of common loggers.
 use super::*;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,9 @@
-//! Several values of one field, as Lucene and SQL write them, spelled out as a term each: `service:(a OR b)`,
-//! `service in (a, b)`, `amount:[50 TO 100]` and `amount:50..100`.
+//! Expands the value lists and ranges of Lucene and SQL into one term per value or bound.
+//!
+//! | typed | expanded |
+//! |---|---|
+//! | `service:(a OR b)` or `service in (a, b)` | `(service:a or service:b)` |
+//! | `amount:[50 TO 100]` or `amount:50..100` | `(amount:>=50 and amount:<=100)` |
 use super::units::nanos;
 use crate::parse::resolved;
 use metlog_model::table::Table;
@@ -8,7 +12,7 @@ use std::sync::LazyLock;
 
 const QUOTED: &str = r#""(?:\\"|[^"])*""#;
 
-/// A field with the start of a group or range, at the start of a word.
+/// Matches a field name and operator that are followed by the start of a group or range.
 static START: LazyLock<Regex> = LazyLock::new(|| {
     let name = r"[A-Za-z_@][A-Za-z0-9_@.-]*";
     let operator = r"(?<operator>:|!?=|\s+(?i:not\s+)?(?i:in)\s*)";
@@ -26,12 +30,12 @@ static ITEM: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!(r#"^[\s,]*([()]|(?:{QUOTED}|[^\s,()"])+)"#)).expect("a constant pattern is valid")
 });
 
-/// A word or what separates two.
+/// Matches one word, or the separators between two words.
 static PIECE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!(r#"^(?:[\s(]+|[-!]\(|(?i:not)\(|(?:{QUOTED}|[^\s"])+)"#)).expect("a constant pattern is valid")
 });
 
-/// What was begun, but cannot be read.
+/// A group or range that starts correctly but cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unreadable {
     Group,
@@ -47,10 +51,10 @@ impl Unreadable {
     }
 }
 
-/// Terms, and how many bytes of typed text they replace.
+/// The expanded terms, and how many bytes of typed text they replace.
 type Spelled = (String, usize);
 
-/// The text with a term for each value of a group, and for each end of a range.
+/// Returns the text with every group and range expanded.
 pub(super) fn spell_out(table: Table, typed: &str) -> Result<String, Unreadable> {
     let mut written = String::new();
     let mut rest = typed;
@@ -72,7 +76,8 @@ pub(super) fn spell_out(table: Table, typed: &str) -> Result<String, Unreadable>
     Ok(written)
 }
 
-/// `None` for text that only looks like one, such as `args:[1, 2]` or `failed in (main)`.
+/// Expands the group or range at the start of `text`. Returns `None` for text that only looks like one, such as
+/// `args:[1, 2]` or `failed in (main)`.
 fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelled>, Unreadable> {
     let name = &start["name"];
     let operator = start["operator"].trim();
@@ -84,7 +89,7 @@ fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelle
         let is_meant = values.starts_with('(') && (operator.ends_with("IN") || resolved(table, name).is_some());
         is_meant.then(|| group(name, values).ok_or(Unreadable::Group))
     } else if values.starts_with('(') {
-        // `logger=(main)` is a filter already.
+        // `logger=(main)` is already a valid filter, so after `=` only a list with `or` is expanded.
         let is_several =
             (has_word("or") || has_word("||")) && !values.split_whitespace().next().is_some_and(|it| it.contains(')'));
         (operator == ":" || is_several).then(|| group(name, values).ok_or(Unreadable::Group))
@@ -98,7 +103,7 @@ fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelle
     Ok(spelled.transpose()?.map(|(terms, length)| (format!("{not}{terms}"), at + length)))
 }
 
-/// Of values side by side one must match, but none of those that are negated.
+/// Expands a list in parentheses. Adjacent values are joined with `or`, but a negated value is joined with `and`.
 fn group(name: &str, text: &str) -> Option<Spelled> {
     let mut terms = String::new();
     let mut length = 0;
@@ -136,7 +141,7 @@ fn group(name: &str, text: &str) -> Option<Spelled> {
     }
 }
 
-/// `[50 TO 100]`, where a brace leaves its end out.
+/// Expands `[50 TO 100]`. A brace in place of a bracket excludes that bound.
 fn range(name: &str, text: &str) -> Option<Spelled> {
     let found = RANGE.captures(text)?;
     let above = if &found[1] == "[" { ">=" } else { ">" };
@@ -144,7 +149,7 @@ fn range(name: &str, text: &str) -> Option<Spelled> {
     Some((bounded(name, [(above, &found[2]), (below, &found[3])]), found[0].len()))
 }
 
-/// `50..100`, of numbers or durations.
+/// Expands `50..100`. Each bound is a number, a duration or `*`.
 fn dotted(name: &str, text: &str) -> Option<Spelled> {
     let word = text.split(|c: char| c.is_whitespace() || c == ')').next()?;
     let (low, high) = word.split_once("..")?;

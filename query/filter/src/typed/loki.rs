@@ -1,4 +1,4 @@
-//! Recognises Loki's LogQL, and translates its selectors and filters.
+//! Recognises Loki's LogQL, and translates stream selectors, line filters and label filters into a filter.
 use super::write_out;
 use crate::anywhere::TEXT;
 use crate::text::{quoted, term};
@@ -6,13 +6,14 @@ use metlog_model::table::Table;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// A selector at the start or in a function's call, or a line filter outside quotes.
+/// Matches a sign of LogQL: a selector at the start or inside a function call, or a line filter outside quotes.
 static SIGN: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#"^([^"]*\()?\s*\{\s*\w+\s*(=~?|![=~])\s*["`]|^([^"]*\s)?\|[=~]\s*["`]"#)
         .expect("a constant pattern is valid")
 });
 
-/// The next step: a condition on a label or on the line, or else something that selects nothing.
+/// Matches the next step of a query: a condition on a label or on the line, or else punctuation or a parser stage such
+/// as `| json`, which is skipped.
 static STEP: LazyLock<Regex> = LazyLock::new(|| {
     let condition = r#"(?:\|?\s*(\w+)\s*)?(\|[=~]|=~?|![=~]|[<>]=?)\s*("(?:[^"\\]|\\.)*"|`[^`]*`|[0-9.]+)"#;
     Regex::new(&format!(r"^\s*(?:{condition}|[{{}},]|\|\s*(?:json|logfmt)\b)")).expect("a constant pattern is valid")
@@ -22,7 +23,7 @@ pub(super) fn is_used_in(text: &str) -> bool {
     SIGN.is_match(text)
 }
 
-/// `None` if the query does more than select rows.
+/// Translates a LogQL query. Returns `None` if the query does more than select rows.
 pub(super) fn translate(table: Table, query: &str) -> Option<String> {
     let mut rest = query.trim_end();
     let mut terms = Vec::new();
@@ -41,7 +42,7 @@ pub(super) fn translate(table: Table, query: &str) -> Option<String> {
         });
         terms.push(match (name, operator.as_str()) {
             (None, operator) => term(TEXT, operator.trim_start_matches('|'), &value),
-            // A label's expression must match all of its value.
+            // In LogQL, a regular expression must match the label's whole value.
             (Some(name), operator @ ("=~" | "!~")) => {
                 term(name, operator.trim_start_matches('='), &format!("^({value})$"))
             }

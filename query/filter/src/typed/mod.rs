@@ -1,8 +1,9 @@
-//! What people type into a search box, written out as a filter: `-Pool user:u3` becomes
+//! Translates what people type into a search box into a filter. For example, `-Pool user:u3` is *written out* as
 //! `not text=Pool fields.user=u3`.
 //!
-//! Much of that already means something else as a filter, which saved filters, URLs and API calls rely on. So only a
-//! box calls [`write_out`], and it shows the result. [`hint`] and [`alternatives`] suggest other filters.
+//! Much of the typed syntax has another meaning in the filter language, which saved filters, URLs and API calls rely
+//! on. So only a search box calls [`write_out`], and the box shows the result. [`hint`] and [`alternatives`] suggest
+//! other filters.
 //!
 //! **Invariant.** Writing out a filter that is already written out changes nothing.
 mod groups;
@@ -27,29 +28,30 @@ use metlog_model::wire::Severity;
 use metlog_search::fields::is_id;
 use terms::{Comparison, Term, Value, rewrite};
 
-/// The hexadecimal digits of a trace's ID, of a span's, and of the start of a trace's ID as the web UI lists it.
+/// The lengths in hexadecimal digits of a trace ID, a span ID, and the shortened trace ID that the web UI lists.
 const TRACE_DIGITS: usize = 32;
 const SPAN_DIGITS: usize = 16;
 const LISTED_DIGITS: usize = 8;
 /// Maximum fields that one short name stands for.
 const LONGER_NAMES_MAX: usize = 5;
-/// How OpenTelemetry's attributes of a resource begin. A message has them as `fields.resource.…`.
+/// The prefixes of OpenTelemetry's resource attributes. A message stores these attributes as `fields.resource.…`.
 const OF_RESOURCE: [&str; 9] =
     ["service.", "deployment.", "host.", "k8s.", "container.", "cloud.", "process.", "os.", "telemetry."];
 const DURATION: &str = "duration_nanos";
 
-/// The filter that a box makes of typed text. What it does not understand stays as it is, for the parser to explain.
+/// Translates typed text into a filter. Text that is not understood is left unchanged, so that the parser reports the
+/// error.
 pub fn write_out(table: Table, typed: &str) -> String {
     write_out_among(table, typed, &[])
 }
 
-/// Like [`write_out`], but a field may also be named by the end of one of the `known` ones, such as `version` for
+/// Like [`write_out`], but also accepts the end of a `known` field's name, such as `version` for
 /// `fields.resource.service.version`.
 pub fn write_out_among(table: Table, typed: &str, known: &[String]) -> String {
     if typed.len() > FILTER_BYTES_MAX || loki::is_used_in(typed) {
         return typed.to_owned();
     }
-    // How a service's page names a group of errors.
+    // Recognise an exception's name copied from a service page, such as `KeyError at cart.py:17`.
     if let [name, "at", place] = Vec::from_iter(typed.split_whitespace())[..]
         && name.chars().all(|c| c.is_alphanumeric() || "._$".contains(c))
         && terms::is_place(place)
@@ -64,7 +66,7 @@ pub fn write_out_among(table: Table, typed: &str, known: &[String]) -> String {
     })
 }
 
-/// Terms of which one must match.
+/// Joins terms with `or`, in parentheses if there are several.
 fn either(mut terms: Vec<String>) -> String {
     terms.dedup();
     if terms.len() == 1 { terms.concat() } else { format!("({})", terms.join(" or ")) }
@@ -74,7 +76,7 @@ fn is_hexadecimal(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
-/// The trace's ID in a W3C `traceparent`, or else the text.
+/// Returns the trace ID from a W3C `traceparent`. Any other text is returned unchanged.
 fn without_parent(text: &str) -> &str {
     match text.split('-').collect::<Vec<_>>().as_slice() {
         ["00", trace, span, _] if (trace.len(), span.len()) == (TRACE_DIGITS, SPAN_DIGITS) && is_hexadecimal(text) => {
@@ -84,10 +86,10 @@ fn without_parent(text: &str) -> &str {
     }
 }
 
-/// A word, a phrase or an ID.
+/// Writes out a search for a word, a phrase or an ID.
 fn search(table: Table, value: &Value) -> String {
     let text = value.text();
-    // Python's tracebacks write it as `"cart.py", line 17`.
+    // Python prints `cart.py:17` as `"cart.py", line 17`, so search the exception's name as well as the text.
     if table == Table::Messages && terms::is_place(&text) {
         return either(vec![words(value), term(column::EXCEPTION, "~", &format!("{}$", regex::escape(&text)))]);
     }
@@ -100,7 +102,7 @@ fn search(table: Table, value: &Value) -> String {
     let mut terms = vec![term(TEXT, "=", id), term(ANY_FIELD, "=", id), term(ANY_FIELD, "=", &stored)];
     if table == Table::Spans && is_hexadecimal(id) {
         match (id.len(), id.contains('-')) {
-            // Only by itself is this looked up in the index of traces.
+            // The trace index is used only if `trace_id` is not combined with other terms by `or`.
             (TRACE_DIGITS, false) => return term("trace_id", "=", &stored),
             (SPAN_DIGITS, false) => {
                 terms.extend([
@@ -109,7 +111,7 @@ fn search(table: Table, value: &Value) -> String {
                 ]);
             }
             (LISTED_DIGITS, false) => terms.push(format!("trace_id~\"^(0{{{SPAN_DIGITS}}})?{stored}\"")),
-            // Names are not in the search index, and a UUID is rarely one.
+            // Drop the `text` term: span names are not in the search index, and a UUID is rarely a name.
             (TRACE_DIGITS.., true) => drop(terms.remove(0)),
             _ => (),
         }
@@ -117,7 +119,7 @@ fn search(table: Table, value: &Value) -> String {
     either(terms)
 }
 
-/// A search in `text`, where `pool*` is the start of a word.
+/// Writes out a `text` search. A trailing wildcard, as in `pool*`, matches the start of a word.
 fn words(value: &Value) -> String {
     let (has_leading, text, has_trailing) = value.between_wildcards();
     let starts_word = text.starts_with(|c: char| c.is_ascii_digit() || (c.is_alphabetic() && has_case(c)));
@@ -127,7 +129,7 @@ fn words(value: &Value) -> String {
     }
 }
 
-/// `None` if it is a filter as it is.
+/// Writes out a comparison. Returns `None` to leave the comparison as typed.
 fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<String> {
     let Comparison { name, operator, value, is_respelled } = comparison;
     if let Some(term) = as_elsewhere(table, comparison) {
@@ -140,7 +142,7 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
         let keys = ["attributes.http.response.status_code", "attributes.http.status_code"];
         return Some(either(keys.map(|key| comparison.of(key)).into()));
     }
-    // A span's exceptions are part of its text.
+    // Spans have no `exception` column, but `text` searches their exceptions.
     let is_message = (table == Table::Spans && name == column::EXCEPTION)
         || name == TEXT
         || ours == Some("payload")
@@ -152,14 +154,14 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
         _ if is_message && *operator == "=" => words(value),
         _ if is_message && *operator == "!=" => format!("not {}", words(value)),
         _ if is_message => term(TEXT, operator, &value.text()),
-        // Its value also has the exception's place, which nobody types.
+        // Match a part of the value, because the column also holds the exception's place, which people do not type.
         (Some(_), _) if name == column::EXCEPTION && *operator == "=" && !comparison.has_wildcard() => {
             term(name, "~", &format!("(?i){}", regex::escape(&value.text())))
         }
         (Some(column), _) if matches!(column.kind, ColumnType::Text | ColumnType::List | ColumnType::Map) => {
             comparison.of(name)
         }
-        // Where severities are called levels, the higher ones are worse.
+        // In tools that say `level`, higher is worse. For `severity`, lower is worse.
         (None, Some("severity")) if is_severity_name(&value.text()) => {
             term("severity", reversed(operator), &value.text())
         }
@@ -174,7 +176,7 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
     })
 }
 
-/// A comparison that OpenTelemetry and the tools for traces write in another way.
+/// Translates a comparison in the style of OpenTelemetry and tracing tools, such as `error:true` or `duration>500ms`.
 fn as_elsewhere(table: Table, comparison: &Comparison) -> Option<String> {
     let Comparison { name, operator, value, .. } = comparison;
     let value = value.text();
@@ -197,9 +199,10 @@ fn is_known(name: &str, known: &[String]) -> bool {
     known.iter().any(|field| field.split_once('.').is_some_and(|(_, key)| key == name))
 }
 
-/// The fields that a name without its prefix stands for, given some that are `known` to exist.
+/// Returns the full field names that an unprefixed name may stand for. `known` lists fields that are known to exist.
 pub fn fields_named(table: Table, name: &str, known: &[String]) -> Vec<String> {
-    // A span's own attributes and those of its resource, but not those of the library that made it.
+    // For spans, the first two maps are the span's and the resource's attributes. The instrumentation library's
+    // attributes are left out.
     let mut fields: Vec<String> = column::maps(table).into_iter().take(2).map(|map| format!("{map}.{name}")).collect();
     let of_resource = format!("fields.resource.{name}");
     let is_of_resource = OF_RESOURCE.iter().any(|start| name.starts_with(start)) || known.contains(&of_resource);
@@ -217,21 +220,22 @@ pub fn fields_named(table: Table, name: &str, known: &[String]) -> Vec<String> {
     fields
 }
 
-/// True for a name that the parser rejects with a better suggestion than a field.
+/// Returns whether a name looks like a misspelled column. Such a name is left for the parser to reject with a
+/// suggestion, rather than treated as a field.
 fn is_misspelled(table: Table, name: &str) -> bool {
     if let Some((base, _)) = name.split_once('.') {
         return column::maps(table).contains(&format!("{base}s"));
     }
-    // Short names such as `id` and `env` are near a column's by chance.
+    // Require a minimum length, because short names such as `id` and `env` resemble a column's name by chance.
     let is_meant = |near: String| {
         (name.len() > 3 && strsim::osa_distance(name, &near) == 1) || (name.len() > 4 && near.starts_with(name))
     };
     column::find(table, name).is_some() || column::nearest(table, name).is_some_and(is_meant)
 }
 
-/// The comparison of the field with its name, or of a column that the name may also mean.
+/// Applies a comparison to every field that its name may stand for, and to `column` if given.
 fn in_fields(table: Table, comparison: &Comparison, column: Option<&str>, known: &[String]) -> Option<String> {
-    // `took>1s` is about `took_ms`.
+    // Prefer a known field with a unit in its name: `took>1s` means `took_ms>1000`.
     let ending = format!(".{}", comparison.name);
     let has_unit = |field: &&String| {
         comparison.bound(field).is_some() && units::split(field).is_some_and(|(stem, _)| stem.ends_with(&ending))

@@ -1,4 +1,5 @@
-//! Other filters that someone may have meant: by how theirs is written, or because it found nothing.
+//! Suggests filters that the user may have meant: hints based on the syntax alone, and alternatives for a filter that
+//! found nothing.
 use super::terms::{Comparison, Term, rewrite};
 use super::{fields_named, groups, in_fields, is_severity_name, loki, reversed, units, without_parent, write_out};
 use crate::anywhere::{ANY_FIELD, Anywhere, Kind, TEXT};
@@ -11,7 +12,7 @@ use metlog_model::table::Table;
 use metlog_search::fields::is_id;
 use regex::Regex;
 
-/// How each of a terminal's colour codes begins.
+/// The start of every ANSI colour code.
 const COLOUR_START: &str = "\u{1b}[";
 /// A regular expression for any number of the codes that [`metlog_model::colours`] describes.
 const COLOURS: &str = r"(\x1b\[[0-9;:]*[mK])*";
@@ -20,36 +21,36 @@ const COLOURS: &str = r"(\x1b\[[0-9;:]*[mK])*";
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Hint {
-    /// One or two sentences.
+    /// The explanation for the user, in one or two sentences.
     pub message: &'static str,
     /// What to write instead.
     pub filter: Option<String>,
 }
 
-/// A filter that may find what another did not.
+/// A looser filter to try when the original found nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Alternative {
-    /// How it differs.
+    /// How this filter differs from the original.
     pub difference: Difference,
-    /// Its text, which is valid.
+    /// The filter's text, which is known to parse.
     pub filter: String,
 }
 
-/// How an [`Alternative`] differs.
+/// How an [`Alternative`] differs from the original filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Difference {
-    /// It ignores case.
+    /// The alternative ignores case.
     Case,
-    /// It is what a search box makes of the same text.
+    /// The alternative is the same text, read as a search box would read it.
     Typed,
-    /// It searches the text in place of fields, or across the colour codes in it.
+    /// The alternative searches the text instead of fields, or allows colour codes within a phrase.
     InText,
-    /// It searches fields in place of the text or a trace's ID.
+    /// The alternative searches all fields instead of the text or the trace ID.
     InField,
 }
 
-/// The text with some comparisons replaced, if any is and the result is a filter.
+/// Applies `replace` to each comparison in the text. Returns `None` if nothing was replaced or the result is invalid.
 fn of_comparisons(table: Table, text: &str, replace: impl Fn(&Comparison) -> Option<String>) -> Option<String> {
     let mut is_changed = false;
     let new = rewrite(table, text, |found| match found {
@@ -59,7 +60,7 @@ fn of_comparisons(table: Table, text: &str, replace: impl Fn(&Comparison) -> Opt
     (is_changed && Filter::parse(table, &new).is_ok()).then_some(new)
 }
 
-/// What can be said about a filter, valid or not, without running it.
+/// Looks for a likely mistake in a filter, valid or not, without running the filter.
 pub fn hint(table: Table, text: &str) -> Option<Hint> {
     if text.len() > FILTER_BYTES_MAX {
         return None;
@@ -94,7 +95,7 @@ pub fn hint(table: Table, text: &str) -> Option<Hint> {
     Some(Hint { message, filter: Some(filter) })
 }
 
-/// What is wrong with a comparison of durations.
+/// Returns a message if a duration lacks a unit, or is compared with a field whose unit is unknown.
 fn about_units(table: Table, text: &str) -> Option<&'static str> {
     let mut message = None;
     rewrite(table, text, |found| {
@@ -110,8 +111,9 @@ fn about_units(table: Table, text: &str) -> Option<&'static str> {
     message
 }
 
-/// The filter with each field that is not among the `known` ones replaced by those that end with its name, if there are
-/// any; and the fields for which there are none, unless their name is known in another map.
+/// Replaces each field that is not `known` with the known fields that end with the same name.
+///
+/// Returns the new filter, if anything was replaced, and the keys for which no known field was found in any map.
 pub fn with_longer_names(table: Table, filter: &str, known: &[String]) -> (Option<String>, Vec<String>) {
     let mut missing = Vec::new();
     let mut is_changed = false;
@@ -131,7 +133,7 @@ pub fn with_longer_names(table: Table, filter: &str, known: &[String]) -> (Optio
     (is_changed.then_some(longer), missing)
 }
 
-/// Filters to try after this one found nothing.
+/// Returns the filters to try after `text` found nothing.
 pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
     let written = write_out(table, text);
     let in_text = |Comparison { name, operator, value, .. }: &Comparison| {
@@ -140,7 +142,7 @@ pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
             return Some(term(TEXT, "=", &value));
         }
         let key = resolved(table, name)?.key?;
-        // As logfmt, JSON and `host:port` have it.
+        // Match the key and value as logfmt, JSON or `host:port` would write them.
         Some(term(TEXT, "~", &format!(r"{}\W?[=:]\W{{0,2}}{}", regex::escape(&key), regex::escape(&value))))
     };
     let in_field = |Comparison { name, operator, value, .. }: &Comparison| {
@@ -148,7 +150,7 @@ pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
         let is_in_any = [TEXT, "trace_id"].contains(&name.as_str()) || (name.contains('.') && is_id(&value.text()));
         (*operator == "=" && is_in_any).then(|| term(ANY_FIELD, "=", &value.text()))
     };
-    // A filter that searches both has been tried already.
+    // If the filter already searches both the text and all fields, moving a term between them finds nothing new.
     let has_both = written.contains(&format!("{TEXT}=")) && written.contains(&format!("{ANY_FIELD}="));
     let moved = |replace: &dyn Fn(&Comparison) -> Option<String>| {
         let of_term = |own: &Expression| parse(table, &of_comparisons(table, &text::written(own), replace)?).ok()?;
@@ -165,7 +167,8 @@ pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
     all.filter(|it| Filter::parse(table, &it.filter).is_ok()).collect()
 }
 
-/// The filter with some terms replaced, if any is. Negated terms stay, so that it excludes the same rows.
+/// Applies `replace` to each term, and returns `None` if nothing changed. Negated terms are kept, so that the new
+/// filter excludes the same rows.
 fn with_terms(table: Table, filter: &str, replace: &dyn Fn(&Expression) -> Option<Expression>) -> Option<String> {
     fn replaced(expression: &Expression, replace: &dyn Fn(&Expression) -> Option<Expression>) -> Expression {
         match expression {
@@ -191,10 +194,11 @@ fn in_any_case(own: &Expression) -> Option<Expression> {
     Some(Expression::Is(column.clone(), Test::Matches(regex)))
 }
 
-/// The search for a phrase in payloads that have colour codes between its words, which the web UI does not show.
+/// Builds a search for a phrase that may have colour codes between its words. The web UI hides the codes, so a phrase
+/// copied from the screen lacks them.
 ///
-/// `text` itself does not allow for them, because the search index cannot answer such a regular expression. Here a
-/// plain term comes first, by which the index rules out the payloads without any code.
+/// `text` does not allow for colour codes, because the search index cannot answer such a regular expression. This
+/// search starts with a plain term, so that the index can rule out the payloads that have no code at all.
 fn across_colours(table: Table, own: &Expression) -> Option<Expression> {
     let Expression::Anywhere(Anywhere { kind: Kind::Contains(_), value, .. }) = own else { return None };
     let letters = Vec::from_iter(value.chars());
@@ -207,7 +211,7 @@ fn across_colours(table: Table, own: &Expression) -> Option<Expression> {
     parse(table, &format!("{} and {phrase}", text::quoted(COLOUR_START))).ok()?
 }
 
-/// The first ID that a filter searches for, which other tables may have.
+/// Returns the first ID that a filter searches for, so that the caller can look for the ID in other tables.
 pub fn pasted_id(table: Table, text: &str) -> Option<String> {
     let mut id = None;
     rewrite(table, text, |term| {

@@ -1,4 +1,4 @@
-//! Takes typed text apart into terms, and puts it together again with some of them replaced.
+//! Splits typed text into terms, and reassembles the text with some terms replaced.
 use super::units;
 use crate::anywhere::{ANY_FIELD, TEXT};
 use crate::parse::{OPERATORS, compared, resolved};
@@ -6,11 +6,11 @@ use crate::text::term;
 use crate::words::{Letter, Piece, Word, cut_before_groups};
 use metlog_model::table::Table;
 
-/// How other languages write an operator, and ours. Longer ones come before their prefixes.
+/// Operators of other query languages, each with metlog's equivalent. Longer ones come before their prefixes.
 const SPELLINGS: [(&str, &str); 8] =
     [("==", "="), ("=~", "~"), (":>=", ">="), (":<=", "<="), (":>", ">"), (":<", "<"), (":=", "="), (":", "=")];
 
-/// A term without its negation.
+/// A typed term, without any leading `-` or `!`.
 pub(super) enum Term {
     Text(Value),
     Comparison(Comparison),
@@ -25,7 +25,7 @@ pub(super) struct Comparison {
     pub(super) name: String,
     pub(super) operator: &'static str,
     pub(super) value: Value,
-    /// True if the parser would not read it as this comparison.
+    /// True if the comparison uses syntax that the filter parser does not understand, such as `name:value`.
     pub(super) is_respelled: bool,
 }
 
@@ -33,7 +33,8 @@ fn text(letters: &[Letter]) -> String {
     letters.iter().map(|letter| letter.c).collect()
 }
 
-/// The text with the quotes that are part of it, as in `raise Error("gone")` or `File "cart.py", line 17`.
+/// Returns the text, restoring quotes that belong to pasted code, as in `raise Error("gone")` or
+/// `File "cart.py", line 17`. Quotes next to punctuation are taken to be of that kind.
 fn as_pasted(letters: &[Letter]) -> String {
     let is_punctuation = |pair: &[Letter]| {
         pair[0].is_quoted != pair[1].is_quoted && pair.iter().any(|it| !it.is_quoted && "()[]{},;".contains(it.c))
@@ -43,7 +44,7 @@ fn as_pasted(letters: &[Letter]) -> String {
     runs.map(|run| if run[0].is_quoted { format!("{quote}{}{quote}", text(run)) } else { text(run) }).collect()
 }
 
-/// True for a line of a source file, such as `cart.py:17`.
+/// Returns whether the text is a source location, such as `cart.py:17`.
 pub(super) fn is_place(text: &str) -> bool {
     const ENDINGS: [&str; 12] = ["py", "js", "mjs", "cjs", "ts", "java", "kt", "go", "rs", "rb", "php", "cs"];
     let Some((file, line)) = text.rsplit_once(':') else { return false };
@@ -63,14 +64,15 @@ impl Value {
         self.0.first().into_iter().chain(self.0.last()).any(is_wildcard)
     }
 
-    /// Whether it starts with wildcards, what follows them, and whether wildcards end it.
+    /// Returns whether the value starts with a wildcard, the text between the outer wildcards, and whether the value
+    /// ends with a wildcard.
     pub(super) fn between_wildcards(&self) -> (bool, String, bool) {
         let start = self.0.iter().take_while(|letter| is_wildcard(letter)).count();
         let end = self.0.iter().rposition(|letter| !is_wildcard(letter)).map_or(start, |last| last + 1);
         (start > 0, as_pasted(&self.0[start..end]), end < self.0.len())
     }
 
-    /// A regular expression for the values that it stands for.
+    /// Converts the value and its wildcards to a regular expression.
     fn pattern(&self) -> String {
         let parts = self.0.split(is_wildcard).filter(|part| !part.is_empty()).map(|part| regex::escape(&text(part)));
         let (has_leading, _, has_trailing) = self.between_wildcards();
@@ -86,7 +88,7 @@ impl Comparison {
         matches!(self.operator, "=" | "!=") && self.value.0.iter().any(is_wildcard)
     }
 
-    /// This comparison as a term of the filter language, applied to a column of texts.
+    /// Writes the comparison as a filter term on `column`, which must hold text.
     pub(super) fn of(&self, column: &str) -> String {
         match self.has_wildcard() {
             true => term(column, &self.operator.replace('=', "~"), &self.value.pattern()),
@@ -94,7 +96,7 @@ impl Comparison {
         }
     }
 
-    /// The number that a duration after `<` or `>` is in the unit of this column.
+    /// Converts a duration after `<` or `>` to the unit in the column's name: `1.5s` becomes `1500` for `took_ms`.
     pub(super) fn bound(&self, column: &str) -> Option<String> {
         units::converted(column, &self.value.text()).filter(|_| self.is_order())
     }
@@ -103,7 +105,7 @@ impl Comparison {
         self.operator.starts_with(['<', '>'])
     }
 
-    /// A word whose name ends at `at`.
+    /// Splits a word into a name that ends at `at`, an operator and a value. Returns `None` if no operator is at `at`.
     fn split(letters: &[Letter], at: usize) -> Option<Comparison> {
         let signs: String = letters[at..].iter().take_while(|it| !it.is_quoted).take(3).map(|it| it.c).collect();
         let mut known = SPELLINGS.into_iter().chain(OPERATORS.map(|operator| (operator, operator)));
@@ -113,14 +115,14 @@ impl Comparison {
     }
 }
 
-/// True for what may be the name of a column or a field.
+/// Returns whether the text could be the name of a column or a field.
 fn is_name(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphabetic() || "_@".contains(c))
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "_@.-".contains(c))
 }
 
-/// Where the name really ends, if what the parser would take for one includes a colon and the start of a value, as in
-/// `fields.ms:>=7` and `fields.url:/cart?id=7`. In `fields.aws:region=eu`, the colon is part of the key.
+/// Returns the position of a colon that acts as the operator, within what the parser would take for the name. Examples
+/// are `fields.ms:>=7` and `fields.url:/cart?id=7`. In `fields.aws:region=eu`, the colon is part of the key.
 fn colon_before_value(name: &[Letter]) -> Option<usize> {
     let at = name.iter().position(|letter| letter.c == ':' && !letter.is_quoted)?;
     let is_of_key = |letter: &Letter| letter.is_quoted || letter.c.is_alphanumeric() || "_@.-:".contains(letter.c);
@@ -128,7 +130,7 @@ fn colon_before_value(name: &[Letter]) -> Option<usize> {
     (rest.is_empty() || !rest.iter().all(is_of_key)).then_some(at)
 }
 
-/// `None` for a comparison in quotes, which stays as it is.
+/// Classifies a word as text or a comparison. Returns `None` for a quoted comparison, which is left unchanged.
 fn read(table: Table, word: &Word) -> Option<Term> {
     let is_column = |name: &String| resolved(table, name).is_some_and(|it| !(it.is_derived && word.is_quoted));
     let known = compared(word).map(|(name, ..)| name).filter(is_column);
@@ -141,14 +143,14 @@ fn read(table: Table, word: &Word) -> Option<Term> {
         None if word.is_quoted || (is_place(&word.text()) && !word.text().contains(['=', '~'])) => None,
         None => {
             let at = word.letters.iter().position(|letter| !letter.is_quoted && ":=~!<>".contains(letter.c));
-            // Not `Error:`, `https://…`, `std::vector`, `C:\logs` or `a=>b`.
+            // Text such as `Error:`, `https://…`, `std::vector`, `C:\logs` or `a=>b` is not a comparison.
             let is_value = |value: &Value| match value.0.as_slice() {
                 [] => false,
                 [first, second, ..] if (first.c, second.c) == ('/', '/') => first.is_quoted,
                 [first, ..] => first.is_quoted || !":\\<>".contains(first.c),
             };
             let comparison = at.and_then(|at| Comparison::split(&word.letters, at));
-            // These two take any value, as columns do.
+            // Like real columns, `text` and `any_field` accept any value.
             let is_ours = |it: &Comparison| !it.is_respelled && [TEXT, ANY_FIELD].contains(&it.name.as_str());
             comparison.filter(|it| is_ours(it) || (is_name(&it.name) && is_value(&it.value)))
         }
@@ -156,14 +158,14 @@ fn read(table: Table, word: &Word) -> Option<Term> {
     Some(comparison.map_or_else(|| Term::Text(Value(word.letters.clone())), Term::Comparison))
 }
 
-/// The rest of `-word` or `!word`, but not of `--force` or `->`.
+/// Returns the word after the sign of `-word` or `!word`. `--force` and `->` are not negations.
 fn negated(word: &Word) -> Option<Word> {
     let [sign, rest @ ..] = word.letters.as_slice() else { return None };
     let next = rest.first().filter(|next| next.is_quoted || next.c.is_alphanumeric() || "_/*".contains(next.c))?;
     (!word.is_quoted && "-!".contains(sign.c)).then(|| Word { letters: rest.to_vec(), is_quoted: next.is_quoted })
 }
 
-/// `severity <= 4`, with spaces around the operator, at the start of some pieces.
+/// Reads a comparison with spaces around the operator, such as `severity <= 4`, from the first three pieces.
 fn apart(table: Table, pieces: &[(usize, Piece)]) -> Option<Term> {
     let [(_, Piece::Word(name)), (_, Piece::Word(sign)), (_, Piece::Word(value)), ..] = pieces else { return None };
     let operator = OPERATORS.into_iter().find(|operator| sign.is(operator) && !name.is_quoted)?;
@@ -178,8 +180,8 @@ fn apart(table: Table, pieces: &[(usize, Piece)]) -> Option<Term> {
     }))
 }
 
-/// The text with each term for which `replace` has another, and with the negations and `&&` of other languages as
-/// keywords.
+/// Rewrites typed text, replacing each term for which `replace` returns a new one. The operators `-`, `!`, `&&` and
+/// `||` become `not`, `and` and `or`.
 pub(super) fn rewrite(table: Table, typed: &str, mut replace: impl FnMut(&Term) -> Option<String>) -> String {
     let Ok(pieces) = cut_before_groups(typed, &["not", "and", "or", "-", "!"]) else { return typed.to_owned() };
     let letters: Vec<char> = typed.chars().collect();
@@ -208,7 +210,7 @@ pub(super) fn rewrite(table: Table, typed: &str, mut replace: impl FnMut(&Term) 
                 None => read(table, word).and_then(|term| replace(&term)),
             },
         };
-        // A group by itself needs no parentheses.
+        // A replacement that makes up the whole filter needs no parentheses.
         let is_whole = *from == start(0) && at == pieces.len();
         let bare = new.as_deref().filter(|_| is_whole).and_then(|new| new.strip_prefix('(')?.strip_suffix(')'));
         written.push_str(bare.or(new.as_deref()).unwrap_or(source));

@@ -1,4 +1,4 @@
-//! What a box makes of typed text, and what is suggested.
+//! Tests how the text typed into a search box becomes a filter, and which hints and alternatives are suggested.
 use super::*;
 use crate::Filter;
 use proptest::prelude::*;

@@ -1,6 +1,6 @@
-//! Durations such as `500ms`, for columns and fields whose names say in which unit they are.
+//! Converts durations such as `500ms` to the unit that a column or field has in its name, as in `took_ms`.
 
-/// In nanoseconds.
+/// Each unit with its length in nanoseconds.
 const UNITS: [(&str, f64); 13] = [
     ("ns", 1.0),
     ("nanos", 1.0),
@@ -21,7 +21,7 @@ fn length(unit: &str) -> Option<f64> {
     UNITS.iter().find(|(name, _)| *name == unit).map(|(_, nanos)| *nanos)
 }
 
-/// The length of `500ms`, `1.5s` or `1m30s`.
+/// Parses a duration such as `500ms`, `1.5s` or `1m30s` into nanoseconds.
 pub(super) fn nanos(text: &str) -> Option<f64> {
     let is_digit = |c: char| c.is_ascii_digit() || c == '.';
     let mut rest = text;
@@ -37,14 +37,14 @@ pub(super) fn nanos(text: &str) -> Option<f64> {
     }
 }
 
-/// A name without its unit, and the unit's length: `duration_ms`, `took.ms`, `fields.ms`.
+/// Splits a name such as `duration_ms`, `took.ms` or `fields.ms` into the stem and the unit's length in nanoseconds.
 pub(super) fn split(name: &str) -> Option<(&str, f64)> {
     let (stem, unit) = name.rsplit_once(['_', '.'])?;
-    // `distance_m` and `price_min` are no times.
+    // Units above a second are ignored, because `distance_m` and `price_min` are not durations.
     Some((stem, length(unit).filter(|nanos| *nanos <= 1e9)?))
 }
 
-/// A duration as a number in the unit of this column.
+/// Converts a duration to a number in the column's unit. Returns `None` if the value or the column has no unit.
 pub(super) fn converted(column: &str, value: &str) -> Option<String> {
     Some((nanos(value)? / split(column)?.1).to_string())
 }
