@@ -1,6 +1,6 @@
 //! Aggregates values, some of which may be missing, as graphite-web does.
 
-/// Names that `aggregate` and others accept.
+/// The aggregation names that `aggregate` and similar functions accept.
 pub const NAMES: [&str; 16] = [
     "average", "avg_zero", "median", "sum", "min", "max", "diff", "stddev", "count", "range", "multiply", "last",
     "rangeOf", "avg", "total", "current",
@@ -43,7 +43,7 @@ impl Aggregation {
         })
     }
 
-    /// The aggregate, if there is one.
+    /// Aggregates the values. Most aggregations skip missing values, and return `None` if no value is present.
     pub fn of(self, values: &[Option<f64>]) -> Option<f64> {
         let present = || values.iter().flatten().copied();
         let count = present().count();
@@ -83,7 +83,7 @@ fn median(values: Vec<f64>) -> Option<f64> {
     Some(if is_even { (values[middle - 1] + upper) / 2.0 } else { upper })
 }
 
-/// The `percent` percentile: one of the values, unless interpolated.
+/// Returns a percentile of the values that are present. Unless `is_interpolated`, the result is one of the values.
 pub fn percentile(values: &[Option<f64>], percent: f64, is_interpolated: bool) -> Option<f64> {
     let sorted = sorted(values.iter().flatten().copied().collect());
     let last = *sorted.last()?;
@@ -98,12 +98,12 @@ pub fn percentile(values: &[Option<f64>], percent: f64, is_interpolated: bool) -
     }
 }
 
-/// True if enough values are present.
+/// Returns whether at least one value is present, and `present / all` reaches Graphite's `xFilesFactor`.
 pub fn is_enough(present: usize, all: f64, x_files_factor: f64) -> bool {
     present > 0 && all > 0.0 && present as f64 / all >= x_files_factor
 }
 
-/// True if enough of these values are present.
+/// Like [`is_enough`], counting the values in a slice.
 pub fn are_enough(values: &[Option<f64>], x_files_factor: f64) -> bool {
     is_enough(values.iter().flatten().count(), values.len() as f64, x_files_factor)
 }

@@ -44,10 +44,10 @@ pub enum TimeError {
     InvalidUnit { word: String },
 }
 
-/// Parses a time into seconds since 1970 UTC. Days and times of day are in `zone`.
+/// Parses a time into seconds since 1970 UTC. Days and times of day are interpreted in `zone`.
 ///
 /// # Errors
-/// If it is not a valid time.
+/// If the text is not a valid time.
 pub fn parse(text: &str, zone: Tz, now: i64) -> Result<i64, InvalidTime> {
     let unclear = |why: TimeError| InvalidTime { text: text.to_owned(), why };
     let word: String = text.trim().to_lowercase().chars().filter(|c| !matches!(c, '_' | ',' | ' ')).collect();
@@ -65,7 +65,7 @@ fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit())
 }
 
-/// `YYYYMMDD` rather than a count of seconds.
+/// Returns whether a string of digits is a date (`YYYYMMDD`) rather than a count of seconds.
 fn is_date(text: &str) -> bool {
     let part = |range: std::ops::Range<usize>| text.get(range).and_then(|part| part.parse::<u32>().ok());
     text.len() == 8
@@ -74,7 +74,7 @@ fn is_date(text: &str) -> bool {
         && part(6..8).is_some_and(|day| day < 32)
 }
 
-/// Consumes leading digits.
+/// Parses the leading digits, and returns the number and the remaining text. `what` names the number in errors.
 fn digits<'t>(text: &'t str, what: &'static str) -> Result<(u32, &'t str), TimeError> {
     let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let number = text[..end].parse().map_err(|_| TimeError::Missing { what })?;
@@ -92,7 +92,8 @@ fn refer(reference: &str, zone: Tz, now: i64) -> Result<i64, TimeError> {
     Ok(localize(local, zone).timestamp())
 }
 
-/// Hour, minute, and what follows.
+/// Parses a leading time of day, such as `8:30pm` or `noon`. Returns the hour, the minute and the remaining text. The
+/// default is midnight.
 fn time_of_day(reference: &str) -> Result<(u32, u32, &str), TimeError> {
     let after_noon = |hour: u32| (hour + 12) % 24;
     let mut found = (0, 0, reference);
@@ -121,7 +122,7 @@ fn time_of_day(reference: &str) -> Result<(u32, u32, &str), TimeError> {
     Ok(found)
 }
 
-/// The date that `day` names. It is the end of `reference`, which is quoted if the day has no known form.
+/// Returns the date that `day` names. `day` is the end of `reference`, which is used only in the error message.
 fn day_of(day: &str, today: NaiveDate, reference: &str) -> Result<NaiveDate, TimeError> {
     let no_date = || TimeError::InvalidDay { day: day.to_owned() };
     match day {
@@ -156,7 +157,8 @@ fn day_of(day: &str, today: NaiveDate, reference: &str) -> Result<NaiveDate, Tim
     Err(TimeError::UnknownDay { reference: reference.to_owned() })
 }
 
-/// Uses standard time for an ambiguous local time, and the time before the gap for a nonexistent one.
+/// Converts a local time to an instant. An ambiguous time is read as standard time, and a time in a daylight saving gap
+/// uses the UTC offset from before the gap.
 pub fn localize(local: NaiveDateTime, zone: Tz) -> DateTime<Tz> {
     match zone.from_local_datetime(&local) {
         LocalResult::Single(at) => at,
@@ -168,10 +170,11 @@ pub fn localize(local: NaiveDateTime, zone: Tz) -> DateTime<Tz> {
     }
 }
 
-/// Parses an offset such as `-1h30min` into seconds. Unsigned means positive; months have 30 days and years 365.
+/// Parses an offset such as `-1h30min` into seconds. An offset without a sign is positive. A month has 30 days, and a
+/// year 365.
 ///
 /// # Errors
-/// If it is not a valid offset.
+/// If the text is not a valid offset.
 pub fn parse_offset(offset: &str) -> Result<i64, TimeError> {
     let (sign, mut rest) = match offset.as_bytes().first() {
         None => return Ok(0),
@@ -218,10 +221,10 @@ impl Unit {
     }
 }
 
-/// The unit that a word starts with.
+/// Returns the unit that a word starts with, so that `min` and `minutes` are the same.
 ///
 /// # Errors
-/// If it is not a unit.
+/// If the word does not start with a unit.
 pub fn unit_of(word: &str) -> Result<Unit, TimeError> {
     const UNITS: [(&str, Unit); 7] = [
         ("s", Unit::Second),

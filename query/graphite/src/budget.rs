@@ -1,19 +1,20 @@
-//! Bounds the series that one request holds and computes, since functions can multiply what was fetched.
+//! Limits the memory and work of one request, because functions can produce far more data than was fetched.
 //!
-//! Sizes are in points of 16 bytes; names and tags are converted.
+//! Sizes are measured in points of 16 bytes. Names and tags count as the number of points that would fill their bytes.
 use super::fetch::POINTS_MAX;
 use super::series::Series;
 use metlog_read::error::{Error, ErrorKind};
 
-/// Maximum size held at once: the largest fetch and a second range of it, each cached and in use, and one result.
+/// Maximum points held at once. This allows for the largest fetch and the same series over a second range, each both
+/// cached and in use, plus one result.
 const HELD_MAX: usize = 5 * POINTS_MAX as usize;
 /// Maximum size of all intermediate results together.
 const COMPUTED_MAX: usize = 25 * POINTS_MAX as usize;
-/// The size of an empty series.
+/// The fixed cost of a series, in points.
 const OVERHEAD_POINTS: usize = 32;
 const POINT_BYTES: usize = size_of::<Option<f64>>();
 
-/// What a request has used.
+/// The points that one request has cached, is holding, and has computed so far.
 #[derive(Debug, Default)]
 pub struct Budget {
     cached: usize,
@@ -22,7 +23,7 @@ pub struct Budget {
     computed: usize,
 }
 
-/// What was held before a call's arguments were evaluated.
+/// The number of points held before a call's arguments were evaluated.
 #[derive(Debug, Clone, Copy)]
 pub struct Mark(usize);
 
@@ -32,13 +33,13 @@ impl Budget {
         Mark(self.held)
     }
 
-    /// Counts series that stay until the request ends.
+    /// Charges for fetched series, which stay cached until the request ends.
     pub fn cache(&mut self, series: &[Series]) -> Result<(), Error> {
         self.cached += size(series);
         self.check_room(0)
     }
 
-    /// Counts a result, which replaces everything held since the mark.
+    /// Charges for a call's result, and releases everything that was held since the mark.
     pub fn hold(&mut self, since: Mark, series: &[Series]) -> Result<(), Error> {
         let size = size(series);
         self.held = since.0 + size;
@@ -51,7 +52,7 @@ impl Budget {
 
     /// Checks that a call may add this many bytes to each of this many series.
     pub fn check_text(&self, series: usize, bytes: usize) -> Result<(), Error> {
-        // In the name, the expression and a tag.
+        // The text is stored three times: in the name, the expression and a tag.
         self.check_room(series.saturating_mul(3 * bytes / POINT_BYTES))
     }
 

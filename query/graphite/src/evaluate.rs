@@ -22,7 +22,7 @@ const READS_MAX: usize = 64;
 /// Maximum nesting of calls, including those of targets that functions build.
 const DEPTH_MAX: usize = 64;
 
-/// A fetch: its time range, the length that determines its step, whether it keeps empty series, and its expression.
+/// The cache key of a fetch: `from`, `until`, the range length that determines the step, `keeps_empty`, and the path.
 type Key = (i64, i64, i64, bool, String);
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ struct State {
 struct Scope<'s> {
     context: &'s Context,
     templates: &'s [(String, String)],
-    /// The number of calls around it.
+    /// The number of calls that enclose the expression.
     depth: usize,
 }
 
@@ -58,7 +58,7 @@ fn mistake(message: impl ToString) -> Error {
 }
 
 impl<'r> Evaluator<'r> {
-    /// An evaluator for one request.
+    /// Creates an evaluator with an empty cache and an unused budget.
     pub fn new(
         rows: &'r dyn MetricSource,
         names: &'r Names,
@@ -68,10 +68,10 @@ impl<'r> Evaluator<'r> {
         Evaluator { rows, names, idle_after, templates, state: Mutex::default() }
     }
 
-    /// The series of all targets.
+    /// Evaluates the targets, and returns all their series in one list. Blank targets are skipped.
     ///
     /// # Errors
-    /// [`ErrorKind::Request`] if a target is invalid; query errors.
+    /// [`ErrorKind::Request`] if a target is invalid, and any error from a query.
     pub async fn targets(&self, context: &Context, targets: &[String]) -> Result<Vec<Series>, Error> {
         let targets = targets.iter().filter(|target| !target.trim().is_empty());
         let expressions = targets.map(|target| parse(target)).collect::<Result<Vec<_>, _>>()?;
@@ -79,7 +79,7 @@ impl<'r> Evaluator<'r> {
         Ok(self.all(scope, expressions.iter().collect()).await?.into_iter().flatten().collect())
     }
 
-    /// The series of each expression.
+    /// Fetches the paths of all expressions together, and returns one list of series per expression.
     async fn all(&self, scope: Scope<'_>, expressions: Vec<&Expression>) -> Result<Vec<Vec<Series>>, Error> {
         let mut paths = Vec::new();
         expressions.iter().for_each(|expression| target::paths(expression, scope.templates, &mut paths));
@@ -158,7 +158,8 @@ impl<'r> Evaluator<'r> {
                 Expression::Boolean(truth) => Ok(Value::Boolean(*truth)),
                 Expression::None => Ok(Value::None),
                 Expression::Path(path) => {
-                    // A whole argument may be a template's number or text.
+                    // An argument that is just `$name` becomes the template variable's number or text, rather than a
+                    // path.
                     let own = path.strip_prefix('$').and_then(|name| templates.iter().find(|(key, _)| key == name));
                     match own {
                         Some((_, value)) => Ok(value.parse().map_or_else(|_| Value::Text(value.clone()), Value::Float)),
@@ -232,7 +233,7 @@ impl<'r> Evaluator<'r> {
         Ok(Value::Series(result))
     }
 
-    /// Rejects a call whose result could be far larger than its arguments.
+    /// Rejects a call in advance if its result could exceed the budget by padding series or lengthening names.
     fn check_room(&self, spec: &Spec, args: &Args) -> Result<(), Error> {
         let state = self.state.lock();
         let count = args.all_series().count();
@@ -244,7 +245,8 @@ impl<'r> Evaluator<'r> {
         state.budget.check_text(count, args.text_bytes())
     }
 
-    /// The series of each read. Other targets are fetched together, and count as one.
+    /// Performs a function's extra reads, and returns the series of each. All [`Read::Target`] reads are fetched
+    /// together, and count as one towards [`READS_MAX`].
     fn read<'e>(
         &'e self,
         scope: Scope<'e>,
@@ -262,7 +264,8 @@ impl<'r> Evaluator<'r> {
                         let named = call.named.iter().find(|(name, _)| name == spec.first_parameter());
                         let first = call.arguments.first().or(named.map(|(_, argument)| argument));
                         self.count_read()?;
-                        // The argument has been stacked once already.
+                        // The argument is being evaluated a second time, so `stacked` must not add it to the request's
+                        // totals again.
                         let stacks = std::mem::take(&mut self.state.lock().request.stacks);
                         found.extend(self.all(Scope { context: &context, ..scope }, Vec::from_iter(first)).await?);
                         self.state.lock().request.stacks = stacks;
@@ -296,7 +299,7 @@ impl<'r> Evaluator<'r> {
 }
 
 fn key(context: &Context, path: String) -> Key {
-    // A range that determines its own step is the same fetch, whether or not that is spelled out.
+    // `step_range` defaults to the range's own length, so both ways of saying that share a cache entry.
     (context.from, context.until, context.step_range.unwrap_or(context.until - context.from), context.keeps_empty, path)
 }
 
@@ -307,7 +310,7 @@ fn parse(target: &str) -> Result<Expression, Error> {
     Ok(expression)
 }
 
-/// The start of a long target.
+/// Shortens a long target for an error message.
 fn shown(target: &str) -> String {
     let end = target.floor_char_boundary(200);
     if end < target.len() { format!("{}…", &target[..end]) } else { target.to_owned() }

@@ -1,5 +1,7 @@
-//! `/events/get_data`: messages as chart annotations. With `tags`, returns messages that have every tag (any, with
-//! `set=union`) as a token or as their type; otherwise, messages of type `event`, such as DogStatsD events.
+//! Serves `/events/get_data`, which returns log messages as chart annotations.
+//!
+//! With `tags`, a message must have every tag (or any tag, with `set=union`) as a token or as its type. Without `tags`,
+//! the messages of type `event` are returned, such as DogStatsD events.
 use super::request::{ApiError, Parameters, json};
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::series::Series;
@@ -23,13 +25,13 @@ const TITLE_CHARACTERS_MAX: usize = 120;
 /// Maximum time range searched.
 const SECONDS_MAX: i64 = 31 * 86_400;
 
-/// The query; times in seconds since 1970 UTC.
+/// Returns the SQL for the latest matching events. Times are in seconds since 1970 UTC.
 fn query(from: i64, until: i64, tags: &[String], is_union: bool) -> String {
     let events = matching(from, until, tags, is_union);
     format!("select timestamp, type, logger, payload, tokens from {events} order by timestamp desc limit {EVENTS_MAX}")
 }
 
-/// The number of events in each second from `from` to before `until`; null where there are none.
+/// Counts the events in each second of `from..until`. A second without events is null.
 pub(super) async fn count(rows: &dyn MetricSource, from: i64, until: i64, tags: &[String]) -> Result<Series, Error> {
     if tags.len() > TAGS_MAX || until - from > SECONDS_MAX {
         let message = format!("events: at most {TAGS_MAX} tags and {} days", SECONDS_MAX / 86_400);
@@ -50,7 +52,7 @@ pub(super) async fn count(rows: &dyn MetricSource, from: i64, until: i64, tags: 
     Ok(Series::new("events", (from, until, 1), values))
 }
 
-/// The table and its conditions.
+/// Returns the SQL that follows `from`: the table and the `where` clause.
 fn matching(from: i64, until: i64, tags: &[String], is_union: bool) -> String {
     let one = |tag: &String| format!("(array_has(tokens, {0}) or type = {0})", quoted(tag));
     let each: Vec<String> = tags.iter().map(one).collect();

@@ -1,13 +1,22 @@
-//! Fetches series points: runs one query for a whole request, turns its rows into points, and fills in what carbon was
-//! sent while a series was idle.
+//! Fetches the points of series. One query serves a whole request. The rows are turned into points, and idle periods
+//! are filled with the values that the Graphite sink sends to carbon for an idle series.
 //!
-//! The step is the series' own, or coarser for long ranges ([`Span::coarse_step`]), as in carbon's archives.
+//! For example, with 10 s windows and `idle_after` at 30 s, a series that has a single row at 20 s gets these points:
 //!
-//! Rows from several hosts, and windows shorter than the step, merge into one point: counts and sums add up, bounds
-//! widen, and a mean covers all samples; a gauge takes the last value, by time and then by host. The median, and the
+//! | series | 10 s | 20 s | 30 s | 40 s | 50 s |
+//! |---|---|---|---|---|---|
+//! | a counter's count | null | 30 | 0 | 0 | null |
+//! | a gauge | null | 7 | 7 | 7 | null |
+//! | a timer's mean | null | 2 | null | null | null |
+//!
+//! The step is the series' own window length, or coarser for long ranges ([`Span::coarse_step`]), as in carbon's
+//! archives.
+//!
+//! Rows from several hosts, and windows shorter than the step, merge into one point. Counts and sums add up, bounds
+//! widen, and a mean covers all samples. A gauge takes the last value, by time and then by host. The median, and the
 //! means and bounds within percentiles, cannot be merged exactly: see `docs/reference/graphite.md`.
 //!
-//! Series that share a path merge in the same way, as in the Graphite sink, except that their gauges add up.
+//! Series that share a path merge in the same way, as in the Graphite sink, except that gauges add up.
 use super::names::key_of;
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::tree::{Leaf, Wanted};
@@ -24,7 +33,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Maximum points across all series in a request.
 pub const POINTS_MAX: i64 = 8_000_000;
-/// Maximum names that a query lists individually; beyond this, only the first and last are given.
+/// Maximum names that a query lists individually. With more, the query selects the range from the first to the last.
 const NAMES_MAX: usize = 500;
 
 /// A leaf's points: start time, step in seconds, and values.
@@ -33,15 +42,15 @@ pub type Points = (i64, i64, Vec<Option<f64>>);
 /// The requested time range, all in seconds since 1970 UTC.
 #[derive(Debug, Clone, Copy)]
 pub struct Span {
-    /// Exclusive.
+    /// The start of the range, exclusive.
     pub from: i64,
-    /// Inclusive.
+    /// The end of the range, inclusive.
     pub until: i64,
-    /// No point is later than this.
+    /// The time of the request. No point is later than this.
     pub now: i64,
-    /// How long an idle series is remembered and its zero or last gauge value is sent to Graphite.
+    /// How long the listener keeps sending an idle series to carbon, as zeros or as the last gauge value.
     pub idle_after: i64,
-    /// The length of the range that determines the step, if it is not this one.
+    /// If set, the step is chosen as for a range of this length, instead of `until - from`.
     pub step_range: Option<i64>,
 }
 
@@ -49,7 +58,7 @@ pub struct Span {
 const COARSE_STEPS: [(i64, i64); 3] = [(100 * 86_400, 3_600), (14 * 86_400, 600), (2 * 86_400, 60)];
 
 impl Span {
-    /// The minimum step in seconds, if the range is long.
+    /// Returns the minimum step in seconds, or `None` if the range is short enough for each series' own step.
     pub fn coarse_step(&self) -> Option<i64> {
         let length = self.step_range.unwrap_or(self.until - self.from);
         COARSE_STEPS.iter().find(|(longer_than, _)| length > *longer_than).map(|(_, step)| *step)
@@ -58,11 +67,11 @@ impl Span {
     /// A series' step in seconds.
     fn step(&self, leaf: &Leaf) -> i64 {
         let own = leaf.series.step();
-        // A multiple of its own step, so that every point covers the same number of windows.
+        // Round up to a multiple of the series' own step, so that every point covers the same number of windows.
         self.coarse_step().filter(|coarse| *coarse > own).map_or(own, |coarse| (coarse + own - 1) / own * own)
     }
 
-    /// The points of a leaf without values.
+    /// Returns all-null points for a leaf over the range, or `None` if the whole range is in the future.
     pub fn nulls(&self, leaf: &Leaf) -> Option<Points> {
         let step = self.step(leaf);
         let (first, end) = self.bounds(step)?;
@@ -81,7 +90,7 @@ impl Span {
     }
 }
 
-/// The columns that a number is computed from, as SQL.
+/// Returns the SQL expressions for the columns that a statistic is computed from. [`combined`] relies on their order.
 fn columns_of(wanted: &Wanted) -> Vec<String> {
     let plain = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     match wanted {
@@ -126,13 +135,13 @@ fn gcd(a: i64, b: i64) -> i64 {
     if b == 0 { a } else { gcd(b, a % b) }
 }
 
-/// Rows of a series.
+/// The rows that the query returned for one series.
 #[derive(Debug, Clone, Default)]
 struct Gathered {
-    /// Time in µs, window length in seconds, and host index.
+    /// For each row: the time in µs, the window length in seconds, and an index into `hosts`.
     at: Vec<(i64, f64, usize)>,
     hosts: Vec<String>,
-    /// One per row and column; NaN for null.
+    /// The values of the plan's columns, row by row. NaN stands for null.
     numbers: Vec<f64>,
 }
 
@@ -145,7 +154,7 @@ impl Gathered {
     }
 }
 
-/// Fetches the points of leaves that are sorted by path. Paths without any value are omitted.
+/// Fetches the points of `leaves`, which must be sorted by path. Paths without any value are omitted.
 ///
 /// # Errors
 /// Query errors, and [`ErrorKind::Limit`] if there are too many points.
@@ -176,7 +185,8 @@ struct Plan {
     columns: Vec<String>,
     names: BTreeSet<String>,
     span: Span,
-    /// For a long range, the seconds that the query combines rows over. It divides every series' step.
+    /// For a long range, the width in seconds of the bins into which the query combines rows. The width divides every
+    /// series' step.
     bin: Option<i64>,
     /// The time range of relevant rows, in seconds: exclusive start, inclusive end.
     times: (i64, i64),
@@ -228,7 +238,7 @@ impl Plan {
         let list = |make: &dyn Fn(usize, &String) -> String| {
             self.columns.iter().enumerate().map(|(nth, column)| make(nth, column)).collect::<String>()
         };
-        // Names appear once per series, not once per point.
+        // Aggregate the points into lists, so that the result has each name once per series rather than once per point.
         let lists = list(&|nth, _| format!(", array_agg(c{nth}) as c{nth}"));
         let inner = match self.bin {
             None => format!(
@@ -248,7 +258,7 @@ impl Plan {
         )
     }
 
-    /// Collects a batch's series, each with its lists of times and numbers.
+    /// Adds a batch's rows to the series in `all`. Returns `None` if the batch has unexpected columns.
     fn gather(&self, batch: &RecordBatch, names_hosts: bool, all: &mut HashMap<&str, Gathered>) -> Option<()> {
         let column = |name: &str| batch.column_by_name(name);
         let [name, kind, host] = ["name", "kind", "hostname"].map(|name| column(name).and_then(text_of));
@@ -293,10 +303,10 @@ impl Plan {
         Some(())
     }
 
-    /// The points of the leaves that share a path; usually there is just one.
+    /// Merges the leaves that share a path into one list of points. Usually there is just one leaf.
     fn points_of_path(&self, leaves: &[Leaf], gathered: &HashMap<&str, Gathered>) -> Option<Points> {
         let coarsest = leaves.iter().max_by_key(|leaf| self.span.step(leaf))?;
-        // The rows of one statistic are pooled. Each gauge stays apart, since it keeps its own value while it is idle.
+        // Pool the rows of each statistic. Gauges stay separate, because each repeats its own last value while idle.
         let mut pools: BTreeMap<_, (&Leaf, Cow<'_, Gathered>)> = BTreeMap::new();
         for leaf in leaves {
             let rows = gathered.get(leaf.series.key.as_str())?;
@@ -334,7 +344,7 @@ impl Plan {
             rows.sort_by(|a, b| key(*a).cmp(&key(*b)));
             let is_one = rows.len() == 1 && self.span.coarse_step().is_none();
             let seconds = rows.iter().map(|row| gathered.at[*row].1).fold(0.0, f64::max);
-            // A point with its own timestamp may have no length.
+            // A point that was sent with its own timestamp may have a window length of zero. The step is used then.
             combined(
                 &leaf.wanted,
                 &rows,
@@ -351,7 +361,7 @@ impl Plan {
         values.iter().any(Option::is_some).then_some((first, step, values))
     }
 
-    /// Fills in what carbon is sent for an idle series until it is forgotten.
+    /// Fills the points after each value with what carbon is sent for an idle series, for up to `idle_after` seconds.
     fn fill_idle(&self, leaf: &Leaf, seen: &[(i64, Option<f64>)], step: i64, first: i64, values: &mut [Option<f64>]) {
         let is_count = matches!(leaf.wanted, Wanted::Number(Number::Count | Number::PerSecond));
         for (nth, (at, value)) in seen.iter().enumerate() {
@@ -379,7 +389,8 @@ fn put(values: &mut [Option<f64>], at: i64, first: i64, step: i64, value: Option
     }
 }
 
-/// Combines ordered rows, usually just one, into a single value.
+/// Combines the time-ordered rows of one point into a value. `number(row, n)` reads the statistic's nth column, in the
+/// order of [`columns_of`].
 fn combined(
     wanted: &Wanted,
     rows: &[usize],

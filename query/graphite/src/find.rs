@@ -18,7 +18,7 @@ const FORMATS: [&str; 4] = ["treejson", "json", "nodelist", "completer"];
 /// The graphite-web version that this emulates.
 const VERSION: &str = "1.1.10";
 
-/// The names in the requested time range.
+/// Returns the tree of the series that have values in the requested time range.
 pub(super) async fn tree(
     graphite: &Graphite,
     permissions: Permissions,
@@ -59,7 +59,7 @@ fn query_of(parameters: &Parameters) -> Result<&str, ApiError> {
     }
 }
 
-/// Matching nodes, in the requested format.
+/// Returns the nodes that match the `query` parameter, in the requested format.
 pub(super) fn found(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiError> {
     let query = query_of(parameters)?;
     let format = parameters.get("format").unwrap_or("treejson");
@@ -84,7 +84,7 @@ pub(super) fn found(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiEr
     })
 }
 
-/// The pattern for completions of the typed text.
+/// Turns partly typed text into a pattern that matches its completions.
 fn completed(query: &str, has_variants: bool) -> String {
     let mut query = query.replace("..", "*.");
     if !query.ends_with('*') {
@@ -157,7 +157,7 @@ pub(super) async fn expand(
     Ok(json(&expanded(&tree, &parameters)?))
 }
 
-/// Matching paths, either combined or grouped by query.
+/// Returns the paths that match the `query` parameters, either in one list or grouped by query.
 pub(super) fn expanded(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiError> {
     let by_query = parameters.integer("groupByExpr", 0)? != 0;
     let leaves_only = parameters.integer("leavesOnly", 0)? != 0;
@@ -190,7 +190,7 @@ pub(super) async fn index(
     Ok(json(&json!(paths)))
 }
 
-/// The functions that targets may call, by name, or by group and name.
+/// Lists the functions that targets may call, keyed by name, or by group and then name.
 pub(super) async fn functions(parameters: Parameters) -> Response {
     let is_grouped =
         parameters.get("grouped").is_some_and(|text| ["1", "true"].contains(&text.to_lowercase().as_str()));

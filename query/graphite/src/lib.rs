@@ -1,14 +1,22 @@
 //! Graphite's HTTP API over the `metrics` table: `/render`, `/metrics/find`, `/tags`, `/functions` and whatever else
 //! Grafana's Graphite data source requests, so that dashboards built on carbon keep working.
 //!
-//! Names are those that the Graphite sink sends (`metlog_model::carbon`), looked up in an index (`names`, `tree`,
-//! `tags`). Targets are parsed (`target`), their points fetched in one query (`fetch`), and functions applied
-//! (`evaluate`, `functions`), all in a query worker (`worker`).
+//! Series have the names that the Graphite sink sends (`metlog_model::carbon`). A request for `/render` runs in a query
+//! worker (`worker`), in four steps:
+//!
+//! 1. Parse the targets (`target`).
+//! 2. Look up the paths in an index of names (`names`, `tree`, `tags`).
+//! 3. Fetch all points in one query (`fetch`).
+//! 4. Apply the functions (`evaluate`, `functions`).
+//!
 //! `docs/reference/graphite.md` lists all known differences from carbon and graphite-web.
 //!
-//! **Invariants.** Everything that a request can inflate is bounded: targets, depth, names, points and refetched
-//! ranges. Anything unsupported is an explicit error, never an empty result. So is a partial read, which Graphite's
-//! clients would draw, and alert on, as if it were complete, unless the request allows it.
+//! # Invariants
+//!
+//! - Everything that a request can inflate is bounded: targets, depth, names, points and refetched ranges.
+//! - Anything unsupported is an explicit error, never an empty result.
+//! - A partial read is an error unless the request allows it, because Graphite's clients would draw and alert on
+//!   partial data as if it were complete.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod aggregate;
@@ -53,7 +61,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// How names are built, and how long carbon keeps receiving idle series.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// How names are built. It should equal the Graphite sink's setting.
+    /// How names are built. This should equal the Graphite sink's setting.
     pub naming: Naming,
     /// How long an idle series is still sent to carbon: the listener's `statsd.idle_after`.
     pub idle_after: Duration,
@@ -68,7 +76,7 @@ pub(crate) struct Graphite {
 }
 
 impl Graphite {
-    /// The rows that the user may see.
+    /// Returns a source of the rows that a user with these permissions may see.
     fn rows(&self, permissions: Permissions) -> impl MetricSource + use<> {
         OfPool::new(Arc::clone(&self.pool), permissions)
     }
@@ -79,15 +87,15 @@ fn seconds_now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64)
 }
 
-/// A route that takes its parameters from the URL or a form.
+/// Routes both GET and POST to a handler, since parameters may come in the URL or as a form.
 fn asked<T: 'static>(answer: impl Handler<T, Graphite>) -> MethodRouter<Graphite> {
     get(answer.clone()).post(answer)
 }
 
-/// The description of the routes.
+/// The OpenAPI description of the routes.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
-/// Graphite's API routes. Those that end in neither a parameter nor a file name also take a trailing slash.
+/// Returns Graphite's API routes. A route also accepts a trailing slash, unless it ends in a parameter or a file name.
 /// The pool's workers must run [`evaluate()`].
 pub fn router(pool: Arc<Pool>, config: Config) -> Router {
     let idle_after = config.idle_after.as_secs() as i64;

@@ -1,8 +1,17 @@
-//! An in-memory index of series and their Graphite names, so that a name search reads only hours not yet requested.
+//! An in-memory index of series and their Graphite names, so that a name search reads only the hours that no earlier
+//! search has read.
 //!
-//! It records the series in each hour. An hour is read once (from its summary, once it is merged), then again at
-//! intervals that grow with its age ([`is_fresh`]), since objects may arrive late. A name search covers
-//! [`FIND_HOURS`] hours unless it specifies a range; fetching points uses names from at most [`RENDER_HOURS_MAX`] hours.
+//! The index records which series have values in each hour. A merged hour is read from its summary. Objects may arrive
+//! late, so an hour is read again once its entry expires ([`is_fresh`]):
+//!
+//! | the hour ended | the entry expires after |
+//! |---|---|
+//! | less than 2 hours ago | 10 seconds |
+//! | less than 26 hours ago | 10 minutes |
+//! | earlier | 6 hours |
+//!
+//! A name search covers [`FIND_HOURS`] hours unless the request gives a range. Fetching points uses names from at most
+//! [`RENDER_HOURS_MAX`] hours.
 use super::rows::{MetricSource, list_of, text_of};
 use super::tree::{Identity, Tree};
 use arrow::array::AsArray;
@@ -23,16 +32,17 @@ pub const FIND_HOURS: i64 = 7 * 24;
 pub const RENDER_HOURS_MAX: i64 = 31 * 24;
 /// Maximum series in the index.
 pub const SERIES_MAX: usize = 1_000_000;
-/// A server's index has at most one series for this many bytes of its memory budget.
+/// The server's index holds at most one series per this many bytes of the memory budget.
 const BUDGET_BYTES_PER_SERIES: u64 = 4 << 10;
-/// Hours that one query reads while the number of series is unknown: the default range, and the partial hours around it.
+/// Hours that the first query reads, while the number of series is unknown. This covers the default range of a day, and
+/// the partial hours at both ends.
 const HOURS_AT_FIRST: i64 = 26;
-/// Later queries read as many hours as should give this many rows.
+/// Each later query reads as many hours as are expected to return this many rows.
 const ROWS_AT_ONCE: i64 = 100_000;
-/// Maximum number of readers with different permissions whose names are kept separately.
+/// Maximum number of separate indexes. Each set of permissions (a *reader*) needs one.
 const READERS_MAX: usize = 16;
 
-/// The key shared by all rows of a series.
+/// Builds the key that identifies a series, which is the same for all rows of the series.
 pub fn key_of<'t>(name: &str, kind: &str, host: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
     let mut key = [name, "\u{1f}", kind, "\u{1f}", host].concat();
     for (tag, value) in tags {
@@ -51,12 +61,12 @@ pub fn kind_of(word: &str) -> Option<MetricKind> {
 #[derive(Debug, Default)]
 struct SeriesIndex {
     series: Vec<Arc<Identity>>,
-    /// By key, a series' place in `series`, and the latest hour in which it was found.
+    /// For each key: the series' index in `series`, and the latest hour in which the series was found.
     places: HashMap<String, (u32, i64)>,
     hours: BTreeMap<i64, Read>,
-    /// Hours in which no name had an empty node, and when that was checked.
+    /// The hours in which no name had an empty node, each with the time of that check.
     regular_hours: BTreeMap<i64, i64>,
-    /// Changes whenever anything here does.
+    /// Incremented whenever a series or the content of an hour changes, which invalidates the cached `tree`.
     version: u64,
     tree: Option<(i64, i64, u64, Arc<Tree>)>,
 }
@@ -77,8 +87,8 @@ pub struct Names {
     turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
-/// True if an hour read at that time need not be read again. Recent hours still receive rows, and other listeners'
-/// objects may arrive late; for older hours that is rare.
+/// Returns whether an hour that was read at `read_at` is still up to date. Recent hours expire sooner, because they
+/// still receive rows, and objects from other listeners may arrive late.
 fn is_fresh(hour: i64, read_at: i64, now: i64) -> bool {
     let age = now - (hour + 1) * 3_600;
     let wait = match age {
@@ -100,7 +110,8 @@ impl Names {
         &self.naming
     }
 
-    /// Names of series with values in a time range, in seconds since 1970 UTC. Loads any missing hours.
+    /// Returns the tree of the series that have values in a time range, loading any missing hours. Times are in seconds
+    /// since 1970 UTC.
     ///
     /// # Errors
     /// Query errors, and [`ErrorKind::Limit`] if there are more than [`SERIES_MAX`] series.
@@ -111,12 +122,12 @@ impl Names {
         if self.missing(rows.reader(), first, last, now, 1).is_some() {
             let turn = self.turn(rows.reader());
             let _turn = turn.lock().await;
-            // The missing hours may have been read in the meantime.
+            // Check again, because another request may have read the hours while this one waited for the lock.
             let mut newest = last;
             let mut hours = HOURS_AT_FIRST;
             while let Some((begin, end)) = self.missing(rows.reader(), first, newest, now, hours) {
                 let found = rows.rows(query(begin, end)).await?;
-                // A partial read is out of date at once, so that no other request relies on it.
+                // Mark a partial read as already expired, so that no other request relies on it.
                 let read_at = if found.reason().is_some() { 0 } else { now };
                 let found = found.complete_unless_allowed()?;
                 self.keep(rows, begin, end, &found, read_at)?;
@@ -139,8 +150,10 @@ impl Names {
         }
     }
 
-    /// As much of [`Names::tree`] as these paths need. Older hours add nothing to a path without wildcards that names a
-    /// series of the range's last hour, so they are not read for it, unless another series may share that path.
+    /// Like [`Names::tree`], but reads only as many hours as are needed to resolve `paths`.
+    ///
+    /// Older hours are skipped if no path has a wildcard, every path names a series of the range's last hour, and no
+    /// older series can share one of the paths.
     ///
     /// # Errors
     /// Query errors, and [`ErrorKind::Limit`] if there are more than [`SERIES_MAX`] series.
@@ -166,13 +179,14 @@ impl Names {
         self.tree(rows, from, until, now).await
     }
 
-    /// False if no series without tags in this inclusive range of hours can have the path of another, known one.
+    /// Returns whether an untagged series in the hours `first..=last` could have the same path as a different, known
+    /// series.
     async fn may_share_paths(&self, rows: &dyn MetricSource, first: i64, last: i64, now: i64) -> Result<bool, Error> {
-        // The counter `gauges.a` is then named like the gauge `a`, or the host `a.b` like `a_b`.
+        // With these settings, the counter `gauges.a` may be named like the gauge `a`, or the host `a.b` like `a_b`.
         if self.naming.legacy_namespace || self.naming.names_hosts() {
             return Ok(true);
         }
-        // That leaves names with an empty node: `a..b` has the path of `a.b`.
+        // Otherwise only names with an empty node can collide: `a..b` has the same path as `a.b`.
         let unchecked: Vec<i64> = match self.known.lock().get(rows.reader()) {
             Some(known) if !known.series.iter().any(|series| series.name.split('.').any(str::is_empty)) => {
                 let is_checked = |hour: i64| known.regular_hours.get(&hour).is_some_and(|at| is_fresh(hour, *at, now));
@@ -201,7 +215,7 @@ impl Names {
         Arc::clone(turns.entry(reader.to_owned()).or_default())
     }
 
-    /// The newest inclusive range of hours that must be read, up to this length.
+    /// Returns the newest run of hours that are missing or expired, as an inclusive range of at most `length` hours.
     fn missing(&self, reader: &str, first: i64, last: i64, now: i64, length: i64) -> Option<(i64, i64)> {
         let known = self.known.lock();
         let hours = known.get(reader).map(|known| &known.hours);
@@ -288,7 +302,7 @@ impl Names {
                 ((known.series.len() - 1) as u32, hour)
             });
             let identity = known.series.get_mut(*place as usize)?;
-            // Hours are read in any order.
+            // Hours are read in any order, but the window length must come from the latest one.
             let seconds = match hour.cmp(latest) {
                 Ordering::Less => identity.seconds,
                 Ordering::Equal => identity.seconds.max(seconds.value(row)),
@@ -313,7 +327,7 @@ impl Names {
     }
 }
 
-/// The most rows that any hour has in the result of a [`query`]; `None` if it is empty.
+/// Returns the largest number of rows for one hour in the result of a [`query`], or `None` for an empty result.
 fn rows_per_hour(found: &[arrow::array::RecordBatch]) -> Option<i64> {
     let mut rows: HashMap<i64, i64> = HashMap::new();
     let columns = found.iter().filter_map(|it| it.column_by_name("h")?.as_primitive_opt::<TimestampMicrosecondType>());
@@ -321,14 +335,14 @@ fn rows_per_hour(found: &[arrow::array::RecordBatch]) -> Option<i64> {
     rows.into_values().max()
 }
 
-/// Sorted as in Graphite: by the whole string.
+/// Formats tags as `;key=value…`, sorted as Graphite sorts them: by the whole pair rather than by the key.
 fn sorted_tags<'t>(tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
     let mut each: Vec<String> = tags.map(|tag| carbon::tags([tag])).collect();
     each.sort_unstable();
     each.concat()
 }
 
-/// The query for the series in an inclusive range of hours.
+/// Returns the SQL that lists the series of each hour in `begin..=end`.
 fn query(begin: i64, end: i64) -> String {
     format!(
         "select date_trunc('hour', timestamp) as h, name, kind, map_keys(tags) as k, map_values(tags) as v, hostname, \
@@ -338,7 +352,7 @@ fn query(begin: i64, end: i64) -> String {
     )
 }
 
-/// The condition for an inclusive range of hours.
+/// Returns the SQL condition for the hours `begin..=end`.
 fn within(begin: i64, end: i64) -> String {
     let time = |hour: i64| format!("to_timestamp_micros({})", hour * 3_600 * SECOND);
     let first = Hour(begin).date();

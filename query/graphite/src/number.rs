@@ -2,12 +2,12 @@
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// Like `%g`: six digits, without trailing zeros.
+/// Formats like Python's `%g`: six significant digits, without trailing zeros.
 pub fn general(value: f64) -> String {
     significant(value, 6)
 }
 
-/// Like `%.3g`, for at least one digit.
+/// Formats like `%g` with the given number of significant digits, which must be at least one.
 fn significant(value: f64, digits: usize) -> String {
     if !value.is_finite() {
         return special(value);
@@ -25,7 +25,7 @@ fn significant(value: f64, digits: usize) -> String {
     trimmed(&format!("{value:.decimals$}")).to_owned()
 }
 
-/// The shortest form that round-trips, with `.0` for whole numbers.
+/// Formats like Python's `repr`: the shortest form that round-trips, with `.0` for whole numbers.
 pub fn shortest(value: f64) -> String {
     if !value.is_finite() {
         return special(value);
@@ -38,12 +38,13 @@ pub fn shortest(value: f64) -> String {
     format!("{value:?}")
 }
 
-/// Like `%.2f`.
+/// Formats like `%f` with the given number of decimal places.
 pub fn fixed(value: f64, places: usize) -> String {
     if value.is_finite() { format!("{value:.places$}") } else { special(value) }
 }
 
-/// Like `format % value`, for a format with one placeholder of type `d`, `i`, `s`, `f`, `e` or `g`.
+/// Formats like Python's `format % value`. Returns `None` unless the format has exactly one placeholder, of type `d`,
+/// `i`, `s`, `f`, `e` or `g`.
 pub fn interpolated(format: &str, value: f64) -> Option<String> {
     static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"^((?:[^%]|%%)*)%([-+0]*)([0-9]{0,2})(?:\.([0-9]{1,2}))?([disfeg])((?:[^%]|%%)*)$")
@@ -96,13 +97,13 @@ fn trimmed(text: &str) -> &str {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }
 
-/// Rounds to decimal places, or to tens, hundreds and so on if they are negative; half to even in decimal.
+/// Rounds like Python's `round`, with ties to even. Negative `places` round to tens, hundreds and so on.
 pub fn round(value: f64, places: i64) -> f64 {
     if places < 0 {
         let unit = 10_f64.powi(places.unsigned_abs().min(308) as i32);
         return (value / unit).round_ties_even() * unit;
     }
-    // A float has no more than 17 digits.
+    // A float has at most 17 significant digits, so rounding far beyond them changes nothing.
     if !value.is_finite() || value.abs() * 10_f64.powi(places.min(308) as i32) >= 1e21 || value == 0.0 {
         return value;
     }

@@ -12,7 +12,7 @@ pub struct TooManyVariants;
 #[derive(Debug, Clone)]
 pub struct Pattern {
     variants: Vec<Vec<Part>>,
-    /// The only string it matches, if it is a literal.
+    /// The only string that matches, if the pattern has no wildcards or alternatives.
     exact: Option<String>,
 }
 
@@ -25,6 +25,8 @@ enum Part {
 }
 
 impl Pattern {
+    /// Compiles the pattern for one node.
+    ///
     /// # Errors
     /// If braces expand to too many patterns.
     pub fn new(text: &str) -> Result<Pattern, TooManyVariants> {
@@ -36,7 +38,7 @@ impl Pattern {
         Ok(Pattern { variants: texts.iter().map(|text| parts(text)).collect(), exact })
     }
 
-    /// The only string that it matches, if it has no wildcards.
+    /// Returns the only string that matches, if the pattern is a literal. Such a node can be looked up directly.
     pub fn exact(&self) -> Option<&str> {
         self.exact.as_deref()
     }
@@ -104,11 +106,11 @@ fn parts(text: &str) -> Vec<Part> {
     parts
 }
 
-/// Parses the class after `[`; returns it and its length including the `]`.
+/// Parses the character class after `[`. Returns the class and its length, including the `]`.
 fn class(characters: &[char]) -> Option<(Part, usize)> {
     let is_not = matches!(characters.first(), Some('!'));
     let begin = usize::from(is_not);
-    // A leading bracket is a member.
+    // A `]` in the first position is a member of the class, rather than its end.
     let end = characters.iter().skip(begin + 1).position(|c| *c == ']')? + begin + 1;
     let members = &characters[begin..end];
     let mut ranges = Vec::new();
@@ -128,7 +130,8 @@ fn class(characters: &[char]) -> Option<(Part, usize)> {
     Some((Part::Class(ranges, is_not), end + 1))
 }
 
-/// Takes time proportional to the product of the two lengths, for any pattern.
+/// Matches a node by backtracking only to the last `*`. The time is at most proportional to the product of the two
+/// lengths, for any pattern.
 fn is_match(parts: &[Part], node: &str) -> bool {
     let characters: Vec<char> = node.chars().collect();
     let mut part = 0;

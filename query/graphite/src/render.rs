@@ -86,7 +86,7 @@ impl RenderRequest {
         &self.targets
     }
 
-    /// The type of what [`RenderRequest::write`] returns.
+    /// Returns the media type of the text that [`RenderRequest::write`] produces.
     pub(super) fn media_type(&self) -> &'static str {
         match self.format {
             Format::Json => "application/json",
@@ -142,7 +142,8 @@ impl RenderRequest {
     }
 }
 
-/// Formats as JSON: NaN becomes null, and infinity a number larger than any float.
+/// Formats a value for JSON, which has no NaN or infinity. NaN becomes null, and infinity a number too large for a
+/// float.
 fn number(value: Option<f64>) -> String {
     match value {
         Some(value) if value.is_finite() => format!("{value:?}"),
@@ -151,7 +152,8 @@ fn number(value: Option<f64>) -> String {
     }
 }
 
-/// Limits each series to this many points, at times that stay stable when the request is repeated later.
+/// Limits each series to about `most` points. The points are aligned, so that their times stay the same when a
+/// dashboard refreshes.
 fn consolidate(series: &mut [Series], most: i64) {
     let start = series.iter().map(|series| series.start).min().unwrap_or_default();
     let end = series.iter().map(|series| series.end).max().unwrap_or_default();
@@ -176,7 +178,7 @@ fn consolidate(series: &mut [Series], most: i64) {
     }
 }
 
-/// Ensures that a cell never starts a spreadsheet formula.
+/// Quotes a CSV cell. Text that a spreadsheet would run as a formula gets a leading `'`.
 fn cell(text: &str) -> String {
     let text = if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { format!("'{text}") } else { text.to_owned() };
     if text.contains([',', '"', '\n', '\r']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }

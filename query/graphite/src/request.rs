@@ -1,4 +1,4 @@
-//! Request parameters from the URL and form, and refusals as a line of text, as in Graphite.
+//! Reads request parameters from the URL and the form, and builds responses. Errors are plain text, as in Graphite.
 use super::attime;
 use arrow::array::timezone::Tz;
 use axum::extract::{FromRequest, Request};
@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 use url::form_urlencoded;
 
-/// Maximum form size.
+/// Maximum size of a form, in bytes.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
 /// Maximum parameters per request.
 const PARAMETERS_MAX: usize = 10_000;
 
-/// Parameters by name, URL parameters before form parameters.
+/// A request's parameters as names and values. The URL's parameters come before the form's.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Parameters(Vec<(String, String)>);
 
@@ -37,7 +37,7 @@ impl<S: Send + Sync> FromRequest<S> for Parameters {
 }
 
 impl Parameters {
-    /// Builds them from pairs.
+    /// Builds parameters from names and values.
     #[cfg(test)]
     pub fn of(pairs: &[(&str, &str)]) -> Parameters {
         Parameters(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
@@ -58,7 +58,7 @@ impl Parameters {
         if plain.is_empty() { values(&list) } else { plain }
     }
 
-    /// `template[name]=value`
+    /// Returns the template variables, which are passed as `template[name]=value`.
     pub fn templates(&self) -> Vec<(String, String)> {
         let of = |(key, value): &(String, String)| {
             let name = key.strip_prefix("template[")?.strip_suffix(']')?;
@@ -67,7 +67,7 @@ impl Parameters {
         self.0.iter().filter_map(of).collect()
     }
 
-    /// An integer.
+    /// Parses an integer parameter, or returns the default if the parameter is absent.
     pub fn integer(&self, name: &str, default: i64) -> Result<i64, ApiError> {
         match self.get(name) {
             None => Ok(default),
@@ -88,12 +88,12 @@ impl Parameters {
         })
     }
 
-    /// `now`, or the given time.
+    /// Returns the time in the `now` parameter, or the server's time `now` if the parameter is absent.
     pub fn now(&self, now: i64) -> Result<i64, ApiError> {
         self.time("now", now).map(|found| found.unwrap_or(now))
     }
 
-    /// A time, if given.
+    /// Parses a time parameter into seconds since 1970 UTC. An empty value or `-1` counts as absent.
     pub fn time(&self, name: &str, now: i64) -> Result<Option<i64>, ApiError> {
         let text = self.get(name).filter(|text| !text.is_empty() && *text != "-1");
         let parsed = text.map(|text| attime::parse(text, self.zone(), now)).transpose();
@@ -101,12 +101,12 @@ impl Parameters {
     }
 }
 
-/// A status and a reason.
+/// An error response: the HTTP status, and the message for the body.
 #[derive(Debug)]
 pub struct ApiError(pub StatusCode, pub String);
 
 impl ApiError {
-    /// The request is invalid.
+    /// Returns a 400 error for an invalid request.
     pub fn request(why: impl ToString) -> ApiError {
         ApiError(StatusCode::BAD_REQUEST, why.to_string())
     }
@@ -132,7 +132,7 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// A response that must not be content-sniffed or cached.
+/// Builds a response with headers that prevent content sniffing, scripts and the reuse of cached copies.
 pub fn with_type(media_type: &'static str, body: impl IntoResponse) -> Response {
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static(media_type)),
@@ -143,7 +143,7 @@ pub fn with_type(media_type: &'static str, body: impl IntoResponse) -> Response 
     (headers, body).into_response()
 }
 
-/// JSON.
+/// Builds a JSON response with the headers of [`with_type`].
 pub fn json(value: &serde_json::Value) -> Response {
     with_type("application/json", value.to_string())
 }

@@ -1,4 +1,5 @@
-//! The source of rows: SQL, run with the user's permissions.
+//! Runs the SQL behind a request with the user's permissions, either through the pool or inside a worker. Also has
+//! helpers that read the result's columns.
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, StringArray};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -10,29 +11,30 @@ use metlog_read::permissions::Permissions;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
-/// Runs SQL for one reader.
+/// Runs SQL on behalf of one user.
 pub trait MetricSource: Send + Sync {
-    /// All rows of a result.
+    /// Runs a query and returns all rows.
     fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>>;
-    /// A key shared by readers who see the same rows.
+    /// Returns a key that is equal for users who may see the same rows. Such users share an index of names.
     fn reader(&self) -> &str;
-    /// The budget of the process that keeps an index of the series, unless the kernel limits that.
+    /// Returns the memory budget that limits the size of the index of names. The default is no limit, for a process
+    /// whose memory the kernel limits.
     fn budget_bytes(&self) -> u64 {
         u64::MAX
     }
 }
 
-/// Rows from a pool, for one request.
+/// Runs the queries of one request in the pool's workers.
 pub struct OfPool {
     pool: Arc<Pool>,
     permissions: Permissions,
     reader: String,
-    /// A request runs many queries, which share the time of one.
+    /// All queries of the request share one time limit.
     deadline: Instant,
 }
 
 impl OfPool {
-    /// The rows that a user may see.
+    /// Creates a source for one user, and starts the request's time limit.
     pub fn new(pool: Arc<Pool>, permissions: Permissions) -> OfPool {
         let deadline = Instant::now() + pool.config().query.time_max;
         OfPool { pool, reader: reader(&permissions), permissions, deadline }
@@ -58,7 +60,7 @@ impl MetricSource for OfPool {
     }
 }
 
-/// Rows from a worker's own engine, for one request.
+/// Runs the queries of one request inside a worker, on the worker's own engine.
 pub struct OfEngine {
     engine: Engine,
     permissions: Permissions,
@@ -67,7 +69,7 @@ pub struct OfEngine {
 }
 
 impl OfEngine {
-    /// The rows that a user may see.
+    /// Creates a source for one user, whose queries must all finish by `deadline`.
     pub fn new(engine: Engine, permissions: Permissions, deadline: std::time::Instant) -> OfEngine {
         OfEngine { engine, reader: reader(&permissions), permissions, deadline }
     }
@@ -87,20 +89,20 @@ impl MetricSource for OfEngine {
     }
 }
 
-/// Which metrics a user may see depends only on the loggers.
+/// Returns the key for [`MetricSource::reader`]. Which metrics a user may see depends only on the permitted loggers.
 fn reader(permissions: &Permissions) -> String {
     format!("{:?}", permissions.loggers())
 }
 
-/// A string column.
+/// Downcasts a column to strings, or returns `None` if the column has another type.
 pub fn text_of(column: &ArrayRef) -> Option<StringArray> {
     column.as_string_opt::<i32>().cloned()
 }
 
-/// Lists of strings.
+/// A column in which each row is a list of strings.
 pub struct Texts(ListArray);
 
-/// A column of string lists.
+/// Downcasts a column to lists of strings, or returns `None` if the column has another type.
 pub fn list_of(column: &ArrayRef) -> Option<Texts> {
     let list = column.as_list_opt::<i32>()?;
     list.values().as_string_opt::<i32>()?;
@@ -108,7 +110,7 @@ pub fn list_of(column: &ArrayRef) -> Option<Texts> {
 }
 
 impl Texts {
-    /// A row's strings; empty if it is null.
+    /// Returns the strings of one row. A null row gives an empty list.
     pub fn texts(&self, row: usize) -> Vec<String> {
         if self.0.is_null(row) {
             return Vec::new();
@@ -131,7 +133,7 @@ mod tests {
         let arguments = Default::default();
         let environment = Default::default();
         let store = Default::default();
-        // No query can start while another holds all the memory.
+        // Take all the memory, so that no query can start.
         let config = PoolConfig { budget: Budget::new(1 << 30), ..PoolConfig::default() };
         let _other = config.budget.charge(Use::Queries, config.budget.bytes_max());
         let pool = Pool::new(config, Launch { program: "/".into(), arguments, environment, store }, None);

@@ -1,8 +1,13 @@
 //! A series of points at a fixed step, and normalisation of several series to a common step.
 //!
-//! As in graphite-web, a series may represent fewer points than it has values: [`Series::points`] consolidates every
-//! `per_point` values into one with its consolidation function. Functions that modify a series in place work on the raw
-//! values.
+//! As in graphite-web, consolidation is lazy. A series keeps its raw *values*, and [`Series::points`] combines every
+//! `per_point` of them into one *point*. Functions that modify a series in place work on the raw values. With
+//! `per_point` at 2 and the default consolidation, the average:
+//!
+//! ```text
+//! values   1  2   3  4   5
+//! points   1.5    3.5    5
+//! ```
 use std::collections::BTreeMap;
 
 /// How values are consolidated.
@@ -21,7 +26,7 @@ pub enum Consolidation {
 impl Consolidation {
     pub const NAMES: [&str; 8] = ["sum", "average", "avg_zero", "max", "min", "first", "last", "avg"];
 
-    /// Looks it up by its Graphite name.
+    /// Looks up a consolidation function by its Graphite name.
     pub fn from_name(name: &str) -> Option<Consolidation> {
         Some(match name {
             "sum" => Consolidation::Sum,
@@ -35,7 +40,7 @@ impl Consolidation {
         })
     }
 
-    /// `all` is the number of values, including missing ones.
+    /// Consolidates the values that are present. `all` is the number of values including missing ones.
     fn of(self, values: &[f64], all: usize) -> f64 {
         let sum = || values.iter().sum::<f64>();
         match self {
@@ -53,30 +58,30 @@ impl Consolidation {
 /// Points at a fixed step.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Series {
-    /// Its name in the result.
+    /// The name shown in the result.
     pub name: String,
-    /// The expression it came from, used to name derived series.
+    /// The expression that the series came from, which is used to name derived series.
     pub expression: String,
-    /// Time of its first point, in seconds since 1970 UTC.
+    /// The time of the first point, in seconds since 1970 UTC.
     pub start: i64,
     /// Exclusive end time.
     pub end: i64,
-    /// Seconds between points; at least one.
+    /// Seconds between values, at least one.
     pub step: i64,
-    /// Its values.
+    /// The raw values, before consolidation. `None` is a gap.
     pub values: Vec<Option<f64>>,
-    /// Number of values per point.
+    /// The number of values that are consolidated into each point.
     pub per_point: usize,
-    /// How they are consolidated.
+    /// How the values of a point are combined.
     pub consolidation: Consolidation,
-    /// The fraction of them that must be present.
+    /// The fraction of a point's values that must be present for the point to be non-null.
     pub x_files_factor: f64,
-    /// `name` and others.
+    /// The tags by key, including the `name` tag.
     pub tags: BTreeMap<String, String>,
 }
 
 impl Series {
-    /// A series whose expression is its name.
+    /// Creates a series. The expression and the tags are derived from the name.
     pub fn new(name: impl Into<String>, (start, end, step): (i64, i64, i64), values: Vec<Option<f64>>) -> Series {
         let name = name.into();
         Series {
@@ -93,7 +98,7 @@ impl Series {
         }
     }
 
-    /// A copy with a new name and values; the expression and values per point are reset.
+    /// Returns a copy with a new name and new values. The expression becomes the name, and `per_point` becomes 1.
     pub fn with(&self, name: String, values: Vec<Option<f64>>) -> Series {
         let kept = (self.consolidation, self.x_files_factor, self.tags.clone());
         let mut series = Series::new(name, (self.start, self.end, self.step), values);
@@ -114,7 +119,7 @@ impl Series {
         self
     }
 
-    /// Its points.
+    /// Returns the consolidated points, one for every `per_point` values.
     pub fn points(&self) -> Vec<Option<f64>> {
         if self.per_point <= 1 {
             return self.values.clone();
@@ -128,7 +133,7 @@ impl Series {
         self.values.chunks(self.per_point).map(point).collect()
     }
 
-    /// Each point with its time.
+    /// Returns each consolidated point with its time.
     pub fn timed(&self) -> Vec<(Option<f64>, i64)> {
         let step = self.step * self.per_point as i64;
         let times = (0..).map(|nth| self.start + nth * step).take_while(|at| *at <= self.end);
@@ -136,7 +141,7 @@ impl Series {
     }
 }
 
-/// The tags in a name: `name;key=value`. A name that looks like a call has no tag but the name itself.
+/// Parses the tags in a name such as `path;key=value`. A name that looks like a call has only the `name` tag.
 fn tags_of(name: &str) -> BTreeMap<String, String> {
     let mut parts = name.split(';');
     let path = parts.next().unwrap_or_default();
@@ -157,12 +162,12 @@ fn greatest_divisor(a: i64, b: i64) -> i64 {
     if b == 0 { a } else { greatest_divisor(b, a % b) }
 }
 
-/// Normalises series to their least common step; returns the combined start, end and step, or `None` if there are no
-/// series.
+/// Sets `per_point` so that all series have the same step, the least common multiple of their steps. Returns the
+/// combined start, end and step, or `None` if there are no series.
 pub fn normalize(series: &mut [Series]) -> Option<(i64, i64, i64)> {
     let step = series.iter().map(|series| series.step).reduce(|a, b| {
         let common = (a / greatest_divisor(a, b)).checked_mul(b);
-        // On overflow there is no sensible common step.
+        // If the multiple overflows, fall back to the larger step.
         common.unwrap_or(a.max(b))
     })?;
     for series in series.iter_mut() {
@@ -173,7 +178,7 @@ pub fn normalize(series: &mut [Series]) -> Option<(i64, i64, i64)> {
     Some((start, end - (end - start).rem_euclid(step), step))
 }
 
-/// The points of all series side by side, one row per point of the longest.
+/// Transposes the series into one row per point, with one column per series. Shorter series are padded with nulls.
 pub fn rows(series: &[Series]) -> Vec<Vec<Option<f64>>> {
     let points: Vec<_> = series.iter().map(Series::points).collect();
     let longest = points.iter().map(Vec::len).max().unwrap_or_default();

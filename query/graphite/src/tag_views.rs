@@ -14,14 +14,15 @@ use std::collections::BTreeSet;
 
 /// Default number of suggestions.
 const SUGGESTIONS: i64 = 100;
-/// The maximum that a request may ask for.
+/// The largest `limit` that a request may set.
 const LIST_MAX: i64 = names::SERIES_MAX as i64;
 
 fn limit(parameters: &Parameters, default: i64) -> Result<usize, ApiError> {
     Ok(parameters.integer("limit", default)?.clamp(0, LIST_MAX) as usize)
 }
 
-/// A regular expression filter; matches everything if there is none.
+/// Returns a test for the `filter` parameter, a regular expression anchored at the start. Without the parameter,
+/// everything passes.
 fn filter(parameters: &Parameters) -> Result<impl Fn(&str) -> bool, ApiError> {
     let regex = parameters.get("filter").map(|text| compile(&format!("^(?:{text})"))).transpose();
     let regex = regex.map_err(ApiError::request)?;
@@ -36,7 +37,7 @@ pub(super) async fn tags(
     Ok(json(&listed(&*tree(&graphite, permissions, &parameters).await?, &parameters)?))
 }
 
-/// All tags.
+/// Returns the body of `/tags`: the tag names that pass the filter.
 pub(super) fn listed(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiError> {
     let is_meant = filter(parameters)?;
     let limit = limit(parameters, LIST_MAX)?;
@@ -54,7 +55,7 @@ pub(super) async fn tag(
     Ok(json(&of_tag(&*tree(&graphite, permissions, &parameters).await?, &tag, &parameters)?))
 }
 
-/// Values of a tag.
+/// Returns the body of `/tags/{tag}`: the tag's values, each with the number of paths that have it.
 pub(super) fn of_tag(tree: &Tree, tag: &str, parameters: &Parameters) -> Result<Value, ApiError> {
     let is_meant = filter(parameters)?;
     let limit = limit(parameters, LIST_MAX)?;
@@ -83,14 +84,13 @@ pub(super) async fn find_series(
     Ok(json(&series(&*tree(&graphite, permissions, &parameters).await?, &parameters)?))
 }
 
-/// Paths that match the conditions.
+/// Returns the body of `/tags/findSeries`: the sorted paths that match the `expr` parameters.
 pub(super) fn series(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiError> {
     let tagged = conditions(parameters)?.ok_or_else(|| ApiError::request("no tag expressions specified"))?;
     let paths: BTreeSet<String> = paths(&tagged, tree).into_iter().collect();
     Ok(json!(paths))
 }
 
-/// Paths that match the conditions so far.
 fn paths(tagged: &Tagged, tree: &Tree) -> Vec<String> {
     tagged.find(tree).into_iter().map(|leaf| leaf.path).collect()
 }
@@ -107,7 +107,8 @@ pub(super) async fn complete_tags(
     Ok(json(&suggested_tags(&*tree(&graphite, permissions, &parameters).await?, &parameters)?))
 }
 
-/// Tag suggestions.
+/// Suggests tags that start with `tagPrefix`. Given `expr` parameters, only the tags of matching series are suggested,
+/// and tags that the expressions already use are left out.
 pub(super) fn suggested_tags(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiError> {
     let limit = limit(parameters, SUGGESTIONS)?;
     let prefix = parameters.get("tagPrefix").unwrap_or_default();
@@ -133,7 +134,7 @@ pub(super) async fn complete_values(
     Ok(json(&suggested_values(&*tree(&graphite, permissions, &parameters).await?, &parameters)?))
 }
 
-/// Value suggestions for a tag.
+/// Suggests values of a tag that start with `valuePrefix`, from the series that match any `expr` parameters.
 pub(super) fn suggested_values(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiError> {
     let limit = limit(parameters, SUGGESTIONS)?;
     let tag = parameters.get("tag").filter(|tag| !tag.is_empty());

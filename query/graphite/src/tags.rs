@@ -25,7 +25,7 @@ pub enum TagError {
     InCall(Box<TagError>),
 }
 
-/// Conditions on tags.
+/// The conditions of a tag query, all of which a series must meet.
 #[derive(Debug)]
 pub struct Tagged {
     conditions: Vec<Condition>,
@@ -73,10 +73,10 @@ impl Condition {
 }
 
 impl Tagged {
-    /// Parses the conditions.
+    /// Parses conditions such as `env=prod` and `host!=~^test`.
     ///
     /// # Errors
-    /// If one is invalid, or all of them match series without tags.
+    /// If a condition is invalid, or no condition requires a value.
     pub fn new<'t>(conditions: impl IntoIterator<Item = &'t str>) -> Result<Tagged, TagError> {
         let conditions: Result<Vec<Condition>, TagError> = conditions.into_iter().map(Condition::parse).collect();
         let conditions = conditions?;
@@ -89,7 +89,7 @@ impl Tagged {
     /// Parses the source text of a `seriesByTag` call.
     ///
     /// # Errors
-    /// If it is not such a call with strings as its arguments, or [`Tagged::new`] refuses those.
+    /// If the text is not a call with only string arguments, or [`Tagged::new`] rejects the strings.
     pub fn of_call(text: &str) -> Result<Tagged, TagError> {
         let Ok(Expression::Call(call)) = target::parse(text) else { return Err(TagError::NotCall) };
         let texts: Option<Vec<&str>> = call
@@ -120,7 +120,7 @@ impl Tagged {
     }
 }
 
-/// A path without its tags.
+/// Returns a path without its tags, which is the value of the `name` tag.
 pub fn name_of(path: &str) -> &str {
     path.split(';').next().unwrap_or_default().trim_start_matches('~')
 }
@@ -130,7 +130,7 @@ pub fn pairs(tags: &str) -> BTreeMap<&str, &str> {
     tags.split(';').filter_map(|tag| tag.split_once('=')).collect()
 }
 
-/// A tag's values, and how many paths have each; `name` counts as a tag.
+/// Returns each value of a tag with the number of paths that have the value. `name` counts as a tag.
 pub fn values(tree: &Tree, tag: &str) -> BTreeMap<String, usize> {
     let mut found: BTreeMap<String, usize> = BTreeMap::new();
     let mut counted = BTreeSet::new();
@@ -151,7 +151,7 @@ pub fn values(tree: &Tree, tag: &str) -> BTreeMap<String, usize> {
     found
 }
 
-/// All tags.
+/// Returns the names of all tags in the tree, including `name`.
 pub fn all(tree: &Tree) -> BTreeSet<String> {
     let of_series =
         tree.series().flat_map(|series| pairs(&series.tags).into_keys().map(str::to_owned).collect::<Vec<_>>());

@@ -1,4 +1,4 @@
-//! Target syntax: paths, calls, pipes, numbers and strings. A hand-written parser with bounded depth.
+//! Parses Graphite targets: paths, calls, pipes, numbers and strings. The parser is recursive, with a bounded depth.
 use std::fmt;
 
 /// Maximum target length, in bytes.
@@ -9,39 +9,40 @@ const DEPTH_MAX: usize = 64;
 /// A target, or an argument of a call.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Expression {
-    /// `stats.counters.*.count`
+    /// A path, possibly with wildcards: `stats.counters.*.count`.
     Path(String),
-    /// `sumSeries(a, b)`. `a | sumSeries(b)` is the same.
+    /// A call such as `sumSeries(a, b)`, which can also be written as `a | sumSeries(b)`.
     Call(Call),
-    /// `template(expression, name=value)`
+    /// An expression with values for its variables: `template(expression, name=value)`.
     Template(Box<Expression>, Vec<(String, Expression)>),
-    /// `10`
+    /// An integer, such as `10`.
     Integer(i64),
-    /// `1.5`, `1e3`, `inf`
+    /// A float, such as `1.5`, `1e3` or `inf`.
     Float(f64),
-    /// A quoted string, verbatim.
+    /// The text between a pair of quotes. Escapes are kept as written.
     Text(String),
-    /// `true`
+    /// `true` or `false`, in any case.
     Boolean(bool),
-    /// `none`
+    /// `none`, which stands for an omitted argument.
     None,
 }
 
 /// A function call.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Call {
-    /// Its name.
+    /// The function's name.
     pub function: String,
     /// Positional arguments.
     pub arguments: Vec<Expression>,
     /// Named arguments.
     pub named: Vec<(String, Expression)>,
-    /// Its source text, excluding any piped input.
+    /// The call's source text, excluding any piped input.
     pub raw: String,
 }
 
 impl Call {
-    /// True if an omitted series would shift the others into the wrong pairs.
+    /// Returns whether the function pairs two lists by position. Omitting an empty series would then shift the other
+    /// series into the wrong pairs.
     pub fn pairs_by_position(&self) -> bool {
         self.function.ends_with("SeriesLists")
     }
@@ -65,7 +66,7 @@ impl fmt::Display for Mistake {
 /// Parses a target.
 ///
 /// # Errors
-/// [`Mistake`].
+/// If the syntax is invalid, or the target is too long or too deeply nested.
 pub fn parse(text: &str) -> Result<Expression, Mistake> {
     if text.len() > TARGET_BYTES_MAX {
         return Err(Mistake { at: TARGET_BYTES_MAX, message: format!("longer than {TARGET_BYTES_MAX} bytes") });
@@ -76,12 +77,13 @@ pub fn parse(text: &str) -> Result<Expression, Mistake> {
     if parser.at < text.len() { Err(parser.mistake("unexpected text")) } else { Ok(expression) }
 }
 
-/// All paths in an expression, and the source text of `seriesByTag` calls; `templates` is as in `replaced`.
+/// Appends everything that an expression fetches to `found`: each path, with template variables replaced, and the
+/// source text of each `seriesByTag` call.
 pub fn paths(expression: &Expression, templates: &[(String, String)], found: &mut Vec<String>) {
     match expression {
         Expression::Path(path) => found.push(replaced(path, templates)),
         Expression::Call(call) if call.function == "seriesByTag" => found.push(call.raw.clone()),
-        // Its arguments are fetched by themselves, with their empty series.
+        // The arguments of such a call are fetched separately, because empty series must be kept.
         Expression::Call(call) if call.pairs_by_position() => (),
         Expression::Call(call) => {
             let named = call.named.iter().map(|(_, argument)| argument);
@@ -98,7 +100,7 @@ pub fn replaced(path: &str, templates: &[(String, String)]) -> String {
     if path.contains('$') { templates.iter().fold(path.to_owned(), put_in) } else { path.to_owned() }
 }
 
-/// A template's own values merged with the request's, which take precedence.
+/// Merges the variables of a `template` call with the request's. The request's values take precedence.
 pub fn merged(own: &[(String, Expression)], of_request: &[(String, String)]) -> Vec<(String, String)> {
     let text = |value: &Expression| match value {
         Expression::Integer(number) => number.to_string(),
@@ -111,7 +113,8 @@ pub fn merged(own: &[(String, Expression)], of_request: &[(String, String)]) -> 
     own.chain(of_request.iter().cloned()).collect()
 }
 
-/// How deeply calls are nested. Pipes nest them without recursion in the parser.
+/// Returns how deeply calls are nested. The parser's own depth is not enough, because pipes nest calls without
+/// recursion.
 fn nesting(expression: &Expression) -> usize {
     match expression {
         Expression::Call(call) => {
@@ -166,7 +169,7 @@ impl<'t> Parser<'t> {
         Some(&rest[..end]).filter(|word| word.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'))
     }
 
-    /// An expression and the calls that it is piped into.
+    /// Parses an expression and any calls that it is piped into.
     fn piped(&mut self) -> Result<Expression, Mistake> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
@@ -230,7 +233,7 @@ impl<'t> Parser<'t> {
         Ok(Some(Expression::Call(Call { function: function.to_owned(), arguments, named, raw })))
     }
 
-    /// Consumes `name =`.
+    /// Consumes `name =` and returns the name, if a named argument comes next.
     fn name_of_argument(&mut self) -> Option<String> {
         self.space();
         let begin = self.at;
@@ -322,7 +325,7 @@ impl<'t> Parser<'t> {
     }
 }
 
-/// `-12`, `1.5` or `1e3`, and nothing else.
+/// Parses a word such as `-12`, `1.5` or `1e3`. Returns `None` for any other form, which may be a path.
 fn number(word: &str) -> Option<Expression> {
     let (mantissa, exponent) = match word.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, Some(exponent)),

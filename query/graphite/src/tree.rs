@@ -1,4 +1,11 @@
-//! Names as the tree of nodes that Graphite users browse, and searches in it.
+//! Arranges series names as the tree of dotted nodes that Graphite users browse, and searches the tree by pattern.
+//!
+//! One series in the `metrics` table has a *leaf* for each statistic. For example, the counter `hits` has two:
+//!
+//! ```text
+//! stats ─ counters ─ hits ┬ count
+//!                         └ rate
+//! ```
 use super::pattern::{Pattern, TooManyVariants, nodes};
 use metlog_model::carbon::{Naming, Number, TIMERS};
 use metlog_model::window::MetricKind;
@@ -8,19 +15,19 @@ use std::sync::Arc;
 /// A series in the `metrics` table.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Identity {
-    /// Its name in the table.
+    /// The value of the `name` column.
     pub name: String,
-    /// Its kind.
+    /// The kind of metric, which determines the namespace and the statistics.
     pub kind: MetricKind,
-    /// Its tags in Graphite form: `;key=value` for each, in order.
+    /// The tags in Graphite's form: `;key=value` for each, sorted.
     pub tags: String,
-    /// The key that identifies its rows.
+    /// The key that identifies the series' rows.
     pub key: String,
-    /// The prefix of its names.
+    /// The configured prefix of the series' paths, with any hostname filled in.
     pub prefix: String,
-    /// The names of its percentiles.
+    /// The names of a timer's percentile statistics, such as `upper_90`.
     pub percentiles: Vec<String>,
-    /// Length of the longest window of its latest hour, in seconds.
+    /// The length in seconds of the longest window in the series' latest hour.
     pub seconds: f64,
 }
 
@@ -34,25 +41,25 @@ impl Identity {
 /// The statistic of a series that a path names.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Wanted {
-    /// One that every series of its kind has.
+    /// A statistic that every series of the kind has, such as a counter's rate.
     Number(Number),
     /// A percentile statistic: `upper_90`.
     Percentile(String),
 }
 
-/// Something that has points. Leaves of different series can share a path, and their points are then combined.
+/// One statistic of one series. Leaves of different series can share a path, and their points are then combined.
 #[derive(Debug, Clone)]
 pub struct Leaf {
-    /// Its path, with its tags.
+    /// The full Graphite path, including any tags.
     pub path: String,
     /// The series in the table.
     pub series: Arc<Identity>,
-    /// Which of its statistics.
+    /// The statistic that the path names.
     pub wanted: Wanted,
 }
 
 impl Leaf {
-    /// What tells it from other leaves; it sorts by path.
+    /// Returns a key that is unique to this leaf and sorts by path first.
     pub fn key(&self) -> (&str, &str, &Wanted) {
         (&self.path, &self.series.key, &self.wanted)
     }
@@ -61,14 +68,14 @@ impl Leaf {
 /// A branch or a leaf whose path matches a pattern.
 #[derive(Debug, Clone)]
 pub struct PathMatch {
-    /// Its path.
+    /// The full path that matched.
     pub path: String,
-    /// Its points, unless it is only a branch.
+    /// The leaf at this path, or `None` for a branch.
     pub leaf: Option<Leaf>,
 }
 
 impl PathMatch {
-    /// The last node of its path.
+    /// Returns the last node of the path.
     pub fn name(&self) -> &str {
         self.path.rsplit('.').next().unwrap_or_default()
     }
@@ -77,16 +84,16 @@ impl PathMatch {
 #[derive(Debug, Default)]
 struct Node {
     children: BTreeMap<Box<str>, Node>,
-    /// The series whose names end here, not counting their statistic suffixes.
+    /// The series whose names end at this node, before any statistic's suffix. Each is paired with its namespace.
     series: Vec<(Arc<Identity>, &'static str)>,
 }
 
-/// All names.
+/// The Graphite names of a set of series.
 #[derive(Debug, Default)]
 pub struct Tree {
     root: Node,
     naming: Naming,
-    /// Tagged series, which are looked up by their tags.
+    /// Tagged series are not under `root`, because they are looked up by tag.
     tagged: Vec<Arc<Identity>>,
     untagged: Vec<Arc<Identity>>,
 }
@@ -121,7 +128,7 @@ impl Tree {
         }
     }
 
-    /// All leaves of a series.
+    /// Returns a leaf for each statistic of a series.
     pub fn leaves_of(&self, series: &Arc<Identity>) -> Vec<Leaf> {
         let of_kind = self.naming.statistics(series.kind).iter();
         let numbers = of_kind.map(|it| (it.namespace, it.suffix.to_owned(), Wanted::Number(it.number)));
@@ -130,7 +137,7 @@ impl Tree {
         let leaf = |(namespace, suffix, wanted): (&str, String, Wanted)| {
             let mut path = [&series.prefix, namespace, &series.name, &suffix, &series.tags].concat();
             if series.tags.is_empty() && path.split('.').any(str::is_empty) {
-                // As in the tree, which has no empty nodes.
+                // Drop empty nodes, as `insert` does.
                 path = path.split('.').filter(|part| !part.is_empty()).collect::<Vec<_>>().join(".");
             }
             Leaf { path, series: Arc::clone(series), wanted }
@@ -143,7 +150,8 @@ impl Tree {
         self.tagged.iter().chain(&self.untagged)
     }
 
-    /// The branches and leaves that match a path pattern, sorted by path; at most `max` plus one.
+    /// Returns the branches and leaves that match a path pattern, sorted by path. The search stops soon after it
+    /// exceeds `max` matches, so a longer result is incomplete.
     ///
     /// # Errors
     /// If a pattern expands to too many variants.
@@ -158,7 +166,7 @@ impl Tree {
         Ok(found)
     }
 
-    /// Finds a path that includes tags.
+    /// Looks up an exact path with tags, such as `a.b;env=prod`. The tags may be in any order.
     fn find_tagged(&self, path: &str) -> Vec<PathMatch> {
         let mut parts: Vec<&str> = path.split(';').collect();
         parts[1..].sort_unstable();
@@ -208,7 +216,7 @@ impl Tree {
         }
     }
 
-    /// The statistics of the series that end at a node, which appear one level below it.
+    /// Returns the statistics that appear one level below a node, for the series whose names end at the node.
     fn numbers_below<'n>(&'n self, node: &'n Node) -> impl Iterator<Item = (String, &'n Arc<Identity>, Wanted)> + 'n {
         node.series.iter().flat_map(move |(series, namespace)| {
             let of_kind = self.naming.statistics(series.kind).iter();
@@ -220,7 +228,7 @@ impl Tree {
         })
     }
 
-    /// The series whose statistic is at the node itself.
+    /// Returns the leaves at the node itself. These are statistics without a suffix, such as a gauge's value.
     fn leaves_at(&self, node: &Node, path: &str) -> impl Iterator<Item = Leaf> {
         node.series.iter().filter_map(move |(series, namespace)| {
             let of_kind = self.naming.statistics(series.kind).iter();

@@ -1,4 +1,5 @@
-//! Evaluates `/render` in a query worker, where the limits of every other query apply: both ends of that exchange.
+//! Runs `/render` in a query worker, so that the usual query limits apply. This file has both the server's handler and
+//! the worker's entry point.
 //!
 //! The server only checks the parameters, and forwards the body as the worker sends it.
 use super::Graphite;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 /// The name under which a pool's workers must run [`evaluate`].
 pub const EVALUATOR: &str = "graphite";
 
-/// The body travels as rows of this size, so that the server holds only a part of it at a time.
+/// The body travels as rows of at least this size, so that the server holds only a part of the body at a time.
 const PIECE_BYTES: usize = 1 << 10;
 
 /// This worker's index of names, which outlives a request.
@@ -56,7 +57,7 @@ pub(super) async fn render(
     let query = Query::streamed(request, &permissions).for_named_evaluator(EVALUATOR);
     let progress = tokio::sync::watch::Sender::new(Scanned::default());
     let mut pieces = graphite.pool.query_stream(query, progress).await?.complete_unless_allowed()?;
-    // Until the first bytes are sent, a failure can still have its status.
+    // Wait for the first piece before responding, so that a failure can still set the HTTP status.
     let first = pieces.next().await?;
     let rest = stream::try_unfold(pieces, async |mut pieces| Ok(pieces.next().await?.map(|next| (next, pieces))));
     let body = stream::iter(first.map(Ok::<_, Error>)).chain(rest).map_ok(|pieces| joined(&pieces).into());
@@ -68,10 +69,10 @@ fn joined(pieces: &RecordBatch) -> Vec<u8> {
     columns.flatten().flatten().collect::<Vec<_>>().concat()
 }
 
-/// The [`metlog_engine::Evaluator`] for Graphite. It blocks, and needs a runtime that other threads drive.
+/// The [`metlog_engine::Evaluator`] for Graphite. This function blocks, and needs a runtime that other threads drive.
 ///
 /// # Errors
-/// Any kind. Partial data is an error, unless the request allows it.
+/// An error of any kind. Partial data is an error, unless the request allows it.
 pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let Request { parameters, now, idle_after, prefix, legacy_namespace, allows_partial } =
         serde_json::from_str(&task.request).map_err(internal)?;
@@ -89,7 +90,7 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
             false => series.await,
         }
     })?;
-    // It holds a copy of everything that was fetched.
+    // Free the evaluator's cache of fetched series before building the body.
     drop(evaluator);
     let body = request.write(series).into_bytes();
     let piece_bytes = PIECE_BYTES.max(body.len().div_ceil(rows_max.max(1)));

@@ -1,4 +1,4 @@
-//! The arguments of a call, as a function reads them.
+//! The evaluated arguments of a call, with typed accessors for the implementations of functions.
 use super::super::attime;
 use super::super::number::shortest;
 use super::super::series::Series;
@@ -17,7 +17,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// A number or a string, as it appears in names.
+    /// Formats a number or a string as it appears in a series' name. Other values give an empty string.
     pub fn shown(&self) -> String {
         match self {
             Value::Integer(number) => number.to_string(),
@@ -28,24 +28,24 @@ impl Value {
     }
 }
 
-/// What calls leave behind for the later calls of a request.
+/// State that a call can set for the later calls of the same request.
 #[derive(Debug, Default)]
 pub struct RequestState {
-    /// Replaces the request's parameter.
+    /// The value from `setXFilesFactor`, which overrides the request's `xFilesFactor` parameter.
     pub x_files_factor: Option<f64>,
-    /// The totals of `stacked`, by stack.
+    /// The running totals of `stacked`, by stack name.
     pub stacks: HashMap<String, Vec<f64>>,
 }
 
-/// A call's arguments, each at its parameter's position.
+/// A call's arguments, indexed by the position of the parameter.
 #[derive(Debug)]
 pub struct Args {
     values: Vec<Vec<Value>>,
-    /// What [`super::Spec::again`] asked for.
+    /// The first argument over the other time range that [`super::Spec::again`] asked for.
     pub again: Option<Vec<Series>>,
-    /// The series of each of [`super::Spec::reads`].
+    /// The series for each read that [`super::Spec::reads`] asked for.
     pub reads: Vec<Vec<Series>>,
-    /// Lent to the function while it runs.
+    /// The request's state. The evaluator moves the state here for the call, and takes it back afterwards.
     pub request: RequestState,
 }
 
@@ -54,7 +54,7 @@ impl Args {
         Args { values, again: None, reads: Vec::new(), request: RequestState::default() }
     }
 
-    /// All series, of arguments and of reads.
+    /// Returns the series of all arguments and reads.
     pub fn all_series(&self) -> impl Iterator<Item = &Series> {
         let lists = self.values.iter().flatten().filter_map(|value| match value {
             Value::Series(series) => Some(series),
@@ -63,7 +63,7 @@ impl Args {
         lists.chain(&self.reads).flatten()
     }
 
-    /// The size of the other arguments, as text with separators.
+    /// Estimates how many bytes the arguments other than series add to a name, including separators.
     pub fn text_bytes(&self) -> usize {
         self.values
             .iter()
@@ -95,17 +95,17 @@ impl Args {
         }
     }
 
-    /// The value at a position, if any.
+    /// Returns the first value at a position, or `None` if the argument is omitted or `none`.
     pub fn value(&self, place: usize) -> Option<&Value> {
         self.first(place)
     }
 
-    /// All values at a position.
+    /// Returns all values at a position. A variadic parameter may have several.
     pub fn values(&self, place: usize) -> &[Value] {
         self.values.get(place).map_or(&[], Vec::as_slice)
     }
 
-    /// A number, if given.
+    /// Returns the number at a position, if one was given.
     pub fn number(&self, place: usize) -> Option<f64> {
         match self.first(place) {
             Some(Value::Float(number)) => Some(*number),
@@ -114,7 +114,7 @@ impl Args {
         }
     }
 
-    /// An integer, or the default if omitted.
+    /// Returns the integer at a position, or the default if none was given.
     pub fn integer(&self, place: usize, default: i64) -> i64 {
         match self.first(place) {
             Some(Value::Integer(number)) => *number,
@@ -122,7 +122,7 @@ impl Args {
         }
     }
 
-    /// A string, if given.
+    /// Returns the string at a position, if one was given.
     pub fn text(&self, place: usize) -> Option<&str> {
         match self.first(place) {
             Some(Value::Text(text)) => Some(text),
@@ -130,23 +130,23 @@ impl Args {
         }
     }
 
-    /// The integers at a position.
+    /// Returns the set of integers given for a variadic parameter.
     pub fn integers(&self, place: usize) -> HashSet<i64> {
         let integer = |value: &Value| if let Value::Integer(number) = value { Some(*number) } else { None };
         self.values(place).iter().filter_map(integer).collect()
     }
 
-    /// A number or a string as it appears in names, or the default if omitted.
+    /// Formats the argument as it appears in a series' name, or returns the default if the argument is omitted.
     pub fn shown(&self, place: usize, default: &str) -> String {
         self.first(place).map_or_else(|| default.to_owned(), Value::shown)
     }
 
-    /// A time in seconds since 1970 UTC, if given.
+    /// Parses the time at a position, if one was given, into seconds since 1970 UTC.
     pub fn time(&self, place: usize, context: &Context) -> Result<Option<i64>, CallError> {
         Ok(self.text(place).map(|text| attime::parse(text, context.zone, context.now)).transpose()?)
     }
 
-    /// True if it is given and true.
+    /// Returns whether the argument is `true`. An omitted argument counts as false.
     pub fn is_true(&self, place: usize) -> bool {
         matches!(self.first(place), Some(Value::Boolean(true)))
     }

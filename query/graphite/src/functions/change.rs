@@ -127,7 +127,8 @@ pub(super) const ALL: &[Spec] = &[
     spec("cumulative", "Special", "Short for consolidateBy with sum.", &[SERIES], |_, a| consolidated(a, "sum")),
 ];
 
-/// Transforms each value, and renames the series to `function(name…)`.
+/// Applies `of` to each point of each series, and renames the series to `function(name…)`. `behind` is the text that
+/// follows the old name, such as the other arguments.
 pub(super) fn each(
     args: &mut Args,
     behind: &str,
@@ -136,7 +137,8 @@ pub(super) fn each(
     of: impl Fn(Option<f64>) -> Option<f64>,
 ) -> Result<Vec<Series>, CallError> {
     let changed = |mut series: Series| {
-        // As in graphite-web, the points overwrite the values, whose count stays the same.
+        // As in graphite-web, the consolidated points overwrite the first values, and the number of values is
+        // unchanged.
         let points = series.points();
         for (value, point) in series.values.iter_mut().zip(points) {
             *value = of(point);
@@ -215,7 +217,8 @@ fn keep_last(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     Ok(args.series(0).into_iter().map(kept).collect())
 }
 
-/// A counter's increase, and the previous value to use for the next point.
+/// Returns a counter's increase, and the value to compare the next point with. A decrease counts as a wraparound if
+/// `max` is given, or else as a reset to `min`. Without either, the increase is null.
 fn growth(value: Option<f64>, before: Option<f64>, max: Option<f64>, min: Option<f64>) -> (Option<f64>, Option<f64>) {
     let is_out = |value: f64| max.is_some_and(|max| value > max) || min.is_some_and(|min| value < min);
     let Some(current) = value.filter(|value| !is_out(*value)) else { return (None, None) };

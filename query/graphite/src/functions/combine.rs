@@ -124,14 +124,15 @@ fn all_by(context: &Context, args: &mut Args, name: &str) -> Result<Vec<Series>,
     by_factor(args.series(0), name, context.x_files_factor)
 }
 
-/// The distinct expressions that the series came from.
+/// Joins the distinct expressions that the series came from, for use in the name of a result.
 fn expressions(series: &[Series]) -> String {
     let mut seen = HashSet::new();
     let distinct = series.iter().map(|series| series.expression.as_str()).filter(|expression| seen.insert(*expression));
     distinct.collect::<Vec<_>>().join(",")
 }
 
-/// Combines all series into one.
+/// Combines all series into one with the named aggregation. A point is null if the fraction of series that have a value
+/// is below `factor`.
 pub(super) fn by_factor(mut series: Vec<Series>, name: &str, factor: f64) -> Result<Vec<Series>, CallError> {
     let name = name.strip_suffix("Series").unwrap_or(name);
     let aggregation = Aggregation::from_name(name).ok_or_else(|| CallError::UnknownAggregation(name.to_owned()))?;
@@ -193,7 +194,7 @@ fn group_by(
     callback: &str,
     key: impl Fn(&Series) -> String,
 ) -> Result<Vec<Series>, CallError> {
-    // The callback's function name: `avg` is `averageSeries`.
+    // The result is named after the full function name, so `avg` gives `averageSeries(…)`.
     let name = match callback {
         "avg" => "average",
         other => other,
@@ -255,7 +256,7 @@ pub(super) fn divided(a: Option<f64>, b: Option<f64>) -> Option<f64> {
     (b != 0.0).then(|| a / b)
 }
 
-/// Two series at their common step, row by row.
+/// Brings two series to a common step, and combines each pair of points with `of`.
 pub(super) fn paired(
     a: &Series,
     b: &Series,
@@ -356,7 +357,7 @@ fn as_percent(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallErr
     }
 }
 
-/// The sum of a group, or the only series in it.
+/// Returns the sum of a group of series. A single series is returned unchanged.
 fn sum_of(mut group: Vec<Series>, factor: f64) -> Option<Series> {
     if group.len() == 1 {
         return group.pop();
@@ -406,7 +407,7 @@ fn percent_by_nodes(
     Ok(made)
 }
 
-/// The path within a name, for taking nodes from a name that is a call.
+/// Returns the path to take nodes from: the series' name, or the first path in it if the name is a call.
 pub(super) fn path_of(series: &Series) -> String {
     if series.name.ends_with(')') {
         first_path(&series.name).unwrap_or_else(|| series.name.clone())

@@ -1,4 +1,5 @@
-//! Functions that style graphite-web's images. Without images they still change names, tags and stacked values.
+//! Functions that style graphite-web's images. metlog draws no images, but these functions still change names, tags and
+//! stacked values.
 use super::super::fetch::POINTS_MAX;
 use super::super::number::general;
 use super::super::series::Series;
@@ -59,7 +60,7 @@ fn marked(args: &mut Args, function: &str, arguments: &str, tag: &str) -> Vec<Se
     args.series(0).into_iter().map(|series| mark(series).tagged(function, tag)).collect()
 }
 
-/// Gives a lower and an upper bound one name, and the tags of the upper.
+/// Gives both bounds of an area the same name and tags, derived from the upper bound.
 pub(super) fn area(function: &str, [lower, upper]: [Series; 2]) -> [Series; 2] {
     let upper = Series { name: format!("{function}({})", upper.expression), ..upper }.tagged(function, "1");
     [Series { name: upper.name.clone(), tags: upper.tags.clone(), ..lower }, upper]

@@ -1,4 +1,4 @@
-//! Why a call of a function fails. Every cause is a mistake in the request, so the user is shown its message.
+//! The errors of function calls. Each one is a mistake in the request, so the message is shown to the user.
 use super::super::attime::{InvalidTime, TimeError};
 use super::super::series::Consolidation;
 use metlog_read::error::{Error, ErrorKind};
@@ -6,7 +6,7 @@ use metlog_read::error::{Error, ErrorKind};
 /// Why a function cannot be applied to its arguments.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// Another error, with the name of the function that it occurred in.
+    /// Wraps another error with the name of the function that failed.
     #[error("{function}: {cause}")]
     InFunction { function: &'static str, cause: Box<CallError> },
 
@@ -48,7 +48,7 @@ pub enum CallError {
     #[error(transparent)]
     Offset(#[from] TimeError),
 
-    // The series are not those that the function needs.
+    // The function got the wrong number or kind of series.
     #[error("exactly two series are required, not {0}")]
     NotTwoSeries(usize),
     #[error("the divisor must be exactly one series, not {0}")]
@@ -91,7 +91,7 @@ impl CallError {
         CallError::InvalidArgument { argument, requirement }
     }
 
-    /// Adds the name of the function that the error occurred in.
+    /// Prefixes the error with the name of the function that failed.
     pub(super) fn in_function(self, function: &'static str) -> CallError {
         CallError::InFunction { function, cause: Box::new(self) }
     }

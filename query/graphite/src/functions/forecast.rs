@@ -74,15 +74,16 @@ fn bootstrap(args: &Args, place: usize) -> Result<i64, CallError> {
     Ok(seconds)
 }
 
-/// A series' predictions in the requested range, and their expected deviations.
+/// The predictions for one series in the requested range, and the expected deviation of each.
 struct Forecast {
-    /// Has the name and tags of the input, and the predictions as its values.
+    /// The predictions, with the name and tags of the input series.
     series: Series,
     deviations: Vec<f64>,
 }
 
 impl Forecast {
-    /// Triple exponential smoothing over a season of at least two points. A gap resets the level and the trend.
+    /// Runs triple exponential smoothing with a season of `season` points, at least two. A gap resets the level and the
+    /// trend. The first `bootstrap_seconds` only train the model, and are dropped from the result.
     fn new(input: Series, season: usize, bootstrap_seconds: i64) -> Forecast {
         let count = input.values.len();
         let mut seasonal = vec![0.0; count];
@@ -123,7 +124,7 @@ impl Forecast {
     }
 }
 
-/// The bootstrap interval is at `place`, and the seasonality follows it.
+/// Forecasts each series. The bootstrap interval is the argument at `place`, and the seasonality is the next one.
 fn forecasts(args: &mut Args, place: usize) -> Result<Vec<Forecast>, CallError> {
     let bootstrap = bootstrap(args, place)?;
     let season = parse_offset(args.text(place + 1).unwrap_or("1d"))?;
@@ -134,15 +135,17 @@ fn forecasts(args: &mut Args, place: usize) -> Result<Vec<Forecast>, CallError> 
     args.again.take().unwrap_or_default().into_iter().map(forecast).collect()
 }
 
-/// Each input's name, and its lower and upper band.
+/// Returns the name of each input series, with the lower and upper confidence band.
 fn bands(args: &mut Args) -> Result<Vec<(String, [Series; 2])>, CallError> {
     let delta = args.number(1).unwrap_or(3.0);
     let both = |of: Forecast| (of.series.name.clone(), [of.band("Lower", -delta), of.band("Upper", delta)]);
     Ok(forecasts(args, 2)?.into_iter().map(both).collect())
 }
 
-/// Pairs series with what was computed for them over another range. There, series without values are missing, and
-/// names may differ if they contain values or times.
+/// Pairs each series with the result that was computed for it over another time range.
+///
+/// Pairing is normally by name, because a series without values in the other range is missing from `others`. Names that
+/// contain values or times differ between the ranges. If no name matches for that reason, pairing is by position.
 fn matched<T>(series: Vec<Series>, others: Vec<(String, T)>) -> Vec<(Series, Option<T>)> {
     let is_parallel = series.len() == others.len();
     let mut by_name: HashMap<String, Vec<usize>> = HashMap::new();
@@ -180,7 +183,7 @@ fn exponential_average(_: &Context, args: &mut Args) -> Result<Vec<Series>, Call
         Some(Value::Integer(points)) => (Some(*points), tag.clone()),
         _ => (None, format!("\"{tag}\"")),
     };
-    // For a duration, graphite-web derives the weight from its seconds, not from its points.
+    // For a window given as a duration, graphite-web computes the weight from the seconds rather than the points.
     let weight = 2.0 / (points.unwrap_or(seconds) as f64 + 1.0);
     let smoothed = |series: Series| {
         let length = (points.unwrap_or(seconds / series.step) as usize).min(series.values.len());
@@ -207,7 +210,8 @@ fn source_range(context: &Context, args: &Args) -> Result<Context, CallError> {
     Ok(Context { from, until, ..context.with_history(0) })
 }
 
-/// The slope per second and the value at time zero; `None` for fewer than two values.
+/// Fits a least-squares line, and returns the slope per second and the value at time zero. Returns `None` for fewer
+/// than two values.
 fn fit(series: &Series) -> Option<(f64, f64)> {
     let mut count = 0_i128;
     let mut sum_x = 0;

@@ -1,4 +1,4 @@
-//! Functions that write values into names, or change their case.
+//! Functions that append values to the names of series, or change the case of names.
 use super::super::aggregate::Aggregation;
 use super::super::number::{fixed, shortest};
 use super::super::series::Series;
@@ -6,7 +6,7 @@ use super::{Args, CallError, Context, Param, SERIES, Spec, Type, Value, any, man
 
 const CASE: &[Param] = &[SERIES, any("pos", Type::Integer)];
 
-/// Maximum values in a name; each takes a pass over the series.
+/// Maximum aggregates that `legendValue` appends to a name. Each takes a pass over the series.
 const VALUES_MAX: usize = 16;
 /// Maximum width that a name is padded to.
 const WIDTH_MAX: usize = 1_024;
@@ -50,7 +50,7 @@ impl Prefixes {
         }
     }
 
-    /// The value in its largest unit, and that unit's prefix.
+    /// Scales a value to the largest prefix that fits, and returns the scaled value and the prefix.
     fn scale(self, value: f64) -> (f64, &'static str) {
         let sizes = (1..).map(|power| self.base.powi(power)).zip(self.names);
         let largest = sizes.take_while(|(size, _)| value.abs() >= *size).last();
@@ -58,7 +58,7 @@ impl Prefixes {
     }
 }
 
-/// Two decimal places, a prefix and a unit.
+/// Formats a value with two decimal places, followed by any prefix and unit.
 fn with_unit(value: f64, prefixes: Option<Prefixes>, unit: &str) -> String {
     let (value, prefix) = prefixes.map_or((value, ""), |prefixes| prefixes.scale(value));
     format!("{}{}{prefix}{unit}", fixed(value, 2), if unit.is_empty() { "" } else { " " })
@@ -103,7 +103,7 @@ fn cacti_style(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     all.iter_mut().for_each(|series| series.name = format!("{:<width$} ", series.name));
     for (label, aggregation) in [("Current", Aggregation::Last), ("Max", Aggregation::Max), ("Min", Aggregation::Min)] {
         let values: Vec<Option<f64>> = all.iter().map(|series| aggregation.of(&series.values)).collect();
-        // graphite-web measures the whole part, and leaves three spaces.
+        // As in graphite-web, the column is as wide as the longest truncated value, plus three spaces.
         let whole = |value: &Option<f64>| with_unit(value.unwrap_or_default().trunc() + 0.0, prefixes, &unit);
         let width = widest(&mut values.iter().map(whole)) + 3;
         for (series, value) in all.iter_mut().zip(values) {

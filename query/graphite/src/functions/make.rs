@@ -69,7 +69,8 @@ fn aggregate_line(context: &Context, args: &mut Args) -> Result<Vec<Series>, Cal
     Ok(args.seen(0).iter().map(level).collect())
 }
 
-/// A series with the value that `of` gives for each time. Its name is the first argument, and its step at `place`.
+/// Generates a series by calling `of` for each time. The name is the first argument, and the step is the argument at
+/// `place`.
 fn generate(
     context: &Context,
     args: &Args,

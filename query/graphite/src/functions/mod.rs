@@ -1,8 +1,10 @@
-//! Graphite's functions: one file per kind, and one registry that `/functions` lists and targets are checked against.
+//! The registry of Graphite's functions, with one file per kind of function. `/functions` lists the registry, and
+//! targets are checked against it.
 //!
-//! Each is a pure function from series and arguments to series. Those that need points outside the requested range
-//! ([`Spec::again`]) declare the range they need, and receive those points. [`Spec::reads`] does the same for
-//! several ranges, other targets and events.
+//! Functions do no I/O: each maps series and arguments to series. A function that needs points outside the requested
+//! range declares that range in [`Spec::again`], and the evaluator fetches the points. For example,
+//! `movingAverage(a.b, '5min')` asks for `a.b` from five minutes earlier. [`Spec::reads`] does the same for several
+//! ranges, other targets and events.
 mod args;
 mod change;
 mod combine;
@@ -33,22 +35,24 @@ use arrow::array::timezone::Tz;
 pub struct Context {
     /// Start of the requested range, in seconds since 1970 UTC.
     pub from: i64,
-    /// Its end.
+    /// End of the requested range, in seconds since 1970 UTC.
     pub until: i64,
     /// The time of the request.
     pub now: i64,
     /// The time zone that defines days.
     pub zone: Tz,
-    /// The fraction of values that must be present.
+    /// Graphite's `xFilesFactor`: the fraction of values that must be present for an aggregate to be non-null.
     pub x_files_factor: f64,
-    /// The length of the range that determines the step, if it is not this one.
+    /// If set, the step is chosen as for a range of this length, instead of `until - from`.
     pub step_range: Option<i64>,
-    /// Known series without values in the range are kept, as nulls, so that the others keep their positions.
+    /// Whether known series without values in the range are kept as nulls. Functions that pair series by position need
+    /// this.
     pub keeps_empty: bool,
 }
 
 impl Context {
-    /// A range that starts earlier but keeps its step, so that counts per step stay comparable.
+    /// Returns a context whose range starts `seconds` earlier. The step is kept, so that counts per step stay
+    /// comparable.
     fn with_history(&self, seconds: i64) -> Context {
         let step_range = self.step_range.or(Some(self.until - self.from));
         Context { from: self.from - seconds, step_range, ..self.clone() }
@@ -63,23 +67,23 @@ impl Context {
 /// Series that a function needs besides its arguments.
 #[derive(Debug)]
 pub enum Read {
-    /// Its first argument, over another range.
+    /// The function's first argument, evaluated over another range.
     Range(Context),
-    /// Another target.
+    /// Another target, evaluated over the requested range.
     Target(String),
-    /// The number of events per second that have these tags.
+    /// The number of events with these tags in each second.
     Events(Vec<String>),
 }
 
-/// An argument type; Grafana offers an editor for each.
+/// The type of a parameter. Grafana offers an editor for each type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Type {
     SeriesList,
-    /// Each argument is a list, and they are concatenated.
+    /// Any number of series lists, which are concatenated.
     SeriesLists,
     Float,
     Integer,
-    /// An integer or a float, which names show as it was given.
+    /// An integer or a float. Unlike with `Float`, an integer stays an integer in the result's name.
     Number,
     /// A time, in the formats of `from`.
     Date,
@@ -119,12 +123,12 @@ impl Type {
     }
 }
 
-/// A parameter.
+/// The declaration of one parameter of a function.
 #[derive(Debug, Clone, Copy)]
 pub struct Param {
     name: &'static str,
     r#type: Type,
-    /// Its default value as JSON; `None` if it is required.
+    /// The default value as JSON, or `None` if the parameter is required.
     default: Option<&'static str>,
     is_multiple: bool,
 }
@@ -154,26 +158,26 @@ const SERIES: Param = needed("seriesList", Type::SeriesList);
 /// A function's implementation.
 type Run = fn(&Context, &mut Args) -> Result<Vec<Series>, CallError>;
 
-/// The time range for which a function needs its first argument, if not the requested one.
+/// Returns the other time range over which a function needs its first argument, if there is one.
 type Again = fn(&Context, &Args) -> Result<Option<Context>, CallError>;
 
-/// What else a function needs to read.
+/// Returns the further ranges, targets or events that a function needs.
 type Reads = fn(&Context, &Args) -> Result<Vec<Read>, CallError>;
 
-/// A function.
+/// The declaration and implementation of one function.
 #[derive(Clone, Copy)]
 pub struct Spec {
-    /// Its name in targets.
+    /// The name by which targets call the function.
     pub name: &'static str,
-    /// Where Grafana lists it.
+    /// The group under which Grafana's query editor lists the function.
     pub group: &'static str,
     /// A one-sentence description.
     pub description: &'static str,
-    /// Its parameters.
+    /// The parameters, in positional order.
     pub params: &'static [Param],
-    /// See [`Again`].
+    /// Set for a function that needs its first argument over another time range.
     pub again: Option<Again>,
-    /// See [`Reads`].
+    /// Set for a function that needs several ranges, other targets or events.
     pub reads: Option<Reads>,
     run: Run,
 }
@@ -224,7 +228,7 @@ pub fn find(name: &str) -> Option<&'static Spec> {
 }
 
 impl Spec {
-    /// Binds arguments to parameters, converting their types.
+    /// Binds positional and named arguments to the parameters, converting each to the parameter's type.
     ///
     /// # Errors
     /// If an argument is missing or has the wrong type, or there are too many.
@@ -255,31 +259,31 @@ impl Spec {
         Ok(Args::new(values))
     }
 
-    /// Calls it.
+    /// Runs the function.
     ///
     /// # Errors
-    /// If its arguments are invalid.
+    /// If the arguments are invalid.
     pub fn call(&self, context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
         (self.run)(context, args).map_err(|why| self.failed(why))
     }
 
-    /// The name of its first parameter.
+    /// Returns the name of the first parameter, or an empty string if there is none.
     pub fn first_parameter(&self) -> &'static str {
         self.params.first().map_or("", |param| param.name)
     }
 
-    /// Adds its name to an error.
+    /// Prefixes an error with the function's name.
     pub fn failed(&self, why: CallError) -> CallError {
         why.in_function(self.name)
     }
 
-    /// True if it may pad every series to the length of the longest.
+    /// Returns whether the function may pad every series to the length of the longest, which takes extra memory.
     pub fn aligns_series(&self) -> bool {
         (self.group == "Combine" && self.name != "group")
             || ["transformNull", "removeBetweenPercentile"].contains(&self.name)
     }
 
-    /// Its description for `/functions`.
+    /// Returns the function's entry for `/functions`.
     pub fn described(&self) -> serde_json::Value {
         let params = self.params.iter().map(|param| {
             let mut json = serde_json::json!({

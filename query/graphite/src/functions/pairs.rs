@@ -17,7 +17,8 @@ const REDUCE: &[Param] = &[
     many("reduceMatchers", Type::Text),
 ];
 
-/// Maximum series per call of a reducing function. Missing ones are filled in, which multiplies the input.
+/// Maximum matchers of `reduceSeries`. A matcher without a series gets a series of nulls, so many matchers would
+/// multiply the size of the input.
 const MATCHERS_MAX: usize = 64;
 
 pub(super) const ALL: &[Spec] = &[
@@ -101,7 +102,7 @@ fn weighted_average(context: &Context, args: &mut Args) -> Result<Vec<Series>, C
         format!("weightedAverage({}, {}, {})", expressions(args.seen(0)), expressions(args.seen(1)), shown.join(","));
     let averages = args.series(0);
     let weights = args.series(1);
-    // Of several series with one key, the last counts.
+    // If several series have the same key, the last one is used.
     let by_key: HashMap<String, &Series> = weights.iter().map(|series| (key_of(series, &nodes), series)).collect();
     let product = |(key, group): &(String, Vec<Series>)| {
         Some(paired(group.last()?, by_key.get(key)?, String::new(), factor, |value, weight| Some(value? * weight?)))
@@ -111,7 +112,8 @@ fn weighted_average(context: &Context, args: &mut Args) -> Result<Vec<Series>, C
     Ok(Vec::from_iter(sums.map(|(products, weights)| paired(&products, &weights, name, factor, divided))))
 }
 
-/// `reduceSeries` reads the groups one after another, so a flat list in that order represents them.
+/// Implements `mapSeries`. The result is a flat list ordered by group, rather than a list of lists, because
+/// `reduceSeries` only reads the groups one after another.
 fn map(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let series = args.series(0);
     Ok(groups(series, |series| key_of(series, args.values(1))).into_iter().flat_map(|(_, group)| group).collect())
@@ -126,7 +128,7 @@ fn reduce(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> 
     if matchers.len() > MATCHERS_MAX {
         return Err(CallError::TooMany { what: "matchers", limit: MATCHERS_MAX });
     }
-    // The name before the node, and the position of the matcher that equals the node.
+    // Returns the part of the name before `node`, and the index of the matcher that equals that node.
     let split = |series: &Series| {
         let nodes: Vec<&str> = series.name.split('.').collect();
         let at = usize::try_from(if node < 0 { node + nodes.len() as i64 } else { node }).ok()?;
@@ -144,7 +146,7 @@ fn reduce(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> 
         if group.iter().any(|series| series.values.len() * matchers.len() > POINTS_MAX as usize) {
             return Err(CallError::TooMany { what: "points in a group", limit: POINTS_MAX as usize });
         }
-        // A series without values is not fetched, so it is missing here.
+        // A series without values is not fetched, so substitute nulls for any matcher that has no series.
         let nulls = group[0].with("MISSING".to_owned(), vec![None; group[0].values.len()]);
         let mut lists = vec![None; matchers.len()];
         for series in group {

@@ -59,10 +59,10 @@ pub(super) const ALL: &[Spec] = &[
     ),
 ];
 
-/// A regular expression of bounded size.
+/// Compiles a user's regular expression within a memory limit.
 ///
 /// # Errors
-/// If it is invalid; look-around and backreferences are not supported.
+/// If the expression is invalid or too large. Look-around and backreferences are not supported.
 pub(in super::super) fn compile(pattern: &str) -> Result<Regex, InvalidRegex> {
     let built = RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).build();
     built.map_err(|cause| InvalidRegex { pattern: pattern.to_owned(), cause })
@@ -79,7 +79,8 @@ impl Substitution {
         Ok(Substitution { regex: compile(pattern)?, replacement: replacement(python_replacement) })
     }
 
-    /// Replaces all matches, unless the name grows too much: nested calls would multiply its length.
+    /// Replaces all matches in a name. Fails if the name grows too much, because nested calls would multiply its
+    /// length.
     pub(super) fn apply(&self, name: &str) -> Result<String, CallError> {
         let too_long = || CallError::NameTooLong { limit: GROWTH_BYTES_MAX };
         let mut result = String::new();
@@ -101,7 +102,7 @@ impl Substitution {
     }
 }
 
-/// Converts `\1` to `${1}`.
+/// Converts a replacement from Python's syntax (`\1`, `\g<name>`) to the regex crate's (`${1}`, `${name}`).
 fn replacement(text: &str) -> String {
     let mut made = String::new();
     let mut rest = text;
@@ -139,7 +140,7 @@ fn by_nodes(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     Ok(args.series(0).into_iter().map(named).collect())
 }
 
-/// Name nodes and tag values, joined with dots.
+/// Joins the chosen parts of a series with dots. An integer selects a node of the path, and a string a tag's value.
 pub(super) fn key_of(series: &Series, nodes: &[Value]) -> String {
     let path = path_of(series);
     let parts: Vec<&str> = path.split(';').next().unwrap_or_default().split('.').collect();
@@ -156,7 +157,7 @@ pub(super) fn key_of(series: &Series, nodes: &[Value]) -> String {
     nodes.iter().map(part).collect::<Vec<_>>().join(".")
 }
 
-/// The first path in a name that is a call.
+/// Returns the first path in a name that is a call: `a.b` for `scale(a.b,2)`.
 pub(super) fn first_path(name: &str) -> Option<String> {
     let mut expression = target::parse(name).ok()?;
     loop {
@@ -168,7 +169,7 @@ pub(super) fn first_path(name: &str) -> Option<String> {
     }
 }
 
-/// A list index, counted from the end if negative.
+/// Resolves an index as a Python slice does: a negative one counts from the end, and the result is clamped.
 pub(super) fn place(at: i64, length: usize) -> usize {
     let at = if at < 0 { length as i64 + at } else { at };
     at.clamp(0, length as i64) as usize

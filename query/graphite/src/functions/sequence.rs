@@ -152,8 +152,9 @@ fn moving_deviation(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallErr
     Ok(args.series(0).into_iter().map(deviations).collect())
 }
 
-/// The position of the first value and the distance to the next, if a third follows at that distance between nulls.
-/// As in graphite-web, zeros and the very first point are not considered.
+/// Detects a series that has a value only every few points, and returns the first value's index and the period. The
+/// first three values must be evenly spaced, and the third must have nulls on both sides. As in graphite-web, zeros and
+/// the very first point are ignored.
 fn period(values: &[Option<f64>]) -> Option<(usize, usize)> {
     let is_set = |at: &usize| values.get(*at).is_some_and(|value| value.is_some_and(|value| value != 0.0));
     let mut set = (1..values.len()).filter(is_set);

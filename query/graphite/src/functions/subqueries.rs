@@ -1,4 +1,4 @@
-//! Functions whose arguments determine further reads: of other targets, of several ranges, or of events.
+//! Functions that need to read more than their arguments: other targets, several time ranges, or events.
 use super::super::aggregate::Aggregation;
 use super::super::attime::parse_offset;
 use super::super::number::interpolated;
@@ -97,7 +97,7 @@ pub(super) const ALL: &[Spec] = &[
     ),
 ];
 
-/// Each multiple of the interval, and its length in seconds.
+/// Returns the shifts of `timeStack`, each as the multiple of the interval and as seconds.
 fn shifts(args: &Args) -> Result<Vec<(i64, i64)>, CallError> {
     let unit = parse_offset(&shift(args))?;
     let start = args.integer(2, 0);
@@ -153,7 +153,8 @@ fn apply_by_node(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError>
     for (prefix, found) in prefixes(args)?.into_iter().zip(std::mem::take(&mut args.reads)) {
         let template = args.text(3).filter(|template| !template.is_empty());
         let name = template.map(|template| fill(template, &prefix, GROWTH_BYTES_MAX)).transpose()?;
-        // graphite-web also gives results the input's start time, which moves the points of `summarize` and others.
+        // Unlike graphite-web, keep each result's own start time. Using the input's would move the points of
+        // `summarize` and other functions.
         results.extend(found.into_iter().map(|series| Series {
             name: name.clone().unwrap_or(series.name),
             expression: prefix.clone(),
@@ -163,7 +164,8 @@ fn apply_by_node(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError>
     Ok(results)
 }
 
-/// A target for each wanted series. The pattern is at `place`, and its replacement follows it.
+/// Derives a target from the name of each wanted series. The pattern is the argument at `place`, and the replacement is
+/// the next one.
 fn substituted(args: &Args, place: usize, is_wanted: impl Fn(&Series) -> bool) -> Result<Vec<Read>, CallError> {
     let substitution = Substitution::new(&args.shown(place, ""), &args.shown(place + 1, ""))?;
     let wanted = args.seen(0).iter().filter(|series| is_wanted(series));

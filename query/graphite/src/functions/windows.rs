@@ -1,4 +1,4 @@
-//! Functions over time: intervals, moving windows, shifts.
+//! Functions that work along the time axis: summaries per interval, moving windows and time shifts.
 use super::super::aggregate::{Aggregation, is_enough};
 use super::super::attime::{TimeError, Unit, localize, parse_offset, unit_of};
 use super::super::fetch::POINTS_MAX;
@@ -121,7 +121,7 @@ fn interval(args: &Args) -> Result<i64, CallError> {
     if seconds > 0 { Ok(seconds) } else { Err(CallError::must("interval", "be greater than zero")) }
 }
 
-/// One value for each interval from `start` on, and where the last one ends.
+/// Aggregates the points of each interval from `start` to `end`. Returns the values and the end of the last interval.
 pub(super) fn summarized(
     series: &Series,
     of: impl Fn(&[Option<f64>]) -> Option<f64>,
@@ -206,7 +206,8 @@ fn smart_summarize(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallErro
     Ok(series.into_iter().map(summed).collect())
 }
 
-/// The start of the time unit that contains the request's start.
+/// Rounds the start of the range down to a whole `unit` in the request's time zone. For weeks, a digit at the end of
+/// `word` chooses the first day, with 1 for Monday.
 fn aligned(context: &Context, unit: Unit, word: &str) -> Result<i64, CallError> {
     let begin = Utc.timestamp_opt(context.from, 0).single().ok_or(TimeError::OutOfRange)?;
     let local = begin.with_timezone(&context.zone).naive_local();
@@ -251,7 +252,7 @@ fn hitcount(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     Ok(series.into_iter().map(counted).collect())
 }
 
-/// Spreads each value's hits over the intervals that its step overlaps.
+/// Spreads each point's hits over the intervals that the point's step overlaps.
 fn hits(series: &Series, start: i64, interval: i64, count: usize) -> Vec<Option<f64>> {
     let mut buckets: Vec<Option<f64>> = vec![None; count];
     let mut add = |bucket: i64, hits: f64| {
@@ -344,7 +345,7 @@ fn moved(_: &Context, args: &mut Args, name: &str, factor_at: usize) -> Result<V
     Ok(again.into_iter().map(window).collect())
 }
 
-/// An unsigned shift goes into the past.
+/// Returns the shift argument with an explicit sign. A shift without a sign goes into the past.
 pub(super) fn shift(args: &Args) -> String {
     let text = args.text(1).unwrap_or("1d");
     if text.starts_with(|c: char| c.is_ascii_digit()) { format!("-{text}") } else { text.to_owned() }

@@ -1,4 +1,4 @@
-//! What is refused, and what stays text.
+//! Tests that `/render` rejects invalid, excessive and partial requests, and escapes series names in the output.
 use super::*;
 
 const HOSTILE: &str = "alias(constantLine(1),'<script>alert(1)</script>\u{202e}=cmd')";
@@ -7,7 +7,7 @@ async fn asked(parameters: &[(&str, &str)]) -> Result<Value, String> {
     Fixture::new(&[], Naming::default(), 0).render(parameters, 1_772_600_400).await
 }
 
-/// Grafana's "Save & test".
+/// This is the request that Grafana's "Save & test" button sends.
 #[tokio::test]
 async fn a_constant_line_is_drawn_without_data() {
     let parameters = [
@@ -70,7 +70,7 @@ async fn names_stay_text() {
     assert!(text.starts_with("\"'=cmd(\"\"x\"\")\",2026-03-04 04:55:00,1.0\r\n"), "{text}");
 }
 
-/// Attack: windows that keep requesting different time ranges, or a very long one.
+/// Nested time shifts multiply the number of fetches, and a huge window fetches a huge range. Both must be refused.
 #[tokio::test]
 async fn what_is_asked_for_again_is_bounded() {
     let mut target = "constantLine(1)".to_owned();
@@ -92,14 +92,14 @@ async fn what_is_asked_for_again_is_bounded() {
 #[tokio::test]
 async fn rejects_partial_reads_and_does_not_cache_them() {
     const NOW: i64 = 1_772_600_400;
-    // Old enough for its names to be cached for hours.
+    // The data is old enough for the names to stay cached for hours.
     let at = NOW - 3 * 86_400;
     let windows = [window(at, "h", vec![metric("depth", &[], MetricData::Gauge { value: 4.0 })])];
     let fixture = Fixture::new(&windows, Naming::default(), 0);
     let from = (at - 10).to_string();
     let until = at.to_string();
     let request = [("target", "stats.gauges.depth"), ("from", &from), ("until", &until), ("format", "json")];
-    // First the names are unreadable; the second time they are cached, and the points are unreadable.
+    // In the first round, reading the names fails. In the second, the names are cached and reading the points fails.
     for _ in 0..2 {
         fixture.is_store_down.store(true, Ordering::Relaxed);
         assert_eq!(fixture.render(&request, NOW).await, Err("the store is down".to_owned()));

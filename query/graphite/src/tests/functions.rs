@@ -1,13 +1,14 @@
-//! Functions where graphite-web is no guide: their limits, and inputs on which it fails.
+//! Tests the behaviour of functions that cannot be compared with graphite-web: limits, and inputs that make
+//! graphite-web fail.
 use super::super::functions;
 use super::vectors::{fixture, vectors};
 use super::*;
 use serde_json::json;
 
-/// The start of the vectors' series.
+/// The time at which the series in `vectors.json` start.
 const HOUR: i64 = 1_772_600_400;
 
-/// Renders a target over some seconds from the start; `@` abbreviates the prefix of gauges.
+/// Renders a target over `seconds` from [`HOUR`]. In the target, `@` is short for `stats.gauges.`.
 async fn render(fixture: &Fixture, target: &str, seconds: i64) -> Result<Value, String> {
     let target = target.replace('@', "stats.gauges.");
     let from = HOUR.to_string();
@@ -27,7 +28,7 @@ fn compares_every_function_with_graphite_web() {
     let called: Vec<&str> = targets.iter().flat_map(|target| target.split_inclusive(['(', ',', '|'])).collect();
     let is_missing = |name: &&str| !called.contains(&format!("{name}(").as_str());
     let missing: Vec<&str> = functions::all().map(|spec| spec.name).filter(is_missing).collect();
-    // graphite-web lacks the first two, and the others do not follow from the series.
+    // graphite-web lacks `max` and `min`. The results of the others are random or depend on messages.
     assert_eq!(missing, ["max", "min", "randomWalkFunction", "randomWalk", "events"]);
 }
 

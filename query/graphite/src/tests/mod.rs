@@ -27,7 +27,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// A listener with these windows.
+/// A fake listener that serves these rows of `metrics` from memory.
 struct Windows(RecordBatch);
 
 impl Hot for Windows {
@@ -42,10 +42,10 @@ impl Hot for Windows {
     }
 }
 
-/// Rows from an engine, with a query count.
+/// A metric source that runs queries on a real engine, and counts them.
 struct Fixture {
     engine: Engine,
-    /// The result of each query so far. The rows never change, and hundreds of targets read the same series.
+    /// Caches results by SQL, because the rows never change and hundreds of targets read the same series.
     results: Mutex<HashMap<String, Vec<RecordBatch>>>,
     names: Names,
     idle_after: i64,
@@ -105,7 +105,7 @@ impl MetricSource for Fixture {
     }
 }
 
-/// A ten-second window.
+/// Builds a ten-second window that ends at `end`, in seconds since 1970 UTC.
 fn window(end: i64, hostname: &str, rows: Vec<Metric>) -> Window {
     let length = 10_000_000;
     Window {

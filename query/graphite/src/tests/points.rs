@@ -1,4 +1,4 @@
-//! Compares a series' points with what carbon was sent.
+//! Tests how stored rows become points, which must match what carbon was sent, and how the index of names is loaded.
 use super::*;
 use futures::StreamExt;
 use metlog_compactor::{Compactor, Mode};
@@ -46,8 +46,8 @@ fn numbers(values: &[Option<f64>]) -> Value {
     values.iter().map(|value| value.map_or(Value::Null, Value::from)).collect()
 }
 
-/// Guarantees: from its first value until it is forgotten, a series has the zeros or last values that carbon was sent,
-/// even if its last value predates the requested range; it has none before or after.
+/// An idle series has the zeros or last values that carbon was sent, until `idle_after` has passed. Points before the
+/// first value, and after that time, are null.
 #[tokio::test]
 async fn idle_series_have_what_carbon_was_told() {
     let windows = [
@@ -79,7 +79,7 @@ async fn idle_series_have_what_carbon_was_told() {
         let found = values(&fixture, target, HOUR + from, HOUR + 90).await;
         assert_eq!(found, numbers(&expected), "{target}");
     }
-    // Its last value predates the requested range.
+    // The gauge is repeated even though the last value predates the requested range.
     assert_eq!(values(&fixture, "stats.gauges.g", HOUR + 20, HOUR + 40).await, numbers(&[some(7.0), some(7.0)]));
     // The future has no points.
     let asked = [
@@ -93,7 +93,7 @@ async fn idle_series_have_what_carbon_was_told() {
     assert_eq!(found[0]["datapoints"], serde_json::json!([[0.0, HOUR + 70]]));
 }
 
-/// Guarantees: one query yields every number that carbon gets for a timer.
+/// A single query for points yields every statistic that carbon gets for a timer.
 #[tokio::test]
 async fn a_timer_has_all_its_numbers() {
     let windows = [window(HOUR + 20, "h", vec![metric("t", &[("env", "x")], timer(4, 8.0, 30.0))])];
@@ -142,8 +142,7 @@ async fn a_timer_has_all_its_numbers() {
     assert_eq!(fixture.queries.load(Ordering::Relaxed), 2, "one for names, one for points");
 }
 
-/// Guarantees: windows from several hosts with the same name form one series; with `{hostname}` in the prefix they are
-/// separate.
+/// Windows from several hosts with the same name form one series, unless the prefix contains `{hostname}`.
 #[tokio::test]
 async fn hosts_are_summed_unless_they_are_named() {
     let windows = [
@@ -192,7 +191,7 @@ async fn hosts_are_summed_unless_they_are_named() {
     }
 }
 
-/// Guarantees: hours are not re-read immediately, yet new series are still found.
+/// Concurrent requests share one read of each hour, and only recent hours are read again soon.
 #[tokio::test]
 async fn names_are_read_once() {
     let fixture = Fixture::new(&[window(HOUR + 20, "h", vec![metric("c", &[], counter(1.0))])], Naming::default(), 0);
@@ -207,8 +206,8 @@ async fn names_are_read_once() {
     assert_eq!(queries(), 3, "the last hours");
 }
 
-/// Guarantees: over a long range points are further apart, and each covers all its windows: counts are summed, bounds
-/// are the extremes, a mean covers all samples, and a gauge is averaged.
+/// Over a long range, each point covers several windows. Counts are summed, bounds are the extremes, a mean covers all
+/// samples, and a gauge is averaged.
 #[tokio::test]
 async fn a_long_time_has_coarser_points() {
     let row = |at: i64, count: f64| {
@@ -217,7 +216,7 @@ async fn a_long_time_has_coarser_points() {
         let timer = timer(samples, count * count, count * count * count);
         window(HOUR + at, "h", vec![metric("c", &[], counter(count)), metric("g", &[], gauge), metric("t", &[], timer)])
     };
-    // Two in the minute that begins at 60, one in the next.
+    // Two windows fall in the minute that begins at 60 s, and one in the next minute.
     let fixture = Fixture::new(&[row(60, 2.0), row(90, 4.0), row(120, 3.0)], Naming::default(), 30);
     for (target, expected) in [
         ("stats.counters.c.count", [6.0, 3.0]),
@@ -345,14 +344,14 @@ async fn step_is_that_of_the_latest_hour_whatever_was_read_last() {
     }
 }
 
-/// Guarantees: readers who see different rows know nothing of each other's names.
+/// Users who may see different rows must not see each other's series names.
 #[tokio::test]
 async fn names_of_readers_are_kept_apart() {
     let of = |name: &str| [window(HOUR + 20, "h", vec![metric(name, &[], counter(1.0))])];
     let fixtures = [("a", "secret"), ("b", "public")];
     let [a, b] = fixtures.map(|(reader, name)| Fixture { reader, ..Fixture::new(&of(name), Naming::default(), 0) });
     for (rows, seen) in [(&a, "secret"), (&b, "public"), (&a, "secret")] {
-        // One index for both.
+        // Both readers use the same `Names`.
         let tree = a.names.tree(rows, HOUR, HOUR + 60, HOUR + 60).await.unwrap();
         let names: Vec<&str> = tree.series().map(|series| series.name.as_str()).collect();
         assert_eq!(names, [seen]);

@@ -40,11 +40,11 @@ pub(super) fn fixture(vectors: &Value) -> Fixture {
             windows.push(Window { length: step * 1_000_000, ..made });
         }
     }
-    // graphite-web is queried on received points only, not those that metlog repeats.
+    // `idle_after` is 0, because graphite-web was given only the received points, without the repeats for idle series.
     Fixture::new(&windows, Naming::default(), 0)
 }
 
-/// Numbers may differ in their last digits, since the order of summation differs.
+/// Compares two JSON values. Numbers may differ in the last digits, because the order of summation differs.
 fn is_near(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_near(a, b)),
@@ -89,7 +89,7 @@ async fn renders_as_graphite_web() {
     assert!(count > 800 && wrong.is_empty(), "{} of {count} differ:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// Strips what only one implementation returns.
+/// Strips the entries that only one of the two implementations returns.
 fn without_own(value: &Value) -> Value {
     match value {
         Value::Array(list) => {
