@@ -1,6 +1,6 @@
-//! The functions and aggregations, as the web UI lists them.
+//! The reference of functions and aggregations that the web UI shows.
 
-/// Groups of names, separated by spaces, and what they do.
+/// Groups of related functions, each as space-separated names and a description.
 pub const FUNCTIONS: [(&str, &str); 23] = [
     (
         "rate increase irate",

@@ -1,10 +1,10 @@
-//! The bodies of successful responses, in Prometheus's JSON.
+//! Writes the bodies of successful responses in Prometheus's JSON format.
 use crate::eval::{Notes, QueryResult, Series, Shape};
 use crate::number::{write_time, write_value};
 use metlog_engine::{Error, ErrorKind};
 use serde::Serialize;
 
-/// Maximum size of a body: a little less than the server takes from a worker.
+/// Maximum size of a body. This is a little less than the server accepts from a worker.
 const BYTES_MAX: usize = 60 << 20;
 
 fn write(out: &mut String, value: &impl Serialize) {
@@ -39,7 +39,7 @@ pub(crate) fn of_data(data: &impl Serialize, notes: &Notes) -> Result<String, Er
     })
 }
 
-/// `time` is that of an instant query.
+/// Writes the body for a query's result. `time` is the evaluation time, which only a string result needs.
 pub(crate) fn of_result(outcome: &QueryResult, time: i64) -> Result<String, Error> {
     envelope(&outcome.notes, |out| {
         match &outcome.shape {

@@ -1,4 +1,4 @@
-//! The labels that identify a series, and the matchers that select by them.
+//! The labels that identify a series, and the matchers that select series by label.
 use crate::pattern;
 use metlog_engine::Error;
 use regex::Regex;
@@ -12,12 +12,12 @@ pub(crate) const BOUND: &str = "le";
 
 type Pair = (Arc<str>, Arc<str>);
 
-/// Labels, sorted by name. An empty value is the same as no label, so none is empty.
+/// A set of labels, sorted by name. An empty value means the same as a missing label, so empty values are never stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Labels(Arc<[Pair]>);
 
 impl Labels {
-    /// Of several pairs with one name, the last counts.
+    /// Builds a set from names and values. If a name is repeated, the last value wins.
     pub(crate) fn new(pairs: impl IntoIterator<Item = (impl Into<Arc<str>>, impl Into<Arc<str>>)>) -> Labels {
         let mut pairs: Vec<Pair> = pairs.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
         if !pairs.is_sorted_by(|a, b| a.0 < b.0) {
@@ -29,7 +29,7 @@ impl Labels {
         Labels(pairs.into())
     }
 
-    /// Empty if there is no such label.
+    /// Returns a label's value, or an empty string if there is no such label.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.iter().find(|(other, _)| *other == name).map_or("", |(_, value)| value)
     }
@@ -38,7 +38,7 @@ impl Labels {
         self.0.iter().map(|(name, value)| (&**name, &**value))
     }
 
-    /// The labels whose names pass.
+    /// Returns only the labels whose names `keep` accepts.
     pub(crate) fn filter(&self, keep: impl Fn(&str) -> bool) -> Labels {
         if self.iter().all(|(name, _)| keep(name)) {
             return self.clone();
@@ -46,12 +46,12 @@ impl Labels {
         Labels(self.0.iter().filter(|(name, _)| keep(name)).cloned().collect())
     }
 
-    /// Without what describes the metric rather than the series, which no longer holds for a value computed from it.
+    /// Drops the metric's name, type and unit, which no longer apply to a value that was computed from the metric.
     pub(crate) fn without_name(&self) -> Labels {
         self.filter(|name| ![NAME, "__type__", "__unit__"].contains(&name))
     }
 
-    /// About how much memory they take, if they share no text.
+    /// Estimates the memory of the labels, assuming that no strings are shared with other sets.
     pub(crate) fn bytes(&self) -> usize {
         self.iter().map(|(name, value)| name.len() + value.len() + 2 * size_of::<Pair>()).sum()
     }
@@ -62,7 +62,7 @@ impl Labels {
     }
 }
 
-/// As a selector: `up{job="node"}`.
+/// Prints the labels as a selector, such as `up{job="node"}`.
 impl fmt::Display for Labels {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_plain = |name: &str, also: char| {
@@ -110,15 +110,17 @@ pub(crate) struct Matcher {
 }
 
 impl Matcher {
+    /// Creates a matcher, compiling the pattern for `=~` and `!~`.
+    ///
     /// # Errors
-    /// If a pattern is invalid.
+    /// If the pattern is invalid.
     pub(crate) fn new(name: &str, comparison: Comparison, value: &str) -> Result<Matcher, Error> {
         let is_pattern = matches!(comparison, Comparison::Matches | Comparison::NotMatches);
         let regex = is_pattern.then(|| pattern::anchored(value)).transpose()?;
         Ok(Matcher { name: name.to_owned(), comparison, value: value.to_owned(), regex })
     }
 
-    /// An absent label has the empty value.
+    /// Tests a label's value. Pass an empty string for a label that is absent.
     pub(crate) fn accepts(&self, value: &str) -> bool {
         let is_match = self.regex.as_ref().map_or_else(|| value == self.value, |regex| regex.is_match(value));
         is_match == matches!(self.comparison, Comparison::Equal | Comparison::Matches)

@@ -1,10 +1,14 @@
-//! PromQL: its parser, its evaluator, and Prometheus's HTTP API.
+//! PromQL: the parser, the evaluator, and Prometheus's HTTP API.
 //!
-//! The server (`api`) turns parameters into a `request` for a query worker. There, `respond` has `syntax` parse it into
-//! a `tree`, has `eval` evaluate that over `storage`, and returns the result as `json` or `rows`.
+//! The server (`api`) turns parameters into a `request` for a query worker. In the worker, `respond` parses the
+//! expression (`syntax`) into a `tree`, evaluates the tree (`eval`) over `storage`, and returns the result as `json` or
+//! `rows`.
 //!
-//! **Invariants.** Only workers parse or evaluate what a user wrote. Whatever is unsupported fails with an error that
-//! names it. A result from partial data has a warning.
+//! # Invariants
+//!
+//! - Only workers parse or evaluate what a user wrote.
+//! - Anything unsupported fails with an error that names the feature.
+//! - A result from partial data has a warning.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod api;

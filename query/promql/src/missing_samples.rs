@@ -1,7 +1,15 @@
-//! Works out what missing samples could do to an expression's result: see [`Bound`].
+//! Works out how missing samples could change an expression's result, so that alerts know whether to trust a partial
+//! result. See [`Bound`].
 //!
-//! A series that is there is taken at its word, as it is between two scrapes, and its values are assumed not to be
-//! negative. What changes with missing samples is whatever counts them, combines series or looks for an absence.
+//! | expression | bound | when the missing samples arrive |
+//! |---|---|---|
+//! | `up` | exact | the values stay the same |
+//! | `sum(up)` | lower | the sum can only rise |
+//! | `sum(up) > 3` | lower | the condition still holds |
+//! | `sum(up) < 3` | doubtful | the condition may no longer hold |
+//!
+//! The latest value of a series that was read is trusted, as it is between two scrapes. Values are assumed not to be
+//! negative. Missing samples therefore affect only operations that count samples, combine series or test for absence.
 use crate::tree::{Aggregation, Expression, Operation, Operator, Order, Range, Reduction, Samples, Scalar};
 use crate::tree::{SetOperator, Vector};
 use metlog_engine::Bound;
@@ -96,7 +104,7 @@ fn set_bound(operator: SetOperator, left: &Vector, right: &Vector) -> Bound {
     match (operator, right) {
         (SetOperator::And, _) if vector_bound(right) != Bound::Doubtful => vector_bound(left),
         (SetOperator::And | SetOperator::Unless, _) => Bound::Doubtful,
-        // A default stands in for the very series that may be missing.
+        // A default such as `or vector(0)` replaces exactly the series that may be missing.
         (SetOperator::Or, Vector::Constant(default)) => {
             vector_bound(left).and(if constant(default) == Some(0.0) { Bound::Lower } else { Bound::Unknown })
         }
@@ -104,7 +112,8 @@ fn set_bound(operator: SetOperator, left: &Vector, right: &Vector) -> Bound {
     }
 }
 
-/// `kept` is the bound of the values that a filter passes on.
+/// Returns the bound of a binary operation's result. `kept` is the bound of the values that a filtering comparison
+/// passes on.
 fn operation_bound(operation: Operation, [left, right]: [Bound; 2], kept: Bound) -> Bound {
     let result = match operation.operator {
         Operator::Add | Operator::Multiply => left.and(right),

@@ -1,7 +1,8 @@
-//! Numbers and times as Prometheus writes them. Writing to a `String` cannot fail.
+//! Formats numbers and times as Prometheus does. The results of `write!` are ignored, because writing to a `String`
+//! cannot fail.
 use std::fmt::Write;
 
-/// Without an exponent, as in a label.
+/// Formats a number without an exponent, as in a label's value.
 pub(crate) fn plain(value: f64) -> String {
     match value {
         f64::INFINITY => "+Inf".to_owned(),
@@ -10,11 +11,11 @@ pub(crate) fn plain(value: f64) -> String {
     }
 }
 
-/// A sample's value, with the fewest digits that identify it.
+/// Writes a sample's value with the fewest digits that round-trip.
 pub(crate) fn write_value(out: &mut String, value: f64) {
     let size = value.abs();
     if (1.0..1e15).contains(&size) && (value as i64) as f64 == value {
-        // Several times as fast.
+        // Formatting an integer is several times faster than formatting a float.
         _ = write!(out, "{}", value as i64);
     } else if size == 0.0 || (1e-6..1e21).contains(&size) {
         _ = write!(out, "{value}");
@@ -25,7 +26,7 @@ pub(crate) fn write_value(out: &mut String, value: f64) {
     }
 }
 
-/// Milliseconds as seconds.
+/// Writes a time in milliseconds as decimal seconds.
 pub(crate) fn write_time(out: &mut String, time: i64) {
     let sign = if time < 0 { "-" } else { "" };
     let size = time.unsigned_abs();

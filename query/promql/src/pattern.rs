@@ -1,16 +1,23 @@
-//! PromQL's regular expressions: RE2's syntax, translated where the `regex` crate reads the same text differently.
+//! Compiles PromQL's regular expressions. These use RE2's syntax, which is translated where the `regex` crate reads the
+//! same text differently:
+//!
+//! | RE2 | `regex` crate | why |
+//! |---|---|---|
+//! | `\d` | `[0-9]` | RE2's classes are ASCII |
+//! | `/users/{id}` | `/users/\{id}` | a brace that starts no repetition is literal |
+//! | `\Qa.b\E` | `a\.b` | the crate has no `\Q` |
 use crate::error::unevaluable;
 use metlog_engine::Error;
 use regex::{Regex, RegexBuilder};
 
-/// The pattern as one that must match a whole value, and whose `.` matches a line break.
+/// Compiles a pattern so that it must match the whole value, and so that `.` matches a line break.
 ///
 /// # Errors
-/// If it is invalid.
+/// If the pattern is invalid.
 pub(crate) fn anchored(pattern: &str) -> Result<Regex, Error> {
     let build = |pattern: &str| RegexBuilder::new(pattern).octal(true).dot_matches_new_line(true).build();
     let translated = translate(pattern);
-    // On its own first, since `a)|(b` would be valid between the anchors.
+    // Validate the pattern without anchors first, because the invalid `a)|(b` would be valid inside the group.
     let regex = build(&translated).and_then(|_| build(&format!("^(?:{translated})$")));
     regex.map_err(|error| {
         let error = error.to_string();
@@ -36,19 +43,19 @@ fn translate(pattern: &str) -> String {
             ('\\', Some('p' | 'P' | 'x')) if rest[2..].starts_with('{') => (through(rest, "}").unwrap_or(2), None),
             ('\\', Some(letter)) => (escape_len, escape(letter)),
             ('[', Some(':')) if in_class && rest.contains(":]") => (through(rest, ":]").unwrap_or(1), None),
-            // RE2 has no nested classes and no operations on them.
+            // RE2 has no nested classes or set operations, so these characters are literal.
             ('[' | '&' | '~', _) if in_class => (1, Some(format!("\\{first}"))),
             ('-', Some('-')) if in_class => (2, Some("-\\-".to_owned())),
             ('[', _) => {
                 in_class = true;
-                // A `]` at the start is a member.
+                // A `]` at the start is a member of the class, rather than its end.
                 (["[^]", "[]"].into_iter().find(|start| rest.starts_with(start)).map_or(1, str::len), None)
             }
             (']', _) => {
                 in_class = false;
                 (1, None)
             }
-            // In RE2, a brace that begins no repetition is itself: `/users/{id}`.
+            // In RE2, a brace that does not begin a repetition is literal, as in `/users/{id}`.
             ('{', _) if !is_repetition(rest) => (1, Some("\\{".to_owned())),
             _ => (first.len_utf8(), None),
         };
@@ -58,7 +65,8 @@ fn translate(pattern: &str) -> String {
     out
 }
 
-/// RE2's classes and word boundaries are ASCII, and `\<` is only a character.
+/// Translates the escape `\letter`, or returns `None` if it needs no change. RE2's classes and word boundaries are
+/// ASCII, and `\<` is a literal character.
 fn escape(letter: char) -> Option<String> {
     let members = match letter {
         'd' | 'D' => "0-9",

@@ -1,12 +1,13 @@
-//! What the server asks of a worker. Expressions and selectors travel as text, because only the worker parses them.
+//! The requests that the server sends to a worker. Expressions and selectors travel as text, because only the worker
+//! parses them.
 use crate::timing::Timing;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// An expression's result as a table.
+    /// Evaluate an expression, and return the result as a table.
     Rows(Evaluation),
-    /// An expression's result as the body of an HTTP response. The requests below are answered with such a body too.
+    /// Evaluate an expression, and return the body of an HTTP response. The variants below also return such a body.
     Query(Evaluation),
     Series(Lookup),
     LabelNames(Lookup),
@@ -18,21 +19,21 @@ pub(crate) enum Request {
     },
 }
 
-/// The most items to return, if the user set that.
+/// The maximum number of items to return, or `None` for no limit.
 pub(crate) type Limit = Option<usize>;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Evaluation {
     pub(crate) expression: String,
     pub(crate) timing: Timing,
-    /// In milliseconds, unless it is the default.
+    /// How far back selectors look for a sample, in milliseconds. `None` means the default.
     pub(crate) lookback: Option<i64>,
     pub(crate) limit: Limit,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Lookup {
-    /// Any may match; none means all series.
+    /// A series must match at least one selector. An empty list selects all series.
     pub(crate) selectors: Vec<String>,
     pub(crate) start: i64,
     pub(crate) end: i64,
@@ -45,9 +46,10 @@ impl Request {
     }
 }
 
-/// The text of a [`metlog_engine::Query::for_evaluator`] query whose result is a table.
+/// Builds the text of a [`metlog_engine::Query::for_evaluator`] query that returns an expression's result as a table.
 ///
-/// A range query has the columns `time`, `series` and `value`. An instant query has one for each label, then `value`.
+/// A range query has the columns `time`, `series` and `value`. An instant query has a column for each label, followed
+/// by `value`.
 pub fn rows_request(expression: &str, timing: Timing) -> String {
     Request::Rows(Evaluation { expression: expression.to_owned(), timing, lookback: None, limit: None }).encode()
 }

@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-/// A table for [`Request::Rows`]; otherwise one cell with the body of the response.
+/// Answers a request. Returns a table for [`Request::Rows`], and otherwise a single cell with the body of the response.
 ///
 /// # Errors
-/// Any kind: [`ErrorKind::Request`] for an expression that does not parse, and `UNEVALUABLE` for one that cannot
-/// be evaluated.
+/// An error of any kind, including [`ErrorKind::Request`] for an expression that does not parse, and `UNEVALUABLE`
+/// for one that cannot be evaluated.
 pub(crate) fn respond(
     request: &Request,
     storage: &dyn Storage,
@@ -66,7 +66,7 @@ fn truncate<T>(items: &mut Vec<T>, limit: Limit, notes: &mut Notes) {
     }
 }
 
-/// What `find` returns for any of the selectors, sorted.
+/// Calls `find` for each selector, and returns a response body with the sorted union of the results.
 fn look_up<T: Ord + Serialize>(
     lookup: &Lookup,
     storage: &dyn Storage,

@@ -1,4 +1,4 @@
-//! A result as a table, for the command line, the web UI and alerts.
+//! Converts a query's result to a table, for the command line, the web UI and alerts.
 use crate::eval::{QueryResult, Series, Shape};
 use arrow::array::{ArrayRef, Float64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::datatypes::{Field, Schema};
@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 const VALUE: &str = "value";
 
+/// Builds the table. The `value` column is marked with `bound`, and the notes go into the schema's metadata.
+///
 /// # Errors
 /// If the table would exceed the limits of a query.
 pub(crate) fn from_result(outcome: &QueryResult, bound: Bound, limits: &Config) -> Result<RecordBatch, Error> {
@@ -43,7 +45,8 @@ pub(crate) fn from_result(outcome: &QueryResult, bound: Bound, limits: &Config) 
 
 type Columns = Vec<(String, ArrayRef)>;
 
-/// `check` gets the size in bytes before it is allocated.
+/// Builds the `time` and `series` columns of a matrix. `check` is called with the size in bytes before the columns are
+/// allocated.
 fn over_time(all: &[Series], check: impl Fn(usize) -> Result<(), Error>) -> Result<Columns, Error> {
     let names: Vec<(String, usize)> =
         all.iter().map(|series| (series.labels.to_string(), series.times.len())).collect();
@@ -62,7 +65,7 @@ fn by_label(all: &[Series], check: impl Fn(usize) -> Result<(), Error>) -> Resul
     let column = |name: &&str| {
         let values: StringArray =
             all.iter().map(|series| Some(series.labels.get(name)).filter(|value| !value.is_empty())).collect();
-        // As Prometheus renames a label that is taken.
+        // If the column's name is taken, add the prefix that Prometheus gives to a conflicting label.
         let mut title = (*name).to_owned();
         while title == VALUE || (title != *name && names.contains(title.as_str())) {
             title.insert_str(0, "exported_");

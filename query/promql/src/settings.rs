@@ -1,17 +1,17 @@
-//! What the configuration says about how series are read.
+//! The configuration settings that affect how series are read.
 use serde::{Deserialize, Serialize};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// An evaluator is a plain function, so its process holds them.
+/// The settings are global, because an evaluator is a plain function and has no state of its own.
 static INSTALLED: OnceLock<Settings> = OnceLock::new();
 
 /// The settings of all queries in a process.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Settings {
-    /// Series of remote write that differ only in this label are read as one.
+    /// Remote-write series that differ only in this label come from replicas, and are read as one series.
     pub replica_label: Option<String>,
-    /// How long a statsd series lasts without a value.
+    /// How long a statsd series continues after its last value.
     pub idle_after: Duration,
 }
 
@@ -22,7 +22,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Makes them those of this process. Only the first call has any effect.
+    /// Installs the settings for all queries in this process. Only the first call has any effect.
     pub fn install(self) {
         let _ = INSTALLED.set(self);
     }

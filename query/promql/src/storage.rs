@@ -1,30 +1,31 @@
-//! What the evaluator and the routes need from wherever series are kept.
+//! The interface through which the evaluator and the API read series, independent of where the series are stored.
 use crate::functions::native::Native;
 use crate::labels::{Labels, Matcher};
 use metlog_engine::Error;
 
-/// The value that marks the end of a series. It differs from other NaNs only in its bits.
+/// Prometheus's staleness marker, which marks the end of a series. Only its bits distinguish it from other NaNs.
 pub(crate) const STALE: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
 
 pub(crate) fn is_stale(value: f64) -> bool {
     value.to_bits() == STALE.to_bits()
 }
 
-/// Some series, over some time.
+/// The series and the time range to read.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Selection<'a> {
-    /// All must accept a series.
+    /// A series is selected if all matchers accept it.
     pub(crate) matchers: &'a [Matcher],
-    /// The first millisecond.
+    /// The first millisecond of the range, inclusive.
     pub(crate) start: i64,
-    /// The last millisecond.
+    /// The last millisecond of the range, inclusive.
     pub(crate) end: i64,
-    /// The function over ranges that the samples are for, such as `rate`.
+    /// The range function that will consume the samples, such as `rate`, if there is one.
     pub(crate) function: Option<&'static str>,
 }
 
 impl Selection<'_> {
-    /// True if its function gives a counter's growth, which is the sum of the growth of its [`Track`]s.
+    /// Returns whether the function computes a counter's growth. Growth can be computed for each [`Track`] separately,
+    /// and then summed.
     pub(crate) fn wants_tracks(&self) -> bool {
         matches!(self.function, Some("rate" | "increase" | "irate"))
     }
@@ -34,55 +35,57 @@ impl Selection<'_> {
     }
 }
 
-/// Takes a series: its labels, its times in milliseconds, and their values.
+/// A callback for one series of floats: the labels, the times in milliseconds, and the values.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(Labels, &[i64], &[f64]) -> Result<(), Error>;
 
-/// The samples of a counter that one process, or several in turn, have counted.
+/// The samples of a counter from one process, or from several processes that ran one after another. Processes that
+/// overlap in time get separate tracks.
 #[derive(Debug, Default)]
 pub(crate) struct Track<T> {
-    /// In milliseconds; they increase strictly.
+    /// The times of the samples in milliseconds, strictly increasing.
     pub(crate) times: Vec<i64>,
-    /// Totals or, if there are `starts`, the increase up to each time.
+    /// The total at each time or, if `starts` is not empty, the increase in the period that ends at each time.
     pub(crate) values: Vec<T>,
-    /// Since when each increase is.
+    /// The start of each increase's period. Empty for a track of totals.
     pub(crate) starts: Vec<i64>,
-    /// The places of the totals that were counted anew from 0, ascending; never the first.
+    /// The indexes of the totals that follow a counter reset, ascending. Never includes 0.
     pub(crate) resets: Vec<usize>,
 }
 
-/// The samples of a series. Some may lie outside the selection.
+/// The samples of one series. Some may lie outside the selected time range.
 #[derive(Clone, Copy)]
 pub(crate) enum SeriesSamples<'a> {
-    /// Times in milliseconds, which increase strictly, and their values.
+    /// Strictly increasing times in milliseconds, and the corresponding values.
     Floats(&'a [i64], &'a [f64]),
-    /// Only if the selection [`Selection::wants_tracks`].
+    /// The tracks of a counter. Used only if [`Selection::wants_tracks`] is true.
     Counter(&'a [Track<f64>]),
-    /// Unless the selection wants tracks, there is one, of totals. Without a function, a stale `sum` marks an end.
+    /// Tracks of native histograms. Unless the selection wants tracks, there is a single track of totals. If the
+    /// selection has no function, a histogram with a stale `sum` marks the end of the series.
     Histograms(&'a [Track<Native>]),
 }
 
-/// Takes a series of any type.
+/// A callback for one series of any type.
 pub(crate) type VisitSamples<'a> = &'a mut dyn FnMut(Labels, SeriesSamples<'_>) -> Result<(), Error>;
 
-/// What a sender said about a metric.
+/// The type, help text and unit that a sender declared for a metric.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Metadata {
     pub(crate) name: String,
-    /// `counter`, `gauge`, `histogram`…
+    /// The metric's type, such as `counter`, `gauge` or `histogram`.
     pub(crate) kind: String,
     pub(crate) help: String,
     pub(crate) unit: String,
 }
 
-/// The series that one reader may see. Methods block.
+/// The series that one user may see. All methods block.
 pub(crate) trait Storage {
     /// Visits each selected series once, in any order.
     fn select(&self, selection: &Selection<'_>, visit: VisitSamples<'_>) -> Result<(), Error>;
 
-    /// The selected series, in any order.
+    /// Returns the labels of the selected series, in any order.
     fn series(&self, selection: &Selection<'_>) -> Result<Vec<Labels>, Error>;
 
-    /// The names of their labels, in any order and possibly repeated.
+    /// Returns the label names of the selected series, in any order and possibly repeated.
     fn label_names(&self, selection: &Selection<'_>) -> Result<Vec<String>, Error> {
         let series = self.series(selection)?;
         Ok(distinct(series.iter().flat_map(Labels::iter).map(|(name, _)| name)))
@@ -94,15 +97,15 @@ pub(crate) trait Storage {
         Ok(distinct(series.iter().map(|labels| labels.get(name)).filter(|value| !value.is_empty())))
     }
 
-    /// Of one metric, or of all.
+    /// Returns the metadata of the named metric, or of all metrics.
     fn metadata(&self, name: Option<&str>) -> Result<Vec<Metadata>, Error>;
 
-    /// Why rows are missing from what was read so far.
+    /// Returns the reason why rows are missing, if any read so far was partial.
     fn gap(&self) -> Option<String> {
         None
     }
 
-    /// What the user should know about the series that were selected so far.
+    /// Returns the warnings about the series that were selected so far.
     fn warnings(&self) -> Vec<String> {
         Vec::new()
     }

@@ -9,29 +9,29 @@ const STEPS_MAX: i64 = 11_000;
 /// Maximum distance of a time from 1970, in milliseconds: about 30,000 years, so that no sum of times overflows.
 pub(crate) const TIME_MAX: i64 = 1_000_000_000_000_000;
 
-/// Evenly spaced times, in milliseconds since 1970 UTC.
+/// The evenly spaced times, or *steps*, of a query, in milliseconds since 1970 UTC.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
     pub(crate) start: i64,
-    /// As requested; the last step may be earlier.
+    /// The end as requested. The last step may be earlier.
     pub(crate) end: i64,
-    /// 0 for an instant query.
+    /// The time between steps, or 0 for an instant query.
     pub(crate) step: i64,
 }
 
 impl Timing {
-    /// One time.
+    /// Returns the timing of an instant query.
     ///
     /// # Errors
-    /// If it is out of range.
+    /// If the time is out of range.
     pub fn instant(at: i64) -> Result<Timing, Error> {
         Ok(Timing { step: 0, ..Timing::range(at, at, 1)? })
     }
 
-    /// From `start` up to and including `end`.
+    /// Returns the timing of a range query, from `start` up to and including `end`.
     ///
     /// # Errors
-    /// If these make no steps, or too many.
+    /// If a time is out of range, `end` is before `start`, `step` is not positive, or there are too many steps.
     pub fn range(start: i64, end: i64, step: i64) -> Result<Timing, Error> {
         let problem = if [start, end, step].iter().any(|time| !(-TIME_MAX..=TIME_MAX).contains(time)) {
             "the time is out of range"
@@ -51,12 +51,12 @@ impl Timing {
         self.step == 0
     }
 
-    /// The number of times.
+    /// Returns the number of steps, which is 1 for an instant query.
     pub(crate) fn count(self) -> usize {
         if self.is_instant() { 1 } else { ((self.end - self.start) / self.step) as usize + 1 }
     }
 
-    /// One of the times, counted from 0.
+    /// Returns the time of a step, counted from 0.
     pub(crate) fn at(self, index: usize) -> i64 {
         self.start + index as i64 * self.step
     }

@@ -1,5 +1,5 @@
-//! A parsed expression. Each of PromQL's types has its own kind of node, so a tree is always well typed. Durations are
-//! resolved, and in milliseconds.
+//! The tree of a parsed expression. Each of PromQL's types has its own kind of node, so a tree is always well typed.
+//! Durations have already been computed, and are in milliseconds.
 use crate::functions::native::Statistic;
 use crate::functions::pointwise::Pointwise;
 use crate::functions::range::RangeFunction;
@@ -13,25 +13,25 @@ pub(crate) enum Expression {
     Text(String),
 }
 
-/// One number for each step.
+/// An expression that has one number for each step.
 pub(crate) enum Scalar {
     Number(f64),
-    /// `time()`
+    /// `time()`: the time of each step, in seconds.
     Time,
-    /// `scalar(v)`
+    /// `scalar(v)`: the value of the vector's only series, or NaN unless there is exactly one.
     Only(Box<Vector>),
     Binary(Operator, Box<Scalar>, Box<Scalar>),
 }
 
-/// Series with at most one value for each step.
+/// An instant vector: series with at most one value for each step.
 pub(crate) enum Vector {
     Select(Vec<Matcher>, Shift),
-    /// `vector(s)`
+    /// `vector(s)`: a scalar as one series without labels.
     Constant(Scalar),
     Timestamp(Box<Vector>),
-    /// A function of each value, and of up to two scalars.
+    /// A function that is applied to each value, with up to two scalar arguments.
     Map(Pointwise, Box<Vector>, Vec<Scalar>),
-    /// A function of each window, and of up to one scalar.
+    /// A function that is applied to each window of a range, with up to one scalar argument.
     OverRange(&'static RangeFunction, Range, Vec<Scalar>),
     WithScalar {
         operation: Operation,
@@ -47,18 +47,19 @@ pub(crate) enum Vector {
         right: Box<Vector>,
     },
     Aggregate(Aggregation, Grouping, Box<Vector>),
-    /// With the labels of its result.
+    /// `absent` or `absent_over_time`, with the labels of the result.
     Absent(Box<Vector>, Labels),
     Histogram(HistogramFunction, Box<Vector>),
-    /// With the label that it sets.
+    /// `label_replace` or `label_join`, with the name of the label to set.
     Relabel(Box<Vector>, String, Relabelling),
     Sort(Box<Vector>, Order),
-    /// A function of native histograms, with its name. It finds nothing among floats.
+    /// A function such as `histogram_count`, with its name for messages. Float values give no result.
     OfNativeHistograms(String, Statistic, Box<Vector>),
 }
 
 impl Vector {
-    /// False if all its series have the same name, or none.
+    /// Returns whether the series may have different metric names, in which case dropping the names can make two series
+    /// collide.
     pub(crate) fn may_mix_names(&self) -> bool {
         match self {
             Vector::Select(matchers, _) => !has_one_name(matchers),
@@ -75,7 +76,7 @@ fn has_one_name(matchers: &[Matcher]) -> bool {
     matchers.iter().any(|matcher| matcher.name == NAME && matcher.comparison == Comparison::Equal)
 }
 
-/// Series with a window of samples for each step.
+/// A range vector: series with a window of samples for each step.
 pub(crate) struct Range {
     pub(crate) samples: Samples,
     pub(crate) length: i64,
@@ -93,7 +94,7 @@ impl Range {
 
 pub(crate) enum Samples {
     Stored(Vec<Matcher>),
-    /// With its step.
+    /// A subquery, with its step in milliseconds.
     Subquery(Box<Vector>, i64),
 }
 
@@ -105,7 +106,7 @@ pub(crate) struct Shift {
 }
 
 impl Shift {
-    /// The time that a step looks at.
+    /// Returns the time at which samples are read for the step at time `step`.
     pub(crate) fn apply(self, step: i64) -> i64 {
         self.at.unwrap_or(step) - self.offset.unwrap_or(0)
     }
@@ -134,7 +135,7 @@ impl Operator {
         matches!(self, Equal | NotEqual | Less | AtMost | Greater | AtLeast)
     }
 
-    /// A comparison gives 1 or 0.
+    /// Applies the operator to two numbers. A comparison gives 1 or 0.
     pub(crate) fn apply(self, left: f64, right: f64) -> f64 {
         match self {
             Operator::Add => left + right,
@@ -162,7 +163,7 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    /// True if it keeps or drops values rather than computing new ones.
+    /// Returns whether this is a comparison without `bool`, which keeps or drops values rather than computing new ones.
     pub(crate) fn is_filter(self) -> bool {
         self.operator.is_comparison() && !self.is_bool
     }
@@ -179,19 +180,19 @@ pub(crate) enum SetOperator {
 pub(crate) struct Join {
     pub(crate) operation: Operation,
     pub(crate) matching: Grouping,
-    /// The side whose labels the result has: the left one, except for `group_right`.
+    /// The side that provides the result's labels: the left one, except with `group_right`.
     pub(crate) many: Vector,
     pub(crate) one: Vector,
     pub(crate) is_many_left: bool,
-    /// The labels to copy from `one`; `None` for matching one to one.
+    /// The labels to copy from `one` to the result. `None` for one-to-one matching.
     pub(crate) group: Option<Vec<String>>,
 }
 
-/// Which labels tell series apart.
+/// The labels by which series are grouped or matched.
 pub(crate) enum Grouping {
     /// `by` or `on`.
     Only(Vec<String>),
-    /// `without` or `ignoring`, which also leave out the name.
+    /// `without` or `ignoring`. Both also leave out the metric name.
     Except(Vec<String>),
 }
 
@@ -213,11 +214,11 @@ pub(crate) enum Aggregation {
     Quantile(Scalar),
     /// `topk` or `bottomk`.
     First(Scalar, Order),
-    /// With the label for the value.
+    /// `count_values`, with the name of the label that receives each value.
     CountValues(String),
 }
 
-/// An aggregation that need not keep the values.
+/// An aggregation that can be computed incrementally, without keeping the values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reduction {
     Sum,
@@ -237,7 +238,7 @@ pub(crate) enum Order {
 }
 
 impl Order {
-    /// NaN comes last in both.
+    /// Compares two values in this order. NaN comes last in both orders.
     pub(crate) fn compare(self, a: f64, b: f64) -> std::cmp::Ordering {
         let numbers = if self == Order::Ascending { a.partial_cmp(&b) } else { b.partial_cmp(&a) };
         numbers.unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))
@@ -246,7 +247,7 @@ impl Order {
 
 pub(crate) enum HistogramFunction {
     Quantile(Scalar),
-    /// Between two bounds.
+    /// `histogram_fraction`, with the lower and upper bound.
     Fraction(Scalar, Scalar),
 }
 

@@ -1,4 +1,4 @@
-//! The entry point in a query worker.
+//! The entry point through which a query worker evaluates PromQL requests.
 use crate::respond::respond;
 use crate::source::Source;
 use crate::storage::Storage;
@@ -6,10 +6,10 @@ use arrow::array::RecordBatch;
 use metlog_engine::output::MaybePartial;
 use metlog_engine::{Engine, Error, ErrorKind, Task};
 
-/// The [`metlog_engine::Evaluator`] for PromQL. It blocks, and needs a runtime that other threads drive.
+/// The [`metlog_engine::Evaluator`] for PromQL. This function blocks, and needs a runtime that other threads drive.
 ///
 /// # Errors
-/// Any kind. A partial result is no error: see [`MaybePartial::from_marked`].
+/// An error of any kind. A partial result is not an error: see [`MaybePartial::from_marked`].
 pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let request =
         serde_json::from_str(&task.request).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;

@@ -8,7 +8,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::io::Write;
 
-/// A smaller body fits into one packet as it is.
+/// Smaller bodies are not compressed, because they already fit into one packet.
 const BYTES_MIN: u64 = 1_400;
 
 fn accepts_gzip(headers: &HeaderMap) -> bool {
@@ -20,7 +20,7 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-/// The layer. All bodies of these routes are whole in memory.
+/// Middleware that gzips the response. Buffering is safe, because these routes build every body in memory anyway.
 pub(super) async fn compress(request: Request, next: Next) -> Response {
     let is_accepted = accepts_gzip(request.headers());
     let mut response = next.run(request).await;

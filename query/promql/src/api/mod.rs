@@ -21,16 +21,16 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The release of Prometheus whose language and API these are. Clients choose features by it.
+/// The Prometheus release whose language and API are implemented. Clients enable features based on this version.
 const PROMETHEUS_VERSION: &str = "3.14.0";
 
 /// Maximum size of a form: the longest expression with every byte escaped, and the other parameters.
 const BODY_BYTES_MAX: usize = 4 * SQL_BYTES_MAX;
 
-/// The description of the routes.
+/// The OpenAPI description of the routes.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
-/// The routes. The pool's workers must run [`crate::evaluate`].
+/// Returns the routes of Prometheus's API. The pool's workers must run [`crate::evaluate`].
 pub fn router(pool: Arc<Pool>) -> Router {
     let routes = [
         ("/prometheus/", get(build_info)),
@@ -57,7 +57,7 @@ struct Call {
     pool: Arc<Pool>,
     permissions: Permissions,
     parameters: Parameters,
-    /// True if the client takes a result as a table, as `metlog query` does.
+    /// True if the client accepts the result as an Arrow table, as `metlog query` does.
     wants_rows: bool,
 }
 
@@ -81,7 +81,7 @@ impl FromRequest<Arc<Pool>> for Call {
 }
 
 impl Call {
-    /// The result, which is partial only if the request is not strict.
+    /// Runs the request in a worker. A partial result is an error if the request has `strict=true`.
     async fn run(&self, request: Request) -> Result<Batches, Error> {
         let running = self.pool.query(Query::batches(request.encode(), &self.permissions).for_evaluator());
         let result = match self.parameters.duration("timeout")?.filter(|timeout| *timeout > 0) {
@@ -94,7 +94,7 @@ impl Call {
         };
         match self.parameters.get("strict") {
             Some("true") => result.complete(),
-            // The reason stays in `Batches::partial`.
+            // The reason for a partial result is still available in `Batches::partial`.
             None | Some("false") => Ok(result.report(|_| ())),
             Some(_) => Err(Error::new(ErrorKind::Request, "invalid parameter \"strict\": must be true or false")),
         }
@@ -155,7 +155,7 @@ fn success(data: Value) -> Response {
     axum::Json(json!({ "status": "success", "data": data })).into_response()
 }
 
-/// With `features`, Grafana would take the server for Mimir.
+/// Reports the version. The response must not have a `features` key, or Grafana would treat the server as Mimir.
 async fn build_info(_: Permissions) -> Response {
     let revision = concat!("metlog ", env!("CARGO_PKG_VERSION"));
     success(json!({
@@ -163,33 +163,35 @@ async fn build_info(_: Permissions) -> Response {
     }))
 }
 
-/// Rule files stay with Prometheus.
+/// Lists no rules, because Prometheus's rule files are evaluated by Prometheus itself.
 async fn rules(_: Permissions) -> Response {
     without_own_alerts(json!({ "groups": [] }))
 }
 
-/// So do their alerts.
+/// Lists no alerts, because the alerts of Prometheus's rules stay in Prometheus.
 async fn alerts(_: Permissions) -> Response {
     without_own_alerts(json!({ "alerts": [] }))
 }
 
-/// An empty list alone would say that nothing fires.
+/// Responds with a warning that points to metlog's own alerts. An empty list alone would suggest that nothing is
+/// firing.
 fn without_own_alerts(data: Value) -> Response {
     let warnings = ["metlog's own rules and alerts are not listed here: see /api/alerts"];
     axum::Json(json!({ "status": "success", "data": data, "warnings": warnings })).into_response()
 }
 
-/// Clients look for the scrape interval in it. Only the senders know that, so the clients' own defaults must apply.
+/// Returns an empty configuration. Clients look here for the scrape interval, which only the senders know, so the
+/// clients must fall back to their own defaults.
 async fn configuration(_: Permissions) -> Response {
     success(json!({ "yaml": "global: {}\n" }))
 }
 
-/// The routes are served only once queries can run.
+/// Always reports ready, because the routes are served only once queries can run.
 async fn ready(_: Permissions) -> &'static str {
     "metlog is ready.\n"
 }
 
-/// Exemplars are not stored.
+/// Returns an empty list, because exemplars are not stored.
 async fn exemplars(_: Permissions) -> Response {
     success(json!([]))
 }

@@ -1,4 +1,4 @@
-//! A request's parameters, from its form and its URL.
+//! Parses and validates the parameters of an API request, from the form and the URL.
 use crate::request::{Evaluation, Limit, Lookup};
 use crate::timing::{self, TIME_MAX, Timing};
 use chrono::{DateTime, Utc};
@@ -7,7 +7,7 @@ use metlog_engine::{Error, ErrorKind};
 /// Maximum number of `match[]` parameters.
 const SELECTORS_MAX: usize = 100;
 
-/// What Prometheus's Go client sends for "always", though RFC 3339 has no such years.
+/// The times that Prometheus's Go client sends for an unbounded range. RFC 3339 cannot represent these years.
 const EVER: [(&str, i64); 2] =
     [("-292273086-05-16T16:47:06Z", i64::MIN), ("292277025-08-18T07:12:54.999999999Z", i64::MAX)];
 
@@ -17,13 +17,13 @@ fn invalid(name: &str, why: &str) -> Error {
     Error::new(ErrorKind::Request, format!("invalid parameter \"{name}\": {why}"))
 }
 
-/// Seconds as milliseconds.
+/// Parses a number of seconds into milliseconds.
 fn milliseconds(text: &str) -> Option<i64> {
     text.parse::<f64>().ok().filter(|seconds| seconds.is_finite()).map(|seconds| (seconds * 1e3).round() as i64)
 }
 
 impl Parameters {
-    /// The form takes precedence.
+    /// Collects the parameters. If a name is in both the form and the URL, the form takes precedence.
     pub(super) fn new(form: &[u8], query: &str) -> Parameters {
         Parameters(
             form_urlencoded::parse(form)
@@ -33,7 +33,7 @@ impl Parameters {
         )
     }
 
-    /// An empty value is the same as none.
+    /// Returns the first value of a parameter. An empty value counts as absent.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
     }
@@ -51,19 +51,19 @@ impl Parameters {
         })
     }
 
-    /// In milliseconds.
+    /// Parses a duration parameter into milliseconds.
     pub(super) fn duration(&self, name: &str) -> Result<Option<i64>, Error> {
         self.read(name, "seconds or a duration such as 1m30s", |text| {
             milliseconds(text).or_else(|| timing::duration(text)).filter(|length| (0..=TIME_MAX).contains(length))
         })
     }
 
-    /// 0 means no limit.
+    /// Parses a limit parameter, where 0 means no limit.
     pub(super) fn limit(&self, name: &str) -> Result<Limit, Error> {
         Ok(self.read(name, "a whole number that is not negative", |text| text.parse().ok())?.filter(|limit| *limit > 0))
     }
 
-    /// The limit of the route `metadata`, where a negative number means no limit, and 0 means nothing.
+    /// Parses a limit of the `metadata` route, where a negative number means no limit and 0 means no results.
     pub(super) fn signed_limit(&self, name: &str) -> Result<Limit, Error> {
         let limit = self.read(name, "a whole number", |text| text.parse::<i64>().ok())?;
         Ok(limit.and_then(|limit| limit.try_into().ok()))
@@ -104,7 +104,7 @@ impl Parameters {
     }
 }
 
-/// A label's name from a path, where `U__a_2e_b__c` stands for `a.b_c`.
+/// Decodes a label name from a URL path, in which Prometheus escapes `a.b_c` as `U__a_2e_b__c`.
 pub(super) fn label_name(segment: &str) -> String {
     let unescape = |mut rest: &str| {
         let mut name = String::new();

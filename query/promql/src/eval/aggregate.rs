@@ -1,4 +1,5 @@
-//! Aggregations across series. Only `quantile`, `topk` and `bottomk` hold their input.
+//! Evaluates aggregations across series. Most consume one series at a time, and only `quantile`, `topk` and `bottomk`
+//! hold their whole input in memory.
 use super::Evaluator;
 use super::series::{ABSENT, Emit, Grid, is_present, present};
 use crate::error::unevaluable;
@@ -10,7 +11,7 @@ use crate::tree::{Aggregation, Grouping, Order, Reduction, Scalar, Vector};
 use metlog_engine::Error;
 use std::collections::BTreeMap;
 
-/// The positions of the series in each group.
+/// Returns the indexes of the series in each group, keyed by the group's labels.
 fn groups(rows: &[(Labels, Vec<f64>)], grouping: &Grouping) -> BTreeMap<Labels, Vec<usize>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for (at, (labels, _)) in rows.iter().enumerate() {
@@ -97,7 +98,8 @@ impl Evaluator<'_> {
         Ok(())
     }
 
-    /// Moves the histograms among the values into their group's sums, and counts them.
+    /// Adds the native histograms in `values` to the group's sum and count for each step, and removes them from
+    /// `values`.
     fn add_histograms(&self, sums: &mut Grid<'_, (f64, u32)>, group: &Labels, values: &mut [f64]) -> Result<(), Error> {
         if !self.natives.are_among(values) {
             return Ok(());
@@ -137,7 +139,8 @@ impl Evaluator<'_> {
         Ok(())
     }
 
-    /// Keeps each group's first values at each step. Among equal values, the labels decide.
+    /// Evaluates `topk` or `bottomk`: keeps the first `count` values of each group at each step. Ties are broken by
+    /// labels.
     fn first(
         &self,
         count: &Scalar,

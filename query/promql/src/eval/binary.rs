@@ -1,4 +1,4 @@
-//! Binary operators with a vector on at least one side.
+//! Evaluates binary operators that have a vector on at least one side.
 use super::Evaluator;
 use super::natives::Operand;
 use super::series::{ABSENT, Emit, Grid, is_present, present, update};
@@ -8,10 +8,10 @@ use crate::timing::Timing;
 use crate::tree::{Grouping, Join, Operation, Scalar, SetOperator, Vector};
 use metlog_engine::Error;
 
-/// In place of the position of a series.
+/// Stands in for a series index at a step that has no matching series.
 const NONE: u32 = u32::MAX;
 
-/// Marks the steps at which a series has a value. True if one was marked already.
+/// Sets the flags of the `marked` steps. Returns true if any flag was already set.
 fn mark(steps: &mut [bool], marked: impl Iterator<Item = usize>) -> bool {
     let mut is_repeated = false;
     marked.for_each(|step| is_repeated |= std::mem::replace(&mut steps[step], true));
@@ -23,7 +23,8 @@ fn steps_of(values: &[f64]) -> impl Iterator<Item = usize> {
 }
 
 impl Evaluator<'_> {
-    /// The result for a series' own value, which it consumes, and another. A filter lets `kept` pass, or nothing.
+    /// Applies an operation to one step of a series (`own`) and the other operand. A histogram in `own` is consumed,
+    /// but one in `other` is copied. A filtering comparison returns `kept` if it holds, and otherwise `None`.
     #[inline]
     fn apply(&self, operation: Operation, own: f64, other: f64, is_own_left: bool, kept: f64) -> Option<f64> {
         let operator = operation.operator;
@@ -72,7 +73,7 @@ impl Evaluator<'_> {
         emit: Emit<'_>,
     ) -> Result<(), Error> {
         let mut seen = self.grid(timing, false);
-        // Keeps the values whose match was seen, or those whose match was not.
+        // Keeps only the steps at which the other side has a match or, unless `wanted`, only the steps without one.
         let keep = |seen: &Grid<'_, bool>, labels: &Labels, values: &mut [f64], wanted: bool| {
             let steps = seen.get(&matching.of(labels));
             update(values, |step, value| (steps.is_some_and(|steps| steps[step]) == wanted).then_some(value));
@@ -99,11 +100,12 @@ impl Evaluator<'_> {
         union.emit(emit)
     }
 
-    /// Series come and go, so matches need only be unique at each step: a match group has a partner for each step.
+    /// Evaluates an operator between two vectors. Series come and go, so a match has to be unique only within a step.
+    /// For each match group, the partner from the `one` side is therefore recorded per step.
     pub(super) fn join(&self, join: &Join, timing: Timing, emit: Emit<'_>) -> Result<(), Error> {
         let ones = self.collect(&join.one, timing)?;
         let mut partners = self.grid(timing, NONE);
-        // Two series of one match group are an error, at steps where the other side has any series.
+        // Two series in one match group are an error, but only at steps where the `many` side has any series.
         let mut clashes = std::collections::BTreeMap::new();
         for (at, (labels, values)) in ones.rows.iter().enumerate() {
             let partners = partners.row(join.matching.of(labels))?;

@@ -1,4 +1,5 @@
-//! Puts the series of classic histograms together, by their label `le`, and estimates from those and from native ones.
+//! Evaluates `histogram_quantile` and `histogram_fraction`, for native histograms and for classic ones, whose buckets
+//! are separate series with an `le` label.
 use super::Evaluator;
 use super::series::{ABSENT, Emit, is_present, present};
 use crate::functions::buckets::{self, Bucket};
@@ -65,7 +66,7 @@ impl Evaluator<'_> {
         results.emit(emit)
     }
 
-    /// The bounds and counts of each histogram.
+    /// Groups bucket series into classic histograms. Each bucket is an upper bound and the counts at each step.
     fn histograms<'r>(&self, rows: &'r [(Labels, Vec<f64>)]) -> BTreeMap<Labels, Vec<(f64, &'r [f64])>> {
         let mut histograms = BTreeMap::<_, Vec<_>>::new();
         for (labels, counts) in rows {
@@ -84,7 +85,7 @@ impl Evaluator<'_> {
     }
 }
 
-/// The buckets that have a count at this step. Bounds such as `1` and `1.0` make one bucket.
+/// Fills `buckets` with the buckets that have a count at this step. Equal bounds, such as `1` and `1.0`, are merged.
 fn buckets_at(series: &[(f64, &[f64])], step: usize, buckets: &mut Vec<Bucket>) {
     buckets.clear();
     for (bound, counts) in series.iter().filter(|(_, counts)| is_present(counts[step])) {

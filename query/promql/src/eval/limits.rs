@@ -1,4 +1,4 @@
-//! What one evaluation may use: time, series and memory.
+//! Enforces the limits on the time, series and memory of one evaluation.
 use metlog_engine::{Error, ErrorKind};
 use std::cell::Cell;
 use std::time::Instant;
@@ -6,7 +6,7 @@ use std::time::Instant;
 /// Maximum number of series that the selectors of one query may match.
 pub(crate) const SERIES_MAX: usize = 500_000;
 
-/// How many values are processed between two looks at the clock.
+/// How many values are processed between two checks of the deadline.
 const WORK_PER_CHECK: usize = 50_000;
 
 pub(crate) struct Limits {
@@ -18,12 +18,12 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// `bytes_max` is for the samples and labels that are held at one time.
+    /// Creates the limits. `bytes_max` bounds the samples and labels that are held at one time.
     pub(crate) fn new(deadline: Instant, bytes_max: usize) -> Limits {
         Limits { deadline, bytes_max, bytes: Cell::new(0), series: Cell::new(0), work: Cell::new(0) }
     }
 
-    /// Accounts for processing this many values.
+    /// Records that this many values were processed, and fails if a periodic check finds that the deadline has passed.
     pub(super) fn work(&self, values: usize) -> Result<(), Error> {
         self.work.set(self.work.get() + values + 1);
         if self.work.get() >= WORK_PER_CHECK {
@@ -44,26 +44,26 @@ impl Limits {
         Ok(())
     }
 
-    /// An empty reservation.
+    /// Returns an empty memory reservation, which the caller can grow.
     pub(super) fn memory(&self) -> Memory<'_> {
         Memory { limits: self, bytes: 0 }
     }
 
-    /// A reservation for this many values.
+    /// Reserves memory for this many `f64` values.
     pub(super) fn reserve(&self, values: usize) -> Result<Memory<'_>, Error> {
         let mut memory = self.memory();
         memory.grow(values.saturating_mul(size_of::<f64>())).map(|()| memory)
     }
 }
 
-/// Memory that counts as used until this is dropped.
+/// A reservation against the memory limit, which is released on drop.
 pub(super) struct Memory<'l> {
     limits: &'l Limits,
     bytes: usize,
 }
 
 impl Memory<'_> {
-    /// Call this before allocating.
+    /// Adds to the reservation, or fails if the limit would be exceeded. Call this before allocating.
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         let Limits { bytes: used, bytes_max, .. } = self.limits;
         if bytes > bytes_max - used.get() {
@@ -79,7 +79,7 @@ impl Memory<'_> {
         Ok(())
     }
 
-    /// Makes it this large.
+    /// Replaces the reservation with one of `bytes`.
     pub(super) fn resize(&mut self, bytes: usize) -> Result<(), Error> {
         *self = self.limits.memory();
         self.grow(bytes)

@@ -1,11 +1,17 @@
-//! Evaluates an expression for all steps at once.
+//! Evaluates an expression for all steps at once, one series at a time.
 //!
-//! A series is an array with a place for each step. It flows from its selector up through the operators, which change
-//! it in place, until an aggregation absorbs it; so `sum(rate(…))` holds one series and the sums. Labels are looked at
-//! once for each series, never for each step.
+//! A series is an array with one element per step. Each array flows from a selector up through the operators, which
+//! change it in place, until an aggregation absorbs it. Labels are handled once per series, never once per step. For
+//! example, `sum(2 * a)` over three steps holds only the current series and the sums:
 //!
-//! `select` turns samples into such arrays; `aggregate`, `binary` and `histogram` combine them. `natives` lets them
-//! hold native histograms.
+//! ```text
+//! series      a          2 * a       sums so far
+//! a{x="1"}    [1 2 3]    [2 4 6]     [2 4 6]
+//! a{x="2"}    [5 _ 5]    [10 _ 10]   [12 4 16]
+//! ```
+//!
+//! `select` turns samples into such arrays, and `aggregate`, `binary` and `histogram` combine the arrays. `natives`
+//! lets an array hold native histograms.
 //!
 //! **Invariant.** The series that a node emits have distinct labels.
 mod aggregate;
@@ -34,7 +40,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 
-/// How far back a selector looks for a sample, unless the request says otherwise.
+/// How far back a selector looks for a sample, in milliseconds, unless the request says otherwise.
 pub(crate) const LOOKBACK: i64 = 300_000;
 
 /// Maximum number of warnings, and of infos.
@@ -45,14 +51,14 @@ const NOTES_MAX: usize = 10;
 pub(crate) enum Shape {
     /// One series without labels, with one sample.
     Scalar,
-    /// No series.
+    /// A string. The result has no series.
     Text(String),
     /// Series with one sample each.
     Vector,
     Matrix,
 }
 
-/// A series of a result; it has at least one sample.
+/// One series of a result, with at least one sample.
 #[derive(Debug, Clone)]
 pub(crate) struct Series {
     pub(crate) labels: Labels,
@@ -60,11 +66,11 @@ pub(crate) struct Series {
     pub(crate) values: Vec<f64>,
 }
 
-/// Remarks on a result.
+/// The annotations that Prometheus's API returns along with a result.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     pub(crate) warnings: BTreeSet<String>,
-    /// These may be false alarms.
+    /// Less severe than warnings: an info may be a false alarm.
     pub(crate) infos: BTreeSet<String>,
 }
 
@@ -75,7 +81,7 @@ pub(crate) struct QueryResult {
     pub(crate) notes: Notes,
 }
 
-/// Evaluates an expression that was parsed for these times.
+/// Evaluates an expression, which must have been parsed with the same `timing`.
 ///
 /// # Errors
 /// If the data does not suit the expression, a limit is reached, or storage fails.
@@ -161,7 +167,7 @@ impl<'e> Evaluator<'e> {
         }
     }
 
-    /// An array with this value at each step.
+    /// Allocates an array with `value` at each step, within the memory limit.
     fn filled(&self, timing: Timing, value: f64) -> Result<Numbers<'e>, Error> {
         let memory = self.limits.reserve(timing.count())?;
         self.limits.work(timing.count())?;
@@ -204,7 +210,7 @@ impl<'e> Evaluator<'e> {
         scalars.iter().map(|scalar| self.scalar(scalar, timing)).collect()
     }
 
-    /// Emits each series of a vector that has a value.
+    /// Evaluates a vector, and emits each series that has a value at any step.
     fn vector(&self, vector: &Vector, timing: Timing, emit: Emit<'_>) -> Result<(), Error> {
         let emit: Emit<'_> = &mut |labels, values| {
             self.limits.work(values.len())?;
@@ -273,21 +279,21 @@ impl<'e> Evaluator<'e> {
         }
     }
 
-    /// All series of a vector, sorted by their labels.
+    /// Evaluates a vector into memory, with the series sorted by labels.
     fn collect(&self, vector: &Vector, timing: Timing) -> Result<Grid<'e, f64>, Error> {
         let mut all = self.grid(timing, ABSENT);
         self.vector(vector, timing, &mut |labels, values| all.merge(labels, values))?;
         Ok(all.sorted())
     }
 
-    /// All series of a vector, sorted by their labels, without its histograms.
+    /// Like `collect`, but drops native histograms with a warning.
     fn collect_floats(&self, vector: &Vector, timing: Timing) -> Result<Grid<'e, f64>, Error> {
         let mut all = self.collect(vector, timing)?;
         all.rows.iter_mut().for_each(|(_, values)| self.remove_histograms(values));
         Ok(all)
     }
 
-    /// Emits a vector with new values, and so without names.
+    /// Emits a vector with `change` applied to each value. As in Prometheus, computed values lose the metric name.
     fn map(
         &self,
         input: &Vector,
@@ -303,7 +309,8 @@ impl<'e> Evaluator<'e> {
         })
     }
 
-    /// Emits what `source` emits, without names. Only series that may differ in nothing else are held back.
+    /// Emits the series of `source` without their metric names. If `may_mix_names`, two series may then have the same
+    /// labels, so all series are buffered and merged first. Otherwise they are streamed.
     fn without_names(
         &self,
         may_mix_names: bool,
@@ -316,7 +323,7 @@ impl<'e> Evaluator<'e> {
             source(&mut |labels, values| merged.merge(labels.without_name(), values))?;
             return merged.emit(emit);
         }
-        // Series of one name may still differ only in `__type__` or `__unit__`.
+        // Series with the same name can still collide, if they differ only in `__type__` or `__unit__`.
         let mut seen: HashSet<u64> = HashSet::new();
         source(&mut |labels, values| {
             let labels = labels.without_name();

@@ -1,10 +1,18 @@
-//! Native histograms among the values of series.
+//! Lets the `f64` array of a series hold native histograms.
 //!
-//! A histogram's place in an array holds a *handle*: a NaN whose low bits are its place in [`Natives`]. So whatever only
-//! moves values, such as matching and relabelling, need not know of histograms, and floats stay as small as they are.
+//! The histogram itself is stored in [`Natives`]. The array holds a *handle*: a NaN whose low bits are the histogram's
+//! slot. Code that only moves values, such as matching and relabelling, needs no knowledge of histograms, and a float
+//! still takes 8 bytes.
 //!
-//! **Invariants.** A handle is in one place only, and whoever consumes it takes its histogram. No arithmetic is done
-//! on a handle, since the result would be another.
+//! ```text
+//! 0x3ff8_0000_0000_0000    the float 1.5
+//! 0x7ffa_17c5_0000_0002    the histogram in slot 2
+//! ```
+//!
+//! # Invariants
+//!
+//! - A handle is stored in one place only, and the code that consumes a handle takes the histogram out of its slot.
+//! - No arithmetic is done on a handle, because the result would be a NaN with the same bits: a second handle.
 use super::Evaluator;
 use super::limits::Memory;
 use super::series::{Emit, update};
@@ -15,7 +23,7 @@ use crate::tree::{Operator, Vector};
 use metlog_engine::Error;
 use std::cell::RefCell;
 
-/// The high half of a handle.
+/// The high 32 bits of every handle.
 const HANDLE: u64 = 0x7ffa_17c5;
 
 /// The histograms that an evaluation holds.
@@ -38,7 +46,7 @@ impl<'l> Natives<'l> {
         Natives(RefCell::new(Slots { slots: Vec::new(), free: Vec::new(), heap_bytes: 0, memory }))
     }
 
-    /// Keeps a histogram, and returns its handle.
+    /// Stores a histogram, and returns the handle.
     pub(super) fn put(&self, histogram: Native) -> f64 {
         let Slots { slots, free, heap_bytes, .. } = &mut *self.0.borrow_mut();
         let place = free.pop().unwrap_or(slots.len());
@@ -48,7 +56,7 @@ impl<'l> Natives<'l> {
         f64::from_bits(HANDLE << 32 | place as u64)
     }
 
-    /// Removes the histogram of a handle; `None` for a float.
+    /// Removes and returns the histogram behind a handle. Returns `None` if the value is a float.
     #[inline]
     pub(super) fn take(&self, value: f64) -> Option<Native> {
         let place = place(value)?;
@@ -59,7 +67,7 @@ impl<'l> Natives<'l> {
         Some(histogram)
     }
 
-    /// A copy of the histogram of a handle, which stays valid; `None` for a float.
+    /// Clones the histogram behind a handle, which stays valid. Returns `None` if the value is a float.
     #[inline]
     pub(super) fn copy(&self, value: f64) -> Option<Native> {
         let place = place(value)?;
@@ -70,13 +78,13 @@ impl<'l> Natives<'l> {
         !self.0.borrow().slots.is_empty() && values.iter().any(|value| place(*value).is_some())
     }
 
-    /// Brings the query's memory up to date.
+    /// Updates the memory reservation to the current size of the stored histograms.
     pub(super) fn account(&self) -> Result<(), Error> {
         let Slots { slots, heap_bytes, memory, .. } = &mut *self.0.borrow_mut();
         memory.resize(*heap_bytes + size_of_val(slots.as_slice()))
     }
 
-    /// Takes the histograms among some samples.
+    /// Takes the histograms among the samples, and builds a track from them. A falling count is a reset.
     pub(super) fn track(&self, times: &[i64], values: &[f64]) -> Track<Native> {
         let samples = times.iter().zip(values).filter_map(|(time, value)| Some((*time, self.take(*value)?)));
         let (times, values): (Vec<i64>, Vec<Native>) = samples.unzip();
@@ -93,7 +101,7 @@ impl Evaluator<'_> {
         );
     }
 
-    /// Emits a vector without its histograms.
+    /// Emits a vector, dropping native histograms with a warning.
     pub(super) fn floats(&self, vector: &Vector, timing: Timing, emit: Emit<'_>) -> Result<(), Error> {
         self.vector(vector, timing, &mut |labels, values| {
             self.remove_histograms(values);
@@ -108,7 +116,8 @@ impl Evaluator<'_> {
         }
     }
 
-    /// The result of an operator. Each side is a histogram or a float, and one of them a histogram.
+    /// Applies an operator of which at least one operand is a histogram, and returns a handle to the result. An
+    /// unsupported combination gives `None` and a warning.
     pub(super) fn combine(&self, operator: Operator, left: Operand, right: Operand) -> Option<f64> {
         use Operand::{Float, Histogram};
         let result = match (operator, left, right) {

@@ -1,4 +1,5 @@
-//! From samples to steps: the latest sample for a selector, and windows for the functions over ranges.
+//! Turns stored samples into values per step: the latest sample for a selector, and a window of samples for a function
+//! over a range.
 use super::series::{ABSENT, Emit, is_present, present};
 use super::{Evaluator, Limits};
 use crate::functions::native::Native;
@@ -9,12 +10,13 @@ use crate::timing::Timing;
 use crate::tree::{Range, Samples, Scalar, Shift, Vector};
 use metlog_engine::Error;
 
-/// The first and last millisecond that the steps' windows of this length cover.
+/// Returns the first and last millisecond that any step's window covers, for windows of this length.
 fn span(timing: Timing, shift: Shift, length: i64) -> (i64, i64) {
     (shift.apply(timing.start) - length + 1, shift.apply(timing.last()))
 }
 
-/// The number of times up to `limit`, given that there are at least `known`. Steps are usually a few samples apart.
+/// Counts the times up to and including `limit`, given that there are at least `known`. Steps are usually a few samples
+/// apart, so a short linear search is preferred to a binary search.
 fn count_until(times: &[i64], known: usize, limit: i64) -> usize {
     const NEAR: usize = 8;
     let rest = &times[known..];
@@ -39,7 +41,7 @@ impl Evaluator<'_> {
         })
     }
 
-    /// Emits what `pick` makes of the time and value of each step's latest sample.
+    /// Evaluates an instant selector. Each step gets `pick(time, value)` of the latest sample within the lookback.
     pub(super) fn latest(
         &self,
         matchers: &[Matcher],
@@ -97,7 +99,7 @@ impl Evaluator<'_> {
                     visit(labels, SeriesSamples::Floats(&times, &values))
                 })
             }
-            // Its steps are multiples of their length, wherever the query starts.
+            // As in Prometheus, a subquery's times are multiples of its step, wherever the outer query starts.
             Samples::Subquery(inner, step) => match start + (-start).rem_euclid(*step) {
                 start if start > end => Ok(()),
                 start => self.as_samples(inner, Timing { start, end, step: *step }, visit),
@@ -105,7 +107,8 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Visits the series of a vector, with the times of the steps that have a value. One with histograms has only those.
+    /// Evaluates a vector, and visits each series as samples at the steps that have a value. If a series has both
+    /// histograms and floats, only the histograms are visited.
     pub(super) fn as_samples(&self, vector: &Vector, timing: Timing, visit: VisitSamples<'_>) -> Result<(), Error> {
         let _memory = self.limits.reserve(timing.count().saturating_mul(2))?;
         let mut samples: (Vec<i64>, Vec<f64>) = Default::default();
@@ -184,7 +187,8 @@ impl Evaluator<'_> {
         })
     }
 
-    /// Adds a function's results for a track of histograms to those of its series' other tracks.
+    /// Applies a function to one track of histograms, and adds the results to `out`, which holds the results of the
+    /// series' other tracks.
     fn add_histograms_over(
         &self,
         function: &RangeFunction,
@@ -207,23 +211,24 @@ impl Evaluator<'_> {
     }
 }
 
-/// The resets of a track whose totals are these numbers, if a function needs them.
+/// Returns a track's resets, or nothing if the function does not need them. `totals` has one number per sample.
 fn resets_of<T>(function: &RangeFunction, track: &Track<T>, totals: &[f64]) -> Vec<Reset> {
     track.resets.iter().filter(|_| function.needs_resets).map(|at| (track.times[*at], totals[at - 1])).collect()
 }
 
-/// The steps of a function over a range.
+/// Slides the window of a range function over the samples of a series.
 struct Steps<'s> {
     limits: &'s Limits,
     range: &'s Range,
     arguments: Option<&'s [f64]>,
     timing: Timing,
-    /// How many are computed; the others have the result of the first.
+    /// How many steps are computed. With `@`, all steps may share one window, and then only the first is computed.
     computed: usize,
 }
 
 impl Steps<'_> {
-    /// Visits each step that has samples, with the place of its first, and all of them.
+    /// Visits each step whose window has samples. `visit` gets the step, the index of the window's first sample, and
+    /// the window.
     fn each(
         &self,
         times: &[i64],

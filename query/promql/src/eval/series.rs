@@ -1,4 +1,4 @@
-//! Series as arrays with a place for each step, and maps from labels to such arrays.
+//! Series as arrays with one element per step, and maps from labels to such arrays.
 use super::limits::{Limits, Memory};
 use crate::error::unevaluable;
 use crate::labels::Labels;
@@ -7,29 +7,30 @@ use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use metlog_engine::Error;
 
-/// In the place of a step that has no value. A staleness marker is never a value, and no arithmetic results in one.
+/// Marks a step without a value. The staleness marker is safe to reuse for this, because it is never a value and no
+/// arithmetic produces it.
 pub(super) const ABSENT: f64 = STALE;
 
 pub(super) fn is_present(value: f64) -> bool {
     !is_stale(value)
 }
 
-/// The steps that have a value, and their values.
+/// Iterates over the steps that have a value, as `(step, value)`.
 pub(super) fn present(values: &[f64]) -> impl Iterator<Item = (usize, f64)> {
     values.iter().copied().enumerate().filter(|(_, value)| is_present(*value))
 }
 
-/// Replaces each value with a function of its step and itself; `None` removes it.
+/// Replaces each present value with `change(step, value)`. A result of `None` makes the step absent.
 pub(super) fn update(values: &mut [f64], mut change: impl FnMut(usize, f64) -> Option<f64>) {
     for (step, value) in values.iter_mut().enumerate().filter(|(_, value)| is_present(**value)) {
         *value = change(step, *value).unwrap_or(ABSENT);
     }
 }
 
-/// Takes the series of a vector one by one. It may overwrite the values, so that operators work in place.
+/// Receives the series of a vector one by one. The callback may overwrite the values, so that operators work in place.
 pub(super) type Emit<'a> = &'a mut dyn FnMut(Labels, &mut [f64]) -> Result<(), Error>;
 
-/// For each set of labels, one `T` for each step. Sets stay in the order in which they were first seen.
+/// A table with one row per set of labels, and one `T` per step in each row. Rows stay in insertion order.
 pub(super) struct Grid<'l, T> {
     pub(super) rows: Vec<(Labels, Vec<T>)>,
     places: HashMap<Labels, usize>,
@@ -48,7 +49,7 @@ impl<'l, T: Clone> Grid<'l, T> {
         self.places.get(labels).map(|place| self.rows[*place].1.as_slice())
     }
 
-    /// The row for these labels, which is added if there is none.
+    /// Returns the row for these labels, adding a blank one if necessary.
     pub(super) fn row(&mut self, labels: Labels) -> Result<&mut [T], Error> {
         let place = match self.places.entry(labels) {
             Entry::Occupied(known) => *known.get(),
@@ -61,7 +62,8 @@ impl<'l, T: Clone> Grid<'l, T> {
         Ok(&mut self.rows[place].1)
     }
 
-    /// Sorts the rows by their labels, so that no result depends on the order of storage. Lookups then find nothing.
+    /// Sorts the rows by labels, so that no result depends on the order of storage. This clears the index, so `get`
+    /// finds nothing afterwards.
     pub(super) fn sorted(mut self) -> Self {
         self.places.clear();
         self.rows.sort_unstable_by(|a, b| a.0.cmp(&b.0));
@@ -70,7 +72,8 @@ impl<'l, T: Clone> Grid<'l, T> {
 }
 
 impl Grid<'_, f64> {
-    /// Adds a series. Series with the same labels become one, unless they have values at the same step.
+    /// Adds a series. Series with the same labels are merged into one, which fails if both have a value at the same
+    /// step.
     pub(super) fn merge(&mut self, labels: Labels, values: &[f64]) -> Result<(), Error> {
         if present(values).next().is_none() {
             return Ok(());
@@ -89,7 +92,7 @@ impl Grid<'_, f64> {
     }
 }
 
-/// In Prometheus's words, which users search for.
+/// Returns the error for duplicate series, in Prometheus's wording so that users can search for it.
 pub(super) fn same_labels(labels: &Labels) -> Error {
     unevaluable(format!("vector cannot contain metrics with the same labelset: {labels}"))
 }

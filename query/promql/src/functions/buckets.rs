@@ -1,17 +1,19 @@
-//! Estimates from a classic histogram, on the assumption that observations are spread evenly within each bucket.
+//! Estimates quantiles and fractions from a classic histogram, assuming that observations are spread evenly within each
+//! bucket.
 use super::statistics::invalid_quantile;
 
-/// A relative difference between counts that is taken for a rounding error.
+/// A relative difference between counts that is smaller than this is treated as a rounding error.
 const NOISE: f64 = 1e-12;
 
-/// The number of observations up to a bound. A histogram's buckets have increasing bounds.
+/// The cumulative number of observations up to a bound. The functions here expect buckets sorted by bound.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bucket {
     pub(crate) bound: f64,
     pub(crate) count: f64,
 }
 
-/// Raises counts that are lower than the one before. True if that took more than undoing rounding errors.
+/// Raises each count that is lower than the previous bucket's. Returns true if any correction was larger than a
+/// rounding error.
 pub(crate) fn make_monotonic(buckets: &mut [Bucket]) -> bool {
     let mut was_wrong = false;
     for at in 1..buckets.len() {
@@ -26,12 +28,13 @@ pub(crate) fn make_monotonic(buckets: &mut [Bucket]) -> bool {
     was_wrong
 }
 
-/// The number of observations, if there are any and the last bucket holds them all.
+/// Returns the total number of observations, or `None` if that is zero or the `+Inf` bucket is missing.
 fn total(buckets: &[Bucket]) -> Option<f64> {
     buckets.last().filter(|last| last.bound == f64::INFINITY && last.count != 0.0).map(|last| last.count)
 }
 
-/// Where a bucket begins. The first begins at 0, unless it ends there or below.
+/// Returns the lower bound of a bucket, with the count up to that bound. The first bucket begins at 0 if its upper
+/// bound is positive, and otherwise at negative infinity.
 fn floor(buckets: &[Bucket], at: usize) -> Bucket {
     let first = Bucket { bound: if buckets[0].bound > 0.0 { 0.0 } else { f64::NEG_INFINITY }, count: 0.0 };
     at.checked_sub(1).map_or(first, |before| buckets[before])

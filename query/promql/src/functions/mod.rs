@@ -1,4 +1,4 @@
-//! The arithmetic of PromQL's functions, on plain numbers. Nothing here knows of labels or steps.
+//! The arithmetic of PromQL's functions, on plain numbers. This module does not deal with labels or steps.
 pub(crate) mod buckets;
 pub(crate) mod native;
 pub(crate) mod pointwise;

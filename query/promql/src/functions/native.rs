@@ -1,16 +1,18 @@
-//! Native histograms, which OTLP's exponential ones become: their arithmetic, and estimates from them, on the assumption
-//! that observations are spread evenly on a logarithmic scale within each bucket.
+//! Arithmetic and estimates for native histograms, which is how PromQL presents OTLP's exponential histograms.
+//!
+//! Estimates assume that observations are spread evenly on a logarithmic scale within each bucket. For example, the
+//! median of a single bucket from 2 to 4 is 2.83.
 use super::statistics::invalid_quantile;
 use metlog_model::sent::{Buckets, SCALE_MAX};
 
-/// A histogram at one time, or what was computed from several.
+/// A native histogram: either one sample, or the result of arithmetic on several.
 #[derive(Debug, Clone)]
 pub(crate) struct Native {
     pub(crate) count: f64,
     pub(crate) sum: f64,
     scale: i32,
     zeros: f64,
-    /// As in [`Buckets`].
+    /// The counts by sign and index, ordered as in [`Buckets`].
     buckets: Vec<((bool, i32), f64)>,
 }
 
@@ -20,7 +22,7 @@ impl Default for Native {
     }
 }
 
-/// A bucket by its bounds, which are equal for that of the zeros.
+/// A bucket with explicit bounds. For the zero bucket, both bounds are 0.
 #[derive(Clone, Copy)]
 struct Span {
     lower: f64,
@@ -29,7 +31,7 @@ struct Span {
 }
 
 impl Span {
-    /// The value that this share of its observations lie below.
+    /// Returns the value below which this share of the bucket's observations lie.
     fn at(self, share: f64) -> f64 {
         if self.lower == self.upper { self.lower } else { self.lower * (self.upper / self.lower).powf(share) }
     }
@@ -44,7 +46,7 @@ impl Span {
 }
 
 impl Native {
-    /// Whatever the buckets lack of the count are zeros.
+    /// Creates a histogram. The part of `count` that is not in any bucket goes into the zero bucket.
     pub(crate) fn new(count: f64, sum: f64, scale: i32, buckets: &Buckets) -> Native {
         let buckets: Vec<_> = buckets.iter().map(|(key, count)| (*key, *count as f64)).collect();
         let zeros = count - buckets.iter().map(|(_, count)| count).sum::<f64>();
@@ -55,7 +57,7 @@ impl Native {
         size_of_val(self.buckets.as_slice())
     }
 
-    /// Adds a multiple of another. The result has the coarser of the two scales.
+    /// Adds `other` multiplied by `factor`. The result has the coarser of the two scales.
     pub(crate) fn add(&mut self, other: &Native, factor: f64) {
         let scale = self.scale.min(other.scale);
         let mut buckets = Vec::with_capacity(self.buckets.len() + other.buckets.len());
@@ -84,7 +86,7 @@ impl Native {
         self
     }
 
-    /// The buckets that have a count, ascending.
+    /// Returns the non-empty buckets in ascending order of value.
     fn spans(&self) -> Vec<Span> {
         let bound = |index: f64| (index * (-f64::from(self.scale)).exp2()).exp2().clamp(f64::MIN_POSITIVE, f64::MAX);
         let span = |((is_negative, index), count): &((bool, i32), f64)| {
@@ -105,7 +107,8 @@ impl Native {
         if let Some(result) = invalid_quantile(quantile) {
             return result;
         }
-        // As in Prometheus, the search starts at the nearer end, which decides a rank that falls between two buckets.
+        // As in Prometheus, search from the nearer end. The direction matters for a rank that falls between two
+        // buckets.
         let is_from_top = quantile >= 0.5;
         let mut spans = self.spans();
         if is_from_top {
@@ -150,7 +153,7 @@ impl Native {
     }
 }
 
-/// A number that describes a histogram.
+/// Computes one number from a histogram, such as the count for `histogram_count`.
 pub(crate) type Statistic = fn(&Native) -> f64;
 
 pub(crate) fn find(name: &str) -> Option<Statistic> {

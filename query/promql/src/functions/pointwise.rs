@@ -1,16 +1,16 @@
-//! The functions of single values: `abs`, `clamp`, `hour`…
+//! The functions that map each value independently, such as `abs`, `clamp` and `hour`.
 use chrono::{DateTime, Datelike, Timelike, Utc};
 
-/// Takes a value and the scalar arguments, or 0 in their place. `None` drops the value.
+/// Maps a value, given up to two scalar arguments. Unused arguments are 0, and a result of `None` drops the value.
 pub(crate) type Pointwise = fn(f64, [f64; 2]) -> Option<f64>;
 
-/// What a function takes after its vector.
+/// The arguments that a function takes after the vector.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Arguments {
     Scalars(usize),
-    /// One scalar, which is 1 unless given.
+    /// One optional scalar, which defaults to 1.
     OptionalScalar,
-    /// Nothing, and the vector is `vector(time())` unless given.
+    /// No scalars, and the vector itself defaults to `vector(time())`.
     OptionalVector,
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn find(name: &str) -> Option<(Pointwise, Arguments)> {
         ),
         "clamp_max" => (|value, [max, _]| Some(at_most(value, max)), Arguments::Scalars(1)),
         "clamp_min" => (|value, [min, _]| Some(at_least(value, min)), Arguments::Scalars(1)),
-        // By the inverse, since multiples of 0.1 come out rounder when divided by 10.
+        // Divide by the reciprocal instead of multiplying by the unit: 3 / 10 is 0.3, but 3 * 0.1 is not.
         "round" => {
             (|value, [unit, _]| Some((value * unit.recip() + 0.5).floor() / unit.recip()), Arguments::OptionalScalar)
         }
@@ -68,13 +68,13 @@ fn of_date(name: &str) -> Option<Pointwise> {
     Some(function)
 }
 
-/// NaN for a number that is no date.
+/// Returns a part of the UTC date at `seconds` since 1970, or NaN if the number is not a valid date.
 fn part<T: Into<f64>>(seconds: f64, of: fn(DateTime<Utc>) -> T) -> Option<f64> {
     let date = DateTime::from_timestamp(seconds as i64, 0).filter(|_| !seconds.is_nan());
     Some(date.map_or(f64::NAN, |date| of(date).into()))
 }
 
-/// Unlike `f64::min`, NaN if either is.
+/// Returns the smaller number. Unlike with `f64::min`, the result is NaN if either number is NaN.
 fn at_most(value: f64, max: f64) -> f64 {
     if value > max || max.is_nan() { max } else { value }
 }

@@ -1,26 +1,34 @@
-//! The functions of a series' samples in a range: `rate`, `max_over_time`…
+//! The functions over a series' samples in a time window, such as `rate` and `max_over_time`.
+//!
+//! A counter's samples come in two forms. *Totals* are what Prometheus scrapes, and the change between them is
+//! extrapolated to the ends of the window. *Increments*, as from statsd, are simply added up:
+//!
+//! | form | samples at 10, 20 and 30 s | `increase` from 0 to 30 s |
+//! |---|---|---|
+//! | totals | 100, 102, 104 | 4 in 20 s, extrapolated to 6 |
+//! | increments | 1, 2, 2 | 5 |
 use super::native::Native;
 use super::statistics::{self, Accumulator, Max, Mean, Min, Sum, Variance};
 use crate::timing::seconds;
 
-/// A counter's decrease: the time after it, and the value before it.
+/// A counter reset: the time of the first sample after the reset, and the last value before the reset.
 pub(crate) type Reset = (i64, f64);
 
-/// The samples of one series for one step; at least one.
+/// The samples of one series in the window of one step. There is at least one sample.
 pub(crate) struct RangeSamples<'a> {
     pub(crate) times: &'a [i64],
     pub(crate) values: &'a [f64],
-    /// For increments, when each value began to accumulate; otherwise empty.
+    /// For increments, the time at which each value began to accumulate. Empty for all other samples.
     pub(crate) starts: &'a [i64],
-    /// Those of the whole series, if the function [`RangeFunction::needs_resets`].
+    /// The resets of the whole series, not just of this window. Empty unless [`RangeFunction::needs_resets`] is set.
     pub(crate) resets: &'a [Reset],
-    /// Exclusive.
+    /// The start of the window, exclusive.
     pub(crate) start: i64,
-    /// Inclusive.
+    /// The end of the window, inclusive.
     pub(crate) end: i64,
     /// The time of the step, which `offset` and `@` do not change.
     pub(crate) now: i64,
-    /// The function's scalar, if it takes one.
+    /// The function's scalar argument at this step, or 0 if the function has none.
     pub(crate) argument: f64,
 }
 
@@ -33,8 +41,11 @@ impl RangeSamples<'_> {
         !self.starts.is_empty()
     }
 
-    /// The time in which its increments accumulated. The first may have begun before the range, and one that is still
-    /// running at its end, or on its way, is missing.
+    /// Returns the seconds over which the window's increments accumulated, as the divisor for a rate.
+    ///
+    /// The first increment may have begun before the window, which moves the start back. If the next increment is
+    /// probably still accumulating or in transit, the period ends at the last sample instead of at the end of the
+    /// window.
     fn seconds_of_increments(&self) -> f64 {
         let last = self.times[self.times.len() - 1];
         let since = self.starts[self.starts.len() - 1];
@@ -42,7 +53,8 @@ impl RangeSamples<'_> {
         seconds(end - self.start.min(self.starts[0]))
     }
 
-    /// The seconds between its last two samples, and whether the last value is all that was added in them.
+    /// Returns the seconds between the last two samples, and whether the last value is itself the increase in that
+    /// time. That is the case for increments, and after a reset.
     fn last_interval(&self) -> Option<(f64, bool)> {
         let &[.., before, last] = self.times else { return None };
         let is_reset = resets(self).last().is_some_and(|(time, _)| *time == last);
@@ -50,14 +62,14 @@ impl RangeSamples<'_> {
     }
 }
 
-/// `None` if the samples are too few.
+/// Computes a function's result for one window, or `None` if the window has too few samples.
 pub(crate) type Apply = fn(&RangeSamples<'_>) -> Option<f64>;
 
-/// What a function makes of native histograms. Their counts are the values of the [`RangeSamples`].
+/// How a function treats native histograms. The values of the [`RangeSamples`] are then the histograms' counts.
 #[derive(Clone, Copy)]
 pub(crate) enum OfHistograms {
     Nothing,
-    /// The float that it makes of their counts.
+    /// The function is applied to the counts, and returns a float.
     AsOfCounts,
     Histogram(fn(&RangeSamples<'_>, &[Native]) -> Option<Native>),
 }
@@ -66,7 +78,8 @@ pub(crate) struct RangeFunction {
     pub(crate) name: &'static str,
     pub(crate) apply: Apply,
     pub(crate) of_histograms: OfHistograms,
-    /// The position of its scalar argument, if it has one. Only then may its result depend on [`RangeSamples::now`].
+    /// The position of the scalar argument, if there is one. Only a function with such an argument may depend on
+    /// [`RangeSamples::now`], because the others are evaluated just once under `@`.
     pub(crate) scalar_at: Option<usize>,
     pub(crate) keeps_name: bool,
     pub(crate) needs_resets: bool,
@@ -95,7 +108,7 @@ impl RangeFunction {
     }
 }
 
-/// What `absent_over_time` looks for. It keeps the name, so that series cannot collide.
+/// The presence test behind `absent_over_time`. The metric name is kept, so that series cannot collide.
 pub(crate) static PRESENCE: RangeFunction = plain("absent_over_time", |_| Some(1.0)).keeping_name().or_counts();
 
 pub(crate) const QUANTILE: &str = "quantile_over_time";
@@ -138,29 +151,30 @@ pub(crate) fn find(name: &str) -> Option<&'static RangeFunction> {
     FUNCTIONS.iter().find(|function| function.name == name)
 }
 
-/// A series' resets. They are found once, so that a rate costs the same however long its window is.
+/// Finds the resets of a whole series. Doing this once makes the cost of a rate independent of the window's length.
 pub(crate) fn find_resets(times: &[i64], values: &[f64]) -> impl Iterator<Item = Reset> {
     let pairs = values.windows(2).zip(times.iter().skip(1));
     pairs.filter(|(pair, _)| pair[1] < pair[0]).map(|(pair, time)| (*time, pair[0]))
 }
 
-/// Those between the window's samples.
+/// Returns the resets that happened between the window's first and last sample.
 fn resets<'a>(window: &RangeSamples<'a>) -> &'a [Reset] {
     let until = |limit: i64| window.resets.partition_point(|(time, _)| *time <= limit);
     &window.resets[until(window.times[0])..until(window.end)]
 }
 
-/// How a function gives the change between the first and the last sample.
+/// Which kind of change between the first and the last sample a function returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Change {
-    /// A counter's, per second.
+    /// A counter's increase per second.
     Rate,
     Increase,
-    /// A gauge's.
+    /// A gauge's change, which may be negative.
     Delta,
 }
 
-/// What stretches a change to the ends of the window. Increments need no stretching.
+/// Returns the factor that extrapolates a change to the ends of the window, and for a rate also divides by the seconds.
+/// Increments are not extrapolated.
 fn factor(window: &RangeSamples<'_>, change: f64, of: Change) -> Option<f64> {
     if window.are_increments() {
         return Some(if of == Change::Rate { 1.0 / window.seconds_of_increments() } else { 1.0 });
@@ -169,11 +183,12 @@ fn factor(window: &RangeSamples<'_>, change: f64, of: Change) -> Option<f64> {
     let first = window.values[0];
     let covered = seconds(last_time - first_time);
     let interval = covered / (window.times.len() - 1) as f64;
-    // A longer gap means that the series began or ended inside the window, presumably half an interval from its samples.
+    // Extrapolate across a gap of about one sample interval. A longer gap means that the series began or ended inside
+    // the window, which is assumed to have happened half an interval from the nearest sample.
     let reach = |gap: i64| if seconds(gap) < interval * 1.1 { seconds(gap) } else { interval / 2.0 };
     let mut before = reach(first_time - window.start);
     if of != Change::Delta && change > 0.0 && first >= 0.0 {
-        // It cannot have been negative.
+        // A counter is never negative, so extrapolate back only as far as zero.
         before = before.min(covered * (first / change));
     }
     let per = if of == Change::Rate { window.seconds() } else { 1.0 };
@@ -195,11 +210,12 @@ fn change_of_histograms(window: &RangeSamples<'_>, all: &[Native], of: Change) -
     Some(change.times(factor))
 }
 
-/// The last total before each reset and at the end, less the first of all.
+/// Returns the increase of a histogram over the window: the last total before each reset, plus the final total, minus
+/// the first total.
 fn growth_of_histograms(window: &RangeSamples<'_>, all: &[Native]) -> Native {
     let resets = resets(window).iter().map(|(time, _)| window.times.partition_point(|other| other < time));
     let mut lasts = resets.chain([all.len()]).map(|after| after - 1);
-    // A first sample that is followed by a reset adds nothing, not even its scale.
+    // If a reset follows the first sample, skip that sample, so that its scale cannot make the result coarser.
     let first_run = lasts.next().filter(|last| *last > 0);
     let mut growth = first_run.map(|last| difference(&all[last], &all[0])).unwrap_or_default();
     lasts.for_each(|last| growth.add(&all[last], 1.0));
@@ -243,7 +259,7 @@ fn quantile(window: &RangeSamples<'_>) -> Option<f64> {
     Some(statistics::quantile(window.argument, &mut window.values.to_vec()))
 }
 
-/// The line of least squares: its slope per second, and its value at the time `origin`.
+/// Fits a least-squares line, and returns the slope per second and the value at the time `origin`.
 fn regression(window: &RangeSamples<'_>, origin: i64) -> Option<(f64, f64)> {
     let &[first, _, ..] = window.values else { return None };
     if first.is_finite() && window.values.iter().all(|value| *value == first) {

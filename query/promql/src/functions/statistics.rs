@@ -1,10 +1,10 @@
-//! Statistics that are taken both across series and over time.
+//! The statistics that are shared by aggregations across series and by functions over time.
 
-/// A statistic that takes its values one at a time.
+/// A statistic that is computed incrementally, one value at a time.
 pub(crate) trait Accumulator: Default + Clone {
     fn add(&mut self, value: f64);
 
-    /// The result after `count` values, at least one.
+    /// Returns the statistic of the `count` values that were added. `count` must be at least one.
     fn result(&self, count: f64) -> f64;
 
     fn of(values: &[f64]) -> f64 {
@@ -14,7 +14,7 @@ pub(crate) trait Accumulator: Default + Clone {
     }
 }
 
-/// Neumaier's compensated sum, which hardly depends on the order of the values.
+/// Neumaier's compensated sum, whose result hardly depends on the order of the values.
 #[derive(Default, Clone)]
 pub(crate) struct Sum {
     rounded: f64,
@@ -40,7 +40,7 @@ impl Accumulator for Sum {
     }
 }
 
-/// The arithmetic mean, also of values whose sum overflows.
+/// The arithmetic mean. A second, scaled-down sum is kept in case the plain sum overflows.
 #[derive(Default, Clone)]
 pub(crate) struct Mean {
     sum: Sum,
@@ -62,7 +62,7 @@ impl Accumulator for Mean {
     }
 }
 
-/// The population's variance, by Welford's method.
+/// The population variance, by Welford's method.
 #[derive(Default, Clone)]
 pub(crate) struct Variance {
     count: f64,
@@ -83,7 +83,7 @@ impl Accumulator for Variance {
     }
 }
 
-/// The greatest or least value; NaN only if all are.
+/// The greatest or least value. The result is NaN only if all values are NaN.
 #[derive(Clone)]
 pub(crate) struct Extreme<const IS_MAX: bool>(f64);
 
@@ -120,12 +120,14 @@ impl Accumulator for Count {
     }
 }
 
-/// The result for a quantile that is not between 0 and 1, whatever the values.
+/// Returns Prometheus's result for a quantile outside 0 to 1: an infinity with the quantile's sign, or NaN for NaN.
+/// Returns `None` for a valid quantile.
 pub(crate) fn invalid_quantile(quantile: f64) -> Option<f64> {
     (!(0.0..=1.0).contains(&quantile)).then_some(quantile * f64::INFINITY)
 }
 
-/// Interpolates between the two nearest of at least one value, which it reorders. NaN counts as the least.
+/// Returns a quantile, interpolating between the two nearest values. `values` must not be empty, and is reordered. NaN
+/// sorts below all numbers.
 pub(crate) fn quantile(quantile: f64, values: &mut [f64]) -> f64 {
     if let Some(result) = invalid_quantile(quantile) {
         return result;

@@ -1,20 +1,28 @@
-//! The conditions that choose what a selection reads. Each keeps at least the rows that its matchers do.
+//! Derives scan conditions from a selection's matchers, so that fewer rows are read. A condition may keep more rows
+//! than the matchers accept, but never fewer.
+//!
+//! | matcher | values to read |
+//! |---|---|
+//! | `job="api"` | exactly `api` |
+//! | `job=~"node_.*"` | starting with `node_` |
+//! | `job=~".+"` or `job!="api"` | all |
 use crate::labels::{Comparison, Matcher};
 use crate::storage::Selection;
 use metlog_engine::Values;
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 
-/// A longer matcher chooses nothing: each of its values would be compared with each name and page.
+/// A longer matcher is not used for pruning, because each of its values would be compared with every name and page.
 const MATCHER_BYTES_MAX: usize = 8 << 10;
 
-/// The µs from the start of one millisecond to the end of another, as far as rows can have them.
+/// Converts an inclusive range of milliseconds to µs, clamped to the timestamps that rows can have.
 pub(super) fn times(start: i64, end: i64) -> (i64, i64) {
     let first = start.saturating_mul(1_000);
     let last = end.saturating_mul(1_000).saturating_add(999);
     (first.max(TIMESTAMP_MIN), last.min(TIMESTAMP_END - 1))
 }
 
-/// Values among which are all that a selection accepts for a label; `None` if they could be any.
+/// Returns exact values and prefixes that cover everything the selection accepts for a label. Returns `None` if the
+/// matchers do not narrow the label down.
 pub(super) fn values(selection: &Selection<'_>, label: &str) -> Option<Vec<Values>> {
     let of_label = selection.matchers.iter().filter(|matcher| matcher.name == label);
     of_label.filter_map(accepted).min_by_key(|values| values.iter().any(|it| matches!(it, Values::StartingWith(_))))
@@ -35,7 +43,7 @@ fn accepted(matcher: &Matcher) -> Option<Vec<Values>> {
     }
 }
 
-/// What a pattern without alternatives starts with.
+/// Returns the literal text or the literal prefix that a pattern without `|` requires, if there is one.
 fn alternative(pattern: &str) -> Option<Values> {
     let mut text = String::new();
     let mut letters = pattern.chars().peekable();
@@ -45,7 +53,8 @@ fn alternative(pattern: &str) -> Option<Values> {
             _ => Some(letter).filter(|letter| !".+*?()[]{}^$".contains(*letter)),
         };
         let Some(literal) = literal else {
-            // What came before may be optional, also by way of flags or an empty quotation: `a(?i)*`.
+            // Drop the last literal, because what follows may make it optional. That can even happen across flags or an
+            // empty quotation, as in `a(?i)*`.
             if letter != '.' && letter != '[' {
                 text.pop();
             }

@@ -1,7 +1,8 @@
-//! [`Storage`] on the query engine. A selector is a scan of `samples` and of `metrics` on one snapshot, which brings
-//! permissions, hot rows, peers and pruning.
+//! Implements [`Storage`] on the query engine. Each selector scans the `samples` and `metrics` tables in one snapshot.
+//! The engine takes care of permissions, rows that listeners still hold, peers and pruning.
 //!
-//! Rows come in no order, so a scan's series are gathered whole, within the query's memory, before any is visited.
+//! Rows arrive in no particular order, so all series of a scan are gathered within the query's memory limit before any
+//! series is visited.
 mod conditions;
 mod metrics;
 mod packed;
@@ -27,7 +28,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 const HOUR_MILLISECONDS: i64 = 3_600_000;
-/// Metadata is that of the last day. A sender's is stored again each hour.
+/// How far back metadata is searched. A day is enough, because a sender's metadata is stored again each hour.
 const METADATA_MILLISECONDS: i64 = 24 * HOUR_MILLISECONDS;
 
 /// The series that one request sees.
@@ -39,11 +40,12 @@ pub(crate) struct Source {
     settings: Settings,
     steps: RefCell<SharedSteps>,
     warnings: RefCell<BTreeSet<String>>,
-    /// Why the first partial read was so.
+    /// The reason for the first partial read, if there was one.
     gap: OnceCell<String>,
 }
 
-/// The labels that a selection has given so far; `None` if all its series are from `samples`, and so differ.
+/// Detects duplicate series within a selection. Holds `None` if all series are from `samples`, where duplicates cannot
+/// occur.
 struct Distinct(Option<HashSet<Labels>>);
 
 impl Distinct {
@@ -83,7 +85,8 @@ impl Source {
         }
     }
 
-    /// True, once, if the selectors so far got different buckets. From then on they get the same.
+    /// Returns whether the query must be evaluated again, because its selectors got different bucket bounds. After this
+    /// call all selectors get the same bounds, and later calls return false.
     pub(crate) fn needs_another_evaluation(&self) -> bool {
         self.steps.borrow_mut().settle()
     }
@@ -120,7 +123,7 @@ impl Source {
         Reading { selection: *selection, has_values, now: self.now, idle_after }
     }
 
-    /// The series of `metrics`, without their values.
+    /// Finds the selected series in the `metrics` table, without their values.
     fn metrics<'s>(&self, selection: &Selection<'s>) -> Result<Metrics<'s>, Error> {
         let new = || Metrics::new(self.reading(selection, false));
         self.gather([self.reading(selection, false).scan()], new, |all, _, rows| {
@@ -143,7 +146,8 @@ impl Source {
         })
     }
 
-    /// The names in `samples` that a selection may want. Completion asks for all, which needs no labels.
+    /// Returns the metric names in `samples` that a selection may want. Autocompletion asks for all names, so this
+    /// avoids reading the labels.
     fn sample_names(&self, selection: &Selection<'_>) -> Result<HashSet<String>, Error> {
         let scan = self.samples(selection, Wanted::Labels).scan();
         let scan = scan.map(|scan| SeriesScan { columns: vec!["name"], dictionary: Some("name"), ..scan });
@@ -160,7 +164,7 @@ impl Source {
         Ok(gathered?.0)
     }
 
-    /// The distinct names or values of the selected series' labels.
+    /// Returns the distinct label names or label values of the selected series.
     fn texts<'s>(&self, selection: &Selection<'s>, wanted: Wanted<'s>) -> Result<Vec<String>, Error> {
         let (samples, metrics) = self.both(selection, wanted)?;
         let mut texts = samples.into_texts();
@@ -172,7 +176,8 @@ impl Source {
         Ok(texts.into_iter().filter(|text| !text.is_empty()).collect())
     }
 
-    /// What senders have said since a time; nothing if the program or the reader lacks that table.
+    /// Returns the metadata that remote-write senders have sent since `start`. The result is empty if this build has no
+    /// such table, or the user may not read it.
     fn sample_metadata(&self, name: Option<&str>, start: i64) -> Result<Vec<RecordBatch>, Error> {
         if !Table::from_name("sample_metadata").is_some_and(|table| self.permissions.sees_table(table)) {
             return Ok(Vec::new());
@@ -242,7 +247,7 @@ impl Storage for Source {
 
     fn metadata(&self, name: Option<&str>) -> Result<Vec<Metadata>, Error> {
         let start = self.now - METADATA_MILLISECONDS;
-        // This selects no series, so no sketch is decoded.
+        // No series has an empty name, so the scan collects metadata without decoding any sketch.
         let matchers = &[Matcher::new(NAME, Comparison::Equal, "")?];
         let selection = whole_hours(&Selection { matchers, start, end: self.now, function: None });
         let mut found = self.metrics(&selection)?.metadata;

@@ -1,9 +1,16 @@
-//! The samples of one series while a scan gathers them, in a quarter of their size.
+//! Compresses the samples of one series while a scan gathers them, to about a quarter of their size.
 //!
-//! Each is two bytes of lengths, the change of its interval, and the bytes in which its value differs from the last.
+//! A sample is encoded relative to the previous one. An unchanged value at a steady interval takes only two bytes:
+//!
+//! | bytes | content |
+//! |---|---|
+//! | 1 | the length of the time part |
+//! | 1 | the number of zero bytes dropped from the low end of the value part, and the value part's length |
+//! | 0 to 8 | the time part: the change in the interval between samples, zigzag encoded |
+//! | 0 to 8 | the value part: the value's bits XOR the previous value's, without zero bytes at either end |
 use crate::storage::is_stale;
 
-/// Samples in the order of their arrival.
+/// Compressed samples, in the order in which they were pushed.
 #[derive(Debug, Default)]
 pub(super) struct Packed {
     bytes: Vec<u8>,
@@ -17,7 +24,7 @@ struct Last {
     bits: u64,
 }
 
-/// Lengths, and two numbers.
+/// The largest encoded sample: two bytes of lengths, and two full numbers.
 const SAMPLE_BYTES_MAX: usize = 2 + 2 * size_of::<u64>();
 
 impl Packed {
@@ -34,7 +41,7 @@ impl Packed {
         let zeros = flipped.trailing_zeros() / 8 % 8;
         let flipped = flipped >> (8 * zeros);
         let [of_change, of_value] = [change, flipped].map(|number| 8 - number.leading_zeros() as usize / 8);
-        // Copies of a fixed size are several times faster.
+        // Copy a fixed size and then truncate, which is several times faster than copying a variable size.
         let mut sample = [0; SAMPLE_BYTES_MAX];
         sample[0] = of_change as u8;
         sample[1] = (zeros as u8) << 4 | of_value as u8;
@@ -46,7 +53,7 @@ impl Packed {
         self.last = next;
     }
 
-    /// Replaces `times` and `values` with its samples, in order and with each time once.
+    /// Replaces the contents of `times` and `values` with the samples, sorted by time and without duplicates.
     pub(super) fn unpack(self, times: &mut Vec<i64>, values: &mut Vec<f64>) {
         times.clear();
         values.clear();
@@ -54,7 +61,7 @@ impl Packed {
         put_in_order(times, values);
     }
 
-    /// Appends its samples as they were pushed.
+    /// Appends the samples to `times` and `values`, in the order in which they were pushed.
     pub(super) fn append_to(mut self, times: &mut Vec<i64>, values: &mut Vec<f64>) {
         let end = self.bytes.len();
         let mut at = 0;
@@ -78,14 +85,14 @@ impl Packed {
     }
 }
 
-/// Sorts samples and drops repeats. Of different values at one time the greatest stays, and a staleness marker only if
-/// it is alone, so that the result does not depend on which listener or object is read first.
+/// Sorts samples by time, and keeps one sample per time. The greatest value wins, and any value wins over a staleness
+/// marker. The result therefore does not depend on which listener or object is read first.
 pub(super) fn put_in_order(times: &mut Vec<i64>, values: &mut Vec<f64>) {
     if times.is_sorted_by(|a, b| a < b) {
         return;
     }
     let mut samples: Vec<(i64, f64)> = times.drain(..).zip(values.drain(..)).collect();
-    // The stable sort is fast on the sorted runs that objects give.
+    // The stable sort is fast here, because each object contributes a run that is already sorted.
     samples.sort_by_key(|(time, _)| *time);
     samples.dedup_by(|(time, value), (kept_time, kept)| {
         if time == kept_time && !is_stale(*value) && (is_stale(*kept) || value.total_cmp(kept).is_gt()) {

@@ -1,4 +1,4 @@
-//! Selections from an engine whose listener holds the rows. `tests/prometheus` has stored and merged ones.
+//! Tests selections from an engine whose listener holds the rows. `tests/prometheus` covers stored and merged rows.
 use super::metrics::warnings::RUNNING_TOTALS;
 use super::*;
 use crate::eval::{LOOKBACK, Limits};
@@ -32,12 +32,12 @@ impl Hot for Listener {
     }
 }
 
-/// Runs a test on a thread that may block.
+/// Runs a test with a source over these rows, on a thread that may block.
 fn with_source(table: Table, rows: RecordBatch, config: Config, permissions: Permissions, test: impl FnOnce(&Source)) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _entered = runtime.enter();
     let mut tables = TableMap::default();
-    // Copied into small batches, as a listener holds them.
+    // Copy the rows into small batches, as a listener holds them.
     let batch = |first: usize| UInt32Array::from_iter_values(first as u32..rows.num_rows().min(first + 4_096) as u32);
     tables[table] =
         (0..rows.num_rows()).step_by(4_096).map(|first| take_record_batch(&rows, &batch(first)).unwrap()).collect();
@@ -54,7 +54,7 @@ fn with_metrics(rows: &[Row<'_>], test: impl FnOnce(&Source)) {
     with_source(Table::Metrics, builder.finish().unwrap(), Config::default(), Permissions::everything(), test);
 }
 
-/// Rows with a name, a job that is also the instance, a time in ms and a value.
+/// Builds rows of `samples`. Each has a name, a job that is also the instance, a time in ms and a value.
 fn samples(rows: &[(&str, &str, i64, Option<f64>)]) -> RecordBatch {
     let text = |of: fn(&str, &str) -> String| -> ArrayRef {
         Arc::new(StringArray::from_iter_values(rows.iter().map(|row| of(row.0, row.1))))
@@ -68,7 +68,7 @@ fn samples(rows: &[(&str, &str, i64, Option<f64>)]) -> RecordBatch {
         .unwrap()
 }
 
-/// Each is `label=value` or `label~pattern`.
+/// Parses matchers written as `label=value` or `label~pattern`.
 fn matchers(texts: &[&str]) -> Vec<Matcher> {
     let matcher = |text: &&str| {
         let (name, value) = text.split_once(['=', '~']).unwrap();
@@ -148,7 +148,7 @@ fn samples_beyond_the_memory_are_an_error() {
     });
 }
 
-/// A statsd window of ten seconds that ends at this second.
+/// Builds the row of a ten-second statsd window that ends at `end`, in seconds.
 fn window<'a>(name: &'a str, kind: &'static str, hostname: &'a str, end: i64) -> Row<'a> {
     Row { time: end * 1_000_000, start: (end - 10) * 1_000_000, name, kind, hostname, ..Row::default() }
 }
@@ -179,7 +179,7 @@ fn counters_are_increments_for_increase_and_otherwise_totals_with_a_warning() {
 
 #[test]
 fn timers_of_all_hosts_share_their_bounds() {
-    // Each was sampled at a rate of one half.
+    // Each value was sampled at a rate of one half, and so counts twice.
     let timer = |hostname, values: &[f64]| {
         let mut sketch = DDSketch::new(sketches_ddsketch::Config::defaults());
         values.iter().for_each(|value| sketch.add_with_count(*value, 2));
@@ -220,7 +220,7 @@ fn timers_of_all_hosts_share_their_bounds() {
     });
 }
 
-/// The values of an expression's only series, as a worker evaluates it.
+/// Evaluates an expression as a worker does, and returns the values of the only series in the result.
 fn values(source: &Source, expression: &str, timing: Timing) -> Result<Vec<f64>, Error> {
     let parsed = crate::syntax::parse(expression, timing)?;
     let limits = Limits::new(source.deadline, 64 << 20);

@@ -1,4 +1,4 @@
-//! Calls of functions and aggregations, and the types of their arguments.
+//! Parses calls of functions and aggregations, and checks the types of the arguments.
 use super::cursor::Cursor;
 use super::{EXPERIMENTAL, Parser, type_name};
 use crate::error::unevaluable;
@@ -23,25 +23,25 @@ const REDUCTIONS: [(&str, Reduction); 8] = [
 
 const OTHER_AGGREGATIONS: [&str; 6] = ["topk", "bottomk", "quantile", "count_values", "limitk", "limit_ratio"];
 
-/// What needs a feature flag in Prometheus. The last three are modifiers that read like calls.
+/// The names that need a feature flag in Prometheus. The last three are modifiers that look like calls.
 const EXPERIMENTAL_NAMES: &str = "double_exponential_smoothing end histogram_quantiles info limit_ratio limitk \
     mad_over_time max_of min_of range sort_by_label sort_by_label_desc start start_timestamp step ts_of_first_over_time \
     ts_of_last_over_time ts_of_max_over_time ts_of_min_over_time fill fill_left fill_right";
 
-/// Unlike functions, aggregations are written in any case.
+/// Returns the canonical name of an aggregation. Unlike functions, aggregations are case-insensitive.
 fn aggregation_name(name: &str) -> Option<&'static str> {
     let mut names = REDUCTIONS.iter().map(|(known, _)| *known).chain(OTHER_AGGREGATIONS);
     names.find(|known| known.eq_ignore_ascii_case(name))
 }
 
 impl<'t> Parser<'t> {
-    /// False if the name that was just read is a metric's.
+    /// Returns whether the name that was just read starts a call, rather than a selector.
     pub(super) fn is_call(&self, name: &str) -> bool {
         let mut ahead = self.cursor;
         ahead.is_at("(") || (aggregation_name(name).is_some() && (ahead.take("by") || ahead.take("without")))
     }
 
-    /// The rest of a call that began at `start`.
+    /// Parses the rest of a call, after the name. `start` is the position of the name, for errors.
     pub(super) fn call(&mut self, name: &'t str, start: Cursor<'t>) -> Result<Expression, Error> {
         let aggregation = aggregation_name(name);
         let name = aggregation.unwrap_or(name);
@@ -100,7 +100,8 @@ impl Arguments<'_> {
         self.given.as_slice().is_empty()
     }
 
-    /// Prometheus finds an invalid label or pattern only when it evaluates, so these errors have that kind.
+    /// Takes the next argument as a label name. Prometheus detects an invalid label or pattern only during evaluation,
+    /// so this error is an evaluation error too.
     fn label(&mut self) -> Result<String, Error> {
         let invalid = unevaluable(format!("invalid label name \"\" in `{}`", self.name));
         Some(self.text()?).filter(|label| !label.is_empty()).ok_or(invalid)
@@ -196,7 +197,8 @@ impl Arguments<'_> {
     }
 }
 
-/// The labels that a missing series would have had. A later matcher on the same label withdraws an `=`.
+/// Returns the labels that `absent` gives to its result: one for each `=` matcher. A later matcher on the same label
+/// removes the label again.
 fn implied(matchers: &[Matcher]) -> Labels {
     let mut has_equal = hashbrown::HashSet::new();
     Labels::new(matchers.iter().filter(|matcher| matcher.name != NAME).map(|matcher| {

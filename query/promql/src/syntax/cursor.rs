@@ -1,9 +1,9 @@
-//! The words of an expression: names, numbers, strings and symbols. What a word means depends on where it stands, so the
-//! parser asks for the kind that it expects.
+//! Reads the tokens of an expression: names, numbers, strings and symbols. The meaning of a word depends on its
+//! context, so there is no separate lexer: the parser asks for the kind of token that it expects.
 use crate::timing;
 use metlog_engine::{Error, ErrorKind};
 
-/// A place in an expression, always after any spaces and comments.
+/// A position in an expression, always after any spaces and comments.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cursor<'t> {
     text: &'t str,
@@ -23,7 +23,7 @@ impl<'t> Cursor<'t> {
         cursor
     }
 
-    /// Returns the next `length` bytes, and moves to the word after them.
+    /// Consumes and returns the next `length` bytes, then skips spaces and comments.
     fn advance(&mut self, length: usize) -> &'t str {
         let (taken, mut rest) = self.rest.split_at(length);
         loop {
@@ -40,7 +40,7 @@ impl<'t> Cursor<'t> {
         self.rest.is_empty()
     }
 
-    /// An error at this place.
+    /// Returns a parse error with the current line and column.
     pub(super) fn error(&self, message: impl Into<String>) -> Error {
         let before = &self.text[..self.text.len() - self.rest.len()];
         let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
@@ -61,7 +61,7 @@ impl<'t> Cursor<'t> {
         self.rest.starts_with(symbol)
     }
 
-    /// Takes a symbol, or a keyword in any case, if it is next.
+    /// Consumes a symbol or a case-insensitive keyword if it comes next, and returns whether it did.
     pub(super) fn take(&mut self, word: &str) -> bool {
         let is_next = self.rest.split_at_checked(word.len()).is_some_and(|(next, after)| {
             let goes_on = word.starts_with(is_word) && after.starts_with(|c| is_word(c) || c == ':');
@@ -73,7 +73,7 @@ impl<'t> Cursor<'t> {
         is_next
     }
 
-    /// Takes the first of these words that is next, and returns what it stands for.
+    /// Consumes the first of these words that comes next, and returns the value paired with that word.
     pub(super) fn take_any<T: Copy>(&mut self, words: &[(&str, T)]) -> Option<T> {
         words.iter().find(|(word, _)| self.take(word)).map(|(_, meaning)| *meaning)
     }
@@ -82,12 +82,12 @@ impl<'t> Cursor<'t> {
         if self.take(word) { Ok(()) } else { Err(self.expected(&format!("`{word}`"))) }
     }
 
-    /// The name of a metric or function.
+    /// Consumes the name of a metric or function.
     pub(super) fn name(&mut self) -> Option<&'t str> {
         self.word(|c| is_word(c) || c == ':')
     }
 
-    /// The name of a label, unless it is quoted.
+    /// Consumes an unquoted label name.
     pub(super) fn label(&mut self) -> Option<&'t str> {
         self.word(is_word)
     }
@@ -97,7 +97,7 @@ impl<'t> Cursor<'t> {
         (length > 0 && !self.rest.starts_with(|c: char| c.is_ascii_digit())).then(|| self.advance(length))
     }
 
-    /// A number without a sign, or a duration as its seconds.
+    /// Consumes an unsigned number, or a duration, which is returned in seconds.
     pub(super) fn number(&mut self) -> Result<Option<f64>, Error> {
         if !self.rest.strip_prefix('.').unwrap_or(self.rest).starts_with(|c: char| c.is_ascii_digit()) {
             return Ok(self.take_any(&[("inf", f64::INFINITY), ("nan", f64::NAN)]));
@@ -122,7 +122,7 @@ impl<'t> Cursor<'t> {
         Ok(Some(number))
     }
 
-    /// A string in any of the three kinds of quotes.
+    /// Consumes a string in single quotes, double quotes or backticks.
     pub(super) fn string(&mut self) -> Result<Option<String>, Error> {
         let Some((&quote @ (b'"' | b'\'' | b'`'), mut rest)) = self.rest.as_bytes().split_first() else {
             return Ok(None);
@@ -149,7 +149,7 @@ impl<'t> Cursor<'t> {
     }
 }
 
-/// Reads what follows a backslash, and returns the rest.
+/// Decodes the escape sequence after a backslash into `out`, and returns the remaining text.
 fn unescape<'b>(text: &'b [u8], quote: u8, out: &mut Vec<u8>) -> Option<&'b [u8]> {
     let (&letter, after) = text.split_first()?;
     let (digits, length, radix) = match letter {

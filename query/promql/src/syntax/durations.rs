@@ -1,4 +1,5 @@
-//! Durations and the arithmetic on them, such as `[2 * step()]`. They do not depend on data, so they are computed here.
+//! Parses durations, including arithmetic such as `[2 * step()]`. A duration does not depend on data, so the parser
+//! computes its value.
 use super::Parser;
 use super::cursor::Cursor;
 use super::operators::{INFIXES, Infix, POWER};
@@ -9,11 +10,11 @@ use metlog_engine::Error;
 /// The longest duration in seconds, as in Prometheus: about 292 years.
 const SECONDS_MAX: f64 = i64::MAX as f64 / 1e9;
 
-/// How many of [`INFIXES`] durations take.
+/// Durations support only this many operators from the start of [`INFIXES`].
 const ARITHMETIC: usize = 6;
 
 impl Parser<'_> {
-    /// The milliseconds of a range or a subquery's step.
+    /// Parses the length of a range or of a subquery's step, in milliseconds.
     pub(super) fn length(&mut self) -> Result<i64, Error> {
         let at = self.cursor;
         match milliseconds(self.duration(0)?, at)? {
@@ -22,14 +23,14 @@ impl Parser<'_> {
         }
     }
 
-    /// The milliseconds after `offset`. Operators belong to them only inside brackets.
+    /// Parses the duration after `offset`, in milliseconds. Operators are part of the duration only inside parentheses.
     pub(super) fn offset(&mut self) -> Result<i64, Error> {
         let at = self.cursor;
         let sign = self.sign().unwrap_or(1.0);
         milliseconds(sign * self.single_duration()?, at)
     }
 
-    /// The time after `@`.
+    /// Parses the time after `@`, in milliseconds since 1970.
     pub(super) fn fixed_time(&mut self) -> Result<i64, Error> {
         let at = self.cursor;
         if let Some(time) = self.cursor.take_any(&[("start", self.timing.start), ("end", self.timing.end)]) {
@@ -50,7 +51,7 @@ impl Parser<'_> {
         self.cursor.expect(")").map(|()| value)
     }
 
-    /// The seconds of a duration whose operators have at least this precedence.
+    /// Parses a duration in seconds, consuming only operators with a precedence of at least `least`.
     fn duration(&mut self, least: u8) -> Result<f64, Error> {
         let mut left = self.nested(|parser| match parser.sign() {
             Some(sign) => Ok(sign * parser.duration(POWER)?),
@@ -87,7 +88,8 @@ impl Parser<'_> {
     }
 }
 
-/// Drops fractions of a millisecond, but not one that is only a rounding error away.
+/// Converts seconds to milliseconds. Fractions of a millisecond are dropped, but only after rounding to µs, so that a
+/// floating-point error cannot lose a whole millisecond.
 fn milliseconds(seconds: f64, at: Cursor<'_>) -> Result<i64, Error> {
     match seconds.abs() <= SECONDS_MAX {
         true => Ok((seconds * 1e6).round() as i64 / 1_000),

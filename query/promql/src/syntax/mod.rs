@@ -1,7 +1,7 @@
-//! Parses PromQL into a typed tree, by recursive descent. This file has the operands and the limits; `operators`,
+//! Parses PromQL into a typed tree, by recursive descent. This file has the operands and the limits. `operators`,
 //! `selectors`, `durations` and `calls` have the rest of the grammar.
 //!
-//! **Invariant.** Syntax that needs a feature flag in Prometheus fails with an error that names it.
+//! **Invariant.** Syntax that needs a feature flag in Prometheus fails with an error that names the syntax.
 mod calls;
 mod cursor;
 mod durations;
@@ -17,19 +17,19 @@ use metlog_engine::{Error, ErrorKind, SQL_BYTES_MAX};
 /// Maximum nesting of brackets and calls.
 const DEPTH_MAX: usize = 128;
 
-/// Maximum number of binary operators. A chain of them makes the tree deep without any brackets.
+/// Maximum number of binary operators. A long chain of operators makes the tree deep without any brackets.
 const OPERATORS_MAX: usize = 1_000;
 
-/// How the error for experimental syntax ends.
+/// The end of every error message about experimental syntax.
 pub(crate) const EXPERIMENTAL: &str = "is experimental in Prometheus, and not supported";
 
 pub(crate) struct Parsed {
     pub(crate) expression: Expression,
-    /// True if it calls a function that puts series in an order.
+    /// True if the expression calls a function that orders series, such as `sort` or `topk`.
     pub(crate) is_ordered: bool,
 }
 
-/// Parses an expression that will be evaluated at these times.
+/// Parses an expression. `timing` provides the values of `start()`, `end()`, `step()` and `range()`.
 ///
 /// # Errors
 /// The first mistake, with its position.
@@ -48,7 +48,7 @@ pub(crate) fn parse(text: &str, timing: Timing) -> Result<Parsed, Error> {
 /// Parses a selector without modifiers, as in `match[]`.
 ///
 /// # Errors
-/// If it is anything else.
+/// If the text is anything but such a selector.
 pub(crate) fn parse_selector(text: &str) -> Result<Vec<Matcher>, Error> {
     match parse(text, Timing::instant(0)?)?.expression {
         Expression::Vector(Vector::Select(matchers, shift)) if shift == Default::default() => Ok(matchers),
@@ -69,7 +69,7 @@ impl Parser<'_> {
         self.binary(0)
     }
 
-    /// Runs a rule that may lead back to itself.
+    /// Runs a grammar rule that may recurse, enforcing [`DEPTH_MAX`].
     fn nested<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         if self.depth == DEPTH_MAX {
             return Err(self.cursor.error(format!("the expression is nested more than {DEPTH_MAX} levels deep")));
@@ -80,7 +80,7 @@ impl Parser<'_> {
         parsed
     }
 
-    /// A literal, selector, call or bracketed expression, with its ranges and modifiers.
+    /// Parses a literal, selector, call or bracketed expression, with any ranges and modifiers that follow.
     fn operand(&mut self) -> Result<Expression, Error> {
         let start = self.cursor;
         let expression = if self.cursor.take("(") {
@@ -101,7 +101,7 @@ impl Parser<'_> {
         self.modifiers(expression, start.is_at("("))
     }
 
-    /// Items between commas, up to a closing bracket.
+    /// Parses comma-separated items, up to and including the closing bracket.
     fn list<T>(&mut self, close: &str, mut item: impl FnMut(&mut Self) -> Result<T, Error>) -> Result<Vec<T>, Error> {
         let mut items = Vec::new();
         while !self.cursor.take(close) {
@@ -113,14 +113,14 @@ impl Parser<'_> {
         Ok(items)
     }
 
-    /// A label's name, bare or in quotes.
+    /// Parses a label name, bare or in quotes.
     fn label(&mut self) -> Result<String, Error> {
         let start = self.cursor;
         let name = self.cursor.string()?.or_else(|| self.cursor.label().map(str::to_owned));
         name.filter(|name| !name.is_empty()).ok_or_else(|| start.expected("a label"))
     }
 
-    /// `(job, instance)`
+    /// Parses a list of label names, such as `(job, instance)`.
     fn labels(&mut self) -> Result<Vec<String>, Error> {
         self.cursor.expect("(")?;
         self.list(")", Self::label)

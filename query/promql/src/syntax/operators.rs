@@ -1,4 +1,4 @@
-//! Unary and binary operators, their precedence, and vector matching.
+//! Parses unary and binary operators by precedence, with their modifiers for vector matching.
 use super::{OPERATORS_MAX, Parser, type_name};
 use crate::functions::pointwise::NEGATE;
 use crate::tree::{Expression, Grouping, Join, Operation, Operator, Scalar, SetOperator, Vector};
@@ -10,10 +10,10 @@ pub(super) enum Infix {
     Set(SetOperator),
 }
 
-/// The precedence of `^`, the only operator that binds to the right, and more tightly than a sign.
+/// The precedence of `^`, the only operator that is right-associative and binds more tightly than a sign.
 pub(super) const POWER: u8 = 5;
 
-/// With their precedence. A symbol comes before its prefixes.
+/// The binary operators, each with its precedence. Longer symbols come before their prefixes.
 pub(super) const INFIXES: [(&str, (Infix, u8)); 16] = [
     ("+", (Infix::Value(Operator::Add), 3)),
     ("-", (Infix::Value(Operator::Subtract), 3)),
@@ -33,17 +33,17 @@ pub(super) const INFIXES: [(&str, (Infix, u8)); 16] = [
     ("or", (Infix::Set(SetOperator::Or), 0)),
 ];
 
-/// What may follow an operator.
+/// The modifiers that may follow a binary operator.
 #[derive(Default)]
 struct Modifiers {
     is_bool: bool,
     matching: Option<Grouping>,
-    /// True for `group_left`, and the labels to copy.
+    /// The group modifier: true for `group_left` or false for `group_right`, and the labels to copy.
     group: Option<(bool, Vec<String>)>,
 }
 
 impl Parser<'_> {
-    /// An expression whose operators have at least this precedence.
+    /// Parses an expression, consuming only operators with a precedence of at least `least`.
     pub(super) fn binary(&mut self, least: u8) -> Result<Expression, Error> {
         let mut left = self.nested(Self::signed)?;
         loop {
@@ -58,7 +58,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Takes one of these operators if it has at least this precedence. Also returns the least for its right side.
+    /// Consumes the next operator if it is in `among` and has a precedence of at least `least`. Returns the operator,
+    /// and the minimum precedence for parsing its right side.
     pub(super) fn infix(&mut self, among: &[(&str, (Infix, u8))], least: u8) -> Result<Option<(Infix, u8)>, Error> {
         let mut ahead = self.cursor;
         let Some((infix, precedence)) = ahead.take_any(among).filter(|(_, precedence)| *precedence >= least) else {
@@ -98,7 +99,7 @@ impl Parser<'_> {
         Ok(modifiers)
     }
 
-    /// A list of labels after one of two keywords.
+    /// Parses an optional clause such as `by (…)` or `without (…)`, given the two keywords.
     pub(super) fn grouping(&mut self, only: &str, except: &str) -> Result<Option<Grouping>, Error> {
         let Some(is_only) = self.cursor.take_any(&[(only, true), (except, false)]) else { return Ok(None) };
         let labels = self.labels()?;

@@ -1,11 +1,11 @@
-//! Selectors, and what may follow them: a range or subquery, `offset` and `@`.
+//! Parses selectors, and what may follow an operand: a range or subquery, `offset` and `@`.
 use super::cursor::Cursor;
 use super::{Parser, type_name};
 use crate::labels::{Comparison, Matcher, NAME};
 use crate::tree::{Expression, Range, Samples, Shift, Vector};
 use metlog_engine::Error;
 
-/// The step of a subquery that gives none: Prometheus's default evaluation interval.
+/// The default step of a subquery in milliseconds, which is Prometheus's default evaluation interval.
 const SUBQUERY_STEP: i64 = 60_000;
 
 /// Keywords that cannot be the name of a metric.
@@ -19,7 +19,7 @@ const COMPARISONS: [(&str, Comparison); 4] = [
 ];
 
 impl Parser<'_> {
-    /// The rest of a selector that began at `start`.
+    /// Parses the rest of a selector, after the optional name. `start` is where the selector began, for errors.
     pub(super) fn selector(&mut self, name: Option<&str>, start: Cursor<'_>) -> Result<Vector, Error> {
         if RESERVED.iter().any(|word| name.is_some_and(|name| name.eq_ignore_ascii_case(word))) {
             return Err(start.expected("an expression"));
@@ -51,7 +51,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Applies all that follows an operand.
+    /// Parses any ranges, `offset` and `@` after an operand, and applies them to the operand.
     pub(super) fn modifiers(&mut self, mut operand: Expression, mut is_bracketed: bool) -> Result<Expression, Error> {
         loop {
             self.reject_experimental(&["anchored", "smoothed"])?;
@@ -80,7 +80,7 @@ impl Parser<'_> {
         }
     }
 
-    /// The rest of `[5m]` or `[5m:10s]`.
+    /// Parses the rest of `[5m]` or `[5m:10s]`, after the opening bracket.
     fn range(&mut self, operand: Expression, is_bracketed: bool, at: Cursor<'_>) -> Result<Range, Error> {
         let length = self.length()?;
         let step = match self.cursor.take(":") {

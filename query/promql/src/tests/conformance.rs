@@ -1,4 +1,4 @@
-//! Runs our own script, and those of Prometheus.
+//! Runs conformance scripts in the format of `promqltest`: metlog's own script, and Prometheus's scripts.
 use super::script::Tally;
 
 #[test]
@@ -30,7 +30,7 @@ fn runner_notices_each_kind_of_difference() {
     }
 }
 
-/// The manual has the numbers, so an eval cannot come to be skipped unnoticed.
+/// The counts of passed and skipped evals must match the manual, so that a newly skipped eval is noticed.
 #[test]
 #[ignore = "needs Prometheus's source: cargo xtask test promql"]
 fn prometheus_scripts_pass() {

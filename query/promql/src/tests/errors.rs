@@ -1,4 +1,4 @@
-//! Expressions that are refused, and the limits of an evaluation.
+//! Tests the errors for invalid expressions, and the limits of an evaluation.
 use super::memory::{Memory, far_deadline};
 use crate::eval::Limits;
 use crate::labels::{Labels, NAME};
@@ -69,7 +69,7 @@ fn aggregation_holds_only_its_groups() {
         let labels = Labels::new([(NAME, "sent"), ("host", host.to_string().as_str())]);
         memory.floats.insert(labels, [(0, 0.0), (1, 1.0)].into());
     }
-    // All series together take 1.6 MB.
+    // All series together take 1.6 MB, far more than the limit.
     let timing = Timing::range(1, 1_000, 1).unwrap();
     let limits = Limits::new(far_deadline(), 200_000);
     for expression in ["abs(sent)", "sum(topk(1, sent))", "sum(sent + sent)", "sum_over_time(sent[1y:1ms])"] {

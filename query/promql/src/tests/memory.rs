@@ -1,4 +1,4 @@
-//! Storage in memory.
+//! An in-memory implementation of `Storage` for tests.
 use crate::eval::{self, LOOKBACK, Limits, QueryResult};
 use crate::labels::Labels;
 use crate::storage::{Metadata, Selection, SeriesSamples, Storage, Track, Visit, VisitSamples};
@@ -41,7 +41,7 @@ impl Memory {
     }
 }
 
-/// In reverse order, since no result may rely on sorted series.
+/// Visits the selected series in reverse order, to check that no result relies on sorted series.
 fn visit_selected(
     all: &BTreeMap<Labels, BTreeMap<i64, f64>>,
     selection: &Selection<'_>,
@@ -69,7 +69,7 @@ impl Storage for Memory {
         if !selection.wants_tracks() {
             return Ok(());
         }
-        // Each is that of one second.
+        // Each increment covers one second.
         visit_selected(&self.increments, selection, &mut |labels, times, values| {
             let starts = times.iter().map(|time| time - 1_000).collect();
             let track = Track { times: times.to_vec(), values: values.to_vec(), starts, resets: Vec::new() };

@@ -1,4 +1,4 @@
-//! What a worker returns: JSON and tables.
+//! Tests the JSON bodies and tables that a worker returns.
 use super::memory::{Memory, far_deadline};
 use crate::labels::{Labels, NAME};
 use crate::request::{Evaluation, Lookup, Request};
@@ -25,7 +25,7 @@ fn body(request: &Request) -> Value {
     serde_json::from_str(ask(request).column(0).as_string::<i32>().value(0)).unwrap()
 }
 
-/// At 2 s, or at each second from 1 s.
+/// Builds an instant query at 2 s, or a range query with steps at 1 s and 2 s.
 fn evaluation(expression: &str, is_range: bool) -> Evaluation {
     let timing = if is_range { Timing::range(1_000, 2_500, 1_000) } else { Timing::instant(2_000) };
     Evaluation { expression: expression.to_owned(), timing: timing.unwrap(), lookback: None, limit: None }

@@ -1,7 +1,7 @@
 //! Runs scripts in the language of Prometheus's `promqltest`: `load`, `eval` and `clear`.
 //!
-//! An error or annotation is compared by its kind, not its wording. Each instant query is also evaluated as the middle
-//! step of a range.
+//! Errors and annotations are compared by kind, not by wording. Each instant query is also evaluated as the middle step
+//! of a range query.
 use super::memory::{Memory, Unsupported};
 use crate::eval::{QueryResult, Shape};
 use crate::labels::{Labels, NAME};
@@ -18,11 +18,11 @@ pub(super) const FLAGGED: Unsupported = "uses experimental functions or syntax";
 pub(super) const START_TIMES: Unsupported = "needs the feature flag `use-start-timestamps`";
 pub(super) const DELAYED: Unsupported = "needs the feature flag `promql-delayed-name-removal`";
 
-/// Prometheus runs its scripts with that last flag. In these files, evals with these words may rely on labels that
-/// are dropped at once without it.
+/// Prometheus runs its scripts with `promql-delayed-name-removal`. In each of these files, an eval that contains the
+/// given text may rely on labels that are dropped immediately without the flag.
 const DROPPED_EARLY: [(&str, &str); 2] = [("name_label_dropping.test", "rate("), ("type_and_unit.test", "+ 1) ")];
 
-/// The relative error that Prometheus allows itself.
+/// The relative error that Prometheus's own tests allow.
 const TOLERANCE: f64 = 1e-6;
 
 #[derive(Default)]
@@ -52,7 +52,7 @@ impl Tally {
     }
 }
 
-/// Each command's line number, its line, and the lines that belong to it.
+/// Splits a script into commands, each with a line number, the command's line, and the lines that belong to it.
 fn commands(script: &str) -> Vec<(usize, &str, Vec<&str>)> {
     let mut commands: Vec<(usize, &str, Vec<&str>)> = Vec::new();
     for (at, line) in script.lines().map(str::trim).enumerate() {
@@ -78,13 +78,13 @@ enum Point {
     Histogram,
 }
 
-/// Splits a line into a series and the rest.
+/// Parses the series at the start of a line, and returns the labels and the remaining text.
 fn series(line: &str) -> (Labels, &str) {
     static SERIES: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r#"^([a-zA-Z_:][\w:]*)?\s*(\{(?:"(?:[^"\\]|\\.)*"|[^"{}])*\})?"#).unwrap());
     let found = SERIES.captures(line).unwrap();
     let written = found.get(2).map_or("{}", |labels| labels.as_str());
-    // The extra matcher makes a selector even of `{}`.
+    // The extra matcher makes even `{}` a valid selector.
     let matchers = syntax::parse_selector(&written.replacen('{', "{__extra__!=\"\",", 1)).expect(line);
     let name = (NAME, found.get(1).map_or("", |name| name.as_str()));
     let labels = matchers.iter().map(|matcher| (matcher.name.as_str(), matcher.value.as_str()));
@@ -123,7 +123,7 @@ fn load(memory: &mut Memory, head: &str, body: &[&str]) {
             memory.unsupported.extend((0..100).map(|at| (labels.clone(), at * interval, START_TIMES)));
             continue;
         }
-        // Such a load also makes a native histogram of each classic one.
+        // `load_with_nhcb` also creates a native histogram from each classic one.
         let base = labels.get(NAME).strip_suffix("_bucket").filter(|_| head.starts_with("load_with_nhcb"));
         let native = base.map(|base| labels.with(NAME, base).with("le", ""));
         for (time, point) in (0..).map(|at| at * interval).zip(points(rest)) {
@@ -137,7 +137,7 @@ fn load(memory: &mut Memory, head: &str, body: &[&str]) {
     }
 }
 
-/// The times and the expression of `eval instant at 1m …` or `eval range from 0 to 1m step 10s …`.
+/// Parses the times and the expression of `eval instant at 1m …` or `eval range from 0 to 1m step 10s …`.
 fn query(head: &str) -> (Timing, &str) {
     static HEAD: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"^\w+\s+(?:instant(?:\s+at\s+(\S+))?|range\s+from\s+(\S+)\s+to\s+(\S+)\s+step\s+(\S+))\s+").unwrap()
@@ -149,7 +149,7 @@ fn query(head: &str) -> (Timing, &str) {
     (timing.unwrap(), &head[found[0].len()..])
 }
 
-/// Why it was skipped, if it was.
+/// Runs one eval. Returns `Ok(None)` if it passed, the reason if it was skipped, or an error if it failed.
 fn eval(memory: &Memory, head: &str, body: &[&str]) -> Result<Option<Unsupported>, String> {
     let (timing, expression) = query(head);
     let (expects, lines): (Vec<&str>, Vec<&str>) = body.iter().copied().partition(|line| line.starts_with("expect "));
@@ -204,13 +204,13 @@ fn expected_samples(line: &str, times: Timing) -> Samples {
     let sample = |(at, point)| match point {
         Point::Missing => None,
         Point::Float(value) => Some((times.at(at), value)),
-        // No result has this time.
+        // An expected histogram must fail the comparison, so give it a time that no result has.
         Point::Histogram => Some((i64::MIN, 0.0)),
     };
     (labels, points(rest).into_iter().enumerate().filter_map(sample).collect())
 }
 
-/// All of a result, or what it has at one time.
+/// Returns all samples of a result, or only the samples at the time `only`.
 fn samples(outcome: &QueryResult, only: Option<i64>) -> Vec<Samples> {
     let all = outcome.series.iter().map(|series| {
         let samples = series.times.iter().copied().zip(series.values.iter().copied());

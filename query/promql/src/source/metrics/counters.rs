@@ -1,7 +1,16 @@
-//! What a scan gathers of a counter or a histogram, and the tracks that it becomes.
+//! Collects the rows of a counter or histogram during a scan, and turns them into tracks of samples.
 //!
-//! statsd, OTLP's delta points and older rows give *increments*, which `windows` puts on a track. Cumulative points lead
-//! to their senders' totals, which `writers` finds.
+//! statsd, OTLP's delta points and older rows provide *increments*, which `windows` puts on one track. For OTLP's
+//! cumulative *points*, `writers` reconstructs the totals that each sender had.
+//!
+//! Functions such as `rate` use the tracks separately. Everything else sees one series, the sum of the tracks:
+//!
+//! ```text
+//! time          10    20    30
+//! increments    +1    +2    +0
+//! totals        5     7     9
+//! sum           6     10    12
+//! ```
 use super::windows::{self, Pace};
 use super::writers;
 use crate::eval::LOOKBACK;
@@ -10,11 +19,11 @@ use crate::storage::{STALE, Track};
 use metlog_model::sent::Link;
 use std::collections::BTreeMap;
 
-/// A number or a histogram; by default nothing.
+/// The value of a counter: a number or a native histogram. The default is zero.
 pub(super) trait Amount: Clone + Default {
-    /// Adds a multiple of another.
+    /// Adds `other` multiplied by `factor`.
     fn add(&mut self, other: &Self, factor: f64);
-    /// The number that falls only in a reset.
+    /// Returns the number itself, or a histogram's count. This falls only when the counter is reset.
     fn count(&self) -> f64;
     fn stale() -> Self;
 }
@@ -47,7 +56,7 @@ impl Amount for Native {
     }
 }
 
-/// What was added between two times, in µs.
+/// The amount that was added between `since` and `end`, which are in µs.
 #[derive(Debug)]
 pub(super) struct Increment<T> {
     pub(super) since: i64,
@@ -55,33 +64,33 @@ pub(super) struct Increment<T> {
     pub(super) value: T,
 }
 
-/// The row of a cumulative point, or of any that ends a series.
+/// The row of a cumulative point, or a row that marks the end of a series.
 #[derive(Debug)]
 pub(super) struct Point<T> {
     pub(super) increment: Increment<T>,
-    /// An ID that is shared by the points of one stored series that have one start.
+    /// Identifies the sending process: points of one stored series with the same start time share this ID.
     pub(super) writer: u64,
     pub(super) link: Link,
-    /// For [`Link::Total`].
+    /// The stored total. Only meaningful if `link` is [`Link::Total`].
     pub(super) total: T,
 }
 
-/// The rows of a series.
+/// The rows that a scan has collected for one counter series.
 #[derive(Debug, Default)]
 pub(super) struct Counter<T> {
     pub(super) increments: Vec<Increment<T>>,
     pub(super) points: Vec<Point<T>>,
 }
 
-/// A track, and the times in ms at which it ends, to go on if it has later samples.
+/// A track, and the times in ms at which the series ends. A later sample resumes the series.
 pub(super) type Ending<T> = (Track<T>, Vec<i64>);
 
-/// What [`Counter::tracks`] makes.
+/// The result of [`Counter::tracks`].
 pub(super) struct Tracks<T> {
     pub(super) tracks: Vec<Track<T>>,
-    /// True if a total starts at 0 with the scan.
+    /// True if increments were summed into a total, which then starts at 0 where the scan began.
     pub(super) has_running_total: bool,
-    /// True if a point's total is unknown, because a row before it is missing.
+    /// True if a point's total is unknown, because an earlier row is missing.
     pub(super) has_gaps: bool,
 }
 
@@ -99,7 +108,7 @@ impl<T> Counter<T> {
         self.points.sort_by_key(|it| (it.increment.end, it.increment.since));
     }
 
-    /// Adds a number of each of its rows to another counter.
+    /// Appends the rows to `other`, converting each value with `number`.
     pub(super) fn copy_to(&self, other: &mut Counter<f64>, number: impl Fn(&T) -> f64) {
         let copy = |it: &Increment<T>| Increment { since: it.since, end: it.end, value: number(&it.value) };
         other.increments.extend(self.increments.iter().map(copy));
@@ -113,7 +122,7 @@ impl<T> Counter<T> {
 }
 
 impl<T: Amount> Counter<T> {
-    /// Its tracks or, unless the pace wants those, one of totals.
+    /// Builds the counter's tracks. Unless `pace.wants_tracks`, they are summed into a single track of totals.
     pub(super) fn tracks(mut self, pace: Pace) -> Tracks<T> {
         self.sort();
         let ends = self.points.iter().filter(|point| point.link == Link::End);
@@ -132,7 +141,8 @@ impl<T: Amount> Counter<T> {
     }
 }
 
-/// At each time at which any track has a sample, the sum of the latest totals of those that are alive.
+/// Sums tracks into one track of totals. Whenever any track has a sample, the result has the sum of each track's latest
+/// total. A track counts until it ends, or until its latest sample is older than the lookback.
 fn added_up<T: Amount>(mut all: Vec<Ending<T>>, marks_ends: bool) -> Track<T> {
     for (track, _) in all.iter_mut().filter(|(track, _)| !track.starts.is_empty()) {
         let mut total = T::default();

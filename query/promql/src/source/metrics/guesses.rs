@@ -1,32 +1,37 @@
-//! What is guessed about older rows, which do not say how they were sent, and the names that such guesses gave to every
-//! series. A selector that asks for such a name, or for such a label, still gets it.
+//! Guesses how *older rows* were sent. Unlike newer rows, these do not record whether they came from statsd or OTLP, or
+//! which tags belong to the resource.
+//!
+//! Earlier releases named every series by such guesses. This file also computes these *former* names and labels, so
+//! that a selector that uses them keeps working. For example, the OTLP counter `total.drops` with the unit `1/s` is
+//! named `drops_per_second_total`, and is also found as `total_drops_per_second_total`.
 use super::names::{IDENTIFYING, PER_UNITS, Stored, UNITS, join, set_of_target, spelled_out};
 use crate::labels::{Labels, NAME};
 use metlog_model::sent::{Description, MetricType, Origin, TagSource};
 use std::collections::BTreeMap;
 
 impl Stored<'_> {
-    /// SDKs name their service and scope, and a statsd row always has the listener's host name.
+    /// Returns whether the series looks like OTLP. SDKs name their service and scope, whereas a statsd row always has
+    /// the listener's host name.
     fn resembles_otlp(&self) -> bool {
         self.hostname.is_empty() || ["service.name", "otel.scope.name"].iter().any(|key| !self.tag(key).is_empty())
     }
 
-    /// The tag with an OTLP metric's unit, which comes after any attributes that are also named `unit`. A value with a
-    /// dot, such as `ssh.service`, is far more likely an attribute.
+    /// Returns the key of the tag that holds an OTLP metric's unit. If attributes are also named `unit`, the real unit
+    /// is the last numbered one. A value with a dot, such as `ssh.service`, is far more likely an attribute.
     fn unit_key(&self) -> Option<&str> {
         let numbered = self.tags.iter().map(|(key, _)| *key).rfind(|key| key.starts_with("unit#"));
         let is_unit = self.tag("unit").split('{').next().is_some_and(|code| !code.contains('.'));
         numbered.or(is_unit.then_some("unit"))
     }
 
-    /// The description of a row that has none; `None` if it is from statsd.
+    /// Guesses the OTLP description of a row that has none. Returns `None` if the row seems to be from statsd.
     pub(super) fn guess_description(&self, has_statsd_times: bool) -> Option<Description> {
         let has_statsd_tags = !self.hostname.is_empty() && self.tag("otel.scope.name").is_empty();
         if !self.resembles_otlp() || (has_statsd_times && has_statsd_tags) {
             return None;
         }
         let unit_key = self.unit_key();
-        // Of two attributes with one key, the resource's has got a number.
+        // If a point and its resource have the same key, the resource's tag is the one with a number, as in `key#2`.
         let source = |(key, _): &(&str, &str)| {
             let is_numbered = key.rsplit_once('#').is_some_and(|(first, _)| !self.tag(first).is_empty());
             let origin = match key {
@@ -47,10 +52,10 @@ impl Stored<'_> {
         Some(Description { metric_type, is_cumulative: false, tags, numbers: Vec::new() })
     }
 
-    /// What the values of a statsd timer are divided by, if its row does not have their type.
+    /// Guesses the divisor that converts a statsd timer's values to seconds, for a row that does not record the type.
     pub(super) fn guess_divisor(&self) -> f64 {
         match self.tag("unit") {
-            // Sizes are sent as timers too, and oslo.metrics sends seconds.
+            // These are not milliseconds: sizes are sent as timers too, and oslo.metrics sends seconds.
             "" if self.name.ends_with("bytes") || self.name.starts_with("oslo_") => 1.0,
             "" | "ms" | "milliseconds" => 1e3,
             "us" => 1e6,
@@ -59,7 +64,7 @@ impl Stored<'_> {
         }
     }
 
-    /// The labels that it has by guesses alone.
+    /// Returns the labels that guessing alone gives to the series, ignoring any stored description.
     pub(super) fn former_labels(&self) -> Labels {
         if !self.resembles_otlp() {
             return self.statsd_labels();
@@ -105,7 +110,8 @@ impl Stored<'_> {
     }
 }
 
-/// Each run of other characters becomes one `_`. `before_digit` goes before a word that would start with one.
+/// Sanitises a name by the former rules: each run of disallowed characters becomes one `_`. If the name starts with a
+/// digit, `before_digit` is prepended.
 fn former_word(text: &str, also_allowed: char, before_digit: &str) -> String {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || letter == also_allowed;
     let mut letters: Vec<char> = text.chars().map(|letter| if is_allowed(letter) { letter } else { '_' }).collect();

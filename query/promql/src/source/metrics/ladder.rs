@@ -1,53 +1,63 @@
-//! The bounds at which sketches are cut into buckets, for timers that have no bounds of their own.
+//! Chooses the bucket bounds for timers that are stored as sketches, and so have no bounds of their own.
+//!
+//! The *ladder* is a fixed list of candidate bounds, and a *step* is an index into that list. A series gets only the
+//! buckets that hold values, and the bound below each. For example, values of 42 ms and 250 ms give buckets with `le`
+//! at 0.04, 0.044, 0.24, 0.25 and `+Inf`.
 use crate::labels::{BOUND, Comparison};
 use crate::number;
 use crate::storage::Selection;
 use std::collections::BTreeSet;
 
-/// The bounds within each power of ten. None is more than 10 % above the one before, which limits the error of a
-/// quantile, and the default bounds of Prometheus and OpenTelemetry are among them.
+/// The leading digits of the bounds within each power of ten. No bound is more than 10 % above the previous one, which
+/// limits the error of a quantile. The default bounds of Prometheus and OpenTelemetry are included.
 const DIGITS: [u8; 33] = [
     10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 24, 25, 27, 29, 30, 33, 36, 38, 40, 44, 47, 50, 55, 60, 65, 70, 75,
     80, 85, 90, 95,
 ];
 
-/// A pattern that accepts more bounds, such as `.+`, gets only those that hold values.
+/// Maximum bounds that an `le` matcher can ask for. A pattern that accepts more, such as `.+`, gets only the buckets
+/// that hold values.
 const NAMED_BOUNDS_MAX: usize = 100;
 
-/// The upper bounds that all histograms of a selection share, ascending to infinity. Without that, `sum by (le)` is wrong.
+/// The upper bounds that all histograms of a selection share, ascending to infinity. With different bounds,
+/// `sum by (le)` would be wrong.
 #[derive(Debug)]
 pub(super) struct Ladder {
     bounds: Vec<f64>,
-    /// The bounds as a matcher wrote them; empty if none did.
+    /// The bounds as spelled in an `le` matcher. Empty if the default bounds are used.
     written: Vec<String>,
     used: BTreeSet<usize>,
 }
 
-/// The default bounds that a query's selectors have used. An operator drops the buckets that only one side has, so a query
-/// whose later selectors have added some is evaluated again.
+/// The default bounds that a query's selectors have used so far.
+///
+/// A binary operator drops the buckets that only one side has. If a later selector adds bounds that an earlier one
+/// lacked, the query is therefore evaluated again with all of them.
 #[derive(Debug, Default)]
 pub(in crate::source) struct SharedSteps {
     used: BTreeSet<usize>,
     have_differed: bool,
-    /// Values that arrive between the two evaluations count in the next higher bucket.
+    /// Set after the first evaluation, to freeze the bounds. A value that arrives between the two evaluations is
+    /// counted in the next higher bucket.
     is_final: bool,
 }
 
 impl SharedSteps {
-    /// True, once, if the query must be evaluated again.
+    /// Freezes the bounds, and returns whether the query must be evaluated again. Only the first call can return true.
     pub(in crate::source) fn settle(&mut self) -> bool {
         self.is_final = true;
         std::mem::take(&mut self.have_differed)
     }
 }
 
-/// The bounds that a selection's matchers name, ascending and as written there; `None` if they leave the choice open.
+/// Returns the bounds that a selection's `le` matchers ask for, ascending, each with its spelling. Returns `None` if
+/// the matchers leave the choice open.
 fn named_bounds(selection: &Selection<'_>, defaults: &[f64]) -> Option<Vec<(f64, String)>> {
     let of_bound = || selection.matchers.iter().filter(|matcher| matcher.name == BOUND);
     let naming = of_bound().find(|matcher| matches!(matcher.comparison, Comparison::Equal | Comparison::Matches))?;
     let numbers = naming.value.replace('\\', "");
     let numbers = numbers.split(['|', '(', ')', '^', '$']).map(str::to_owned);
-    // Prometheus 3 writes 1 as `1.0`.
+    // Try each default bound in both spellings, because Prometheus 3 writes 1 as `1.0`.
     let patterned = defaults.iter().filter(|_| naming.comparison == Comparison::Matches);
     let spellings = numbers.chain(patterned.flat_map(|bound| [bound.to_string(), format!("{bound:?}")]));
     let accepted = spellings.filter(|text| of_bound().all(|matcher| matcher.accepts(text)));
@@ -59,9 +69,9 @@ fn named_bounds(selection: &Selection<'_>, defaults: &[f64]) -> Option<Vec<(f64,
 }
 
 impl Ladder {
-    /// A sketch can be cut anywhere, so a selector gets whichever bounds it names.
+    /// Creates the ladder for a selection. A sketch can be cut anywhere, so a selector gets whichever bounds it names.
     pub(super) fn new(selection: &Selection<'_>) -> Ladder {
-        // Both factors are exact, so each bound is the number that its decimal digits say.
+        // Both operands are exact, so each bound is the double closest to its decimal digits.
         let bound = |digits: u8, power: i32| match power < 0 {
             true => f64::from(digits) / 10_u64.pow(power.unsigned_abs()) as f64,
             false => f64::from(digits) * 10_u64.pow(power.unsigned_abs()) as f64,
@@ -76,7 +86,7 @@ impl Ladder {
         Ladder { used: (0..bounds.len()).collect(), bounds, written }
     }
 
-    /// Gives it the buckets of the query's other selectors, unless it has named its own.
+    /// Adopts the bounds that the query's other selectors use, unless this selector has named its own.
     pub(super) fn share(&mut self, shared: &mut SharedSteps) {
         if !self.written.is_empty() {
             return;
@@ -93,21 +103,21 @@ impl Ladder {
         self.bounds.partition_point(|bound| *bound < value)
     }
 
-    /// The bound of the bucket that holds a value.
+    /// Returns the upper bound of the bucket that holds a value.
     pub(super) fn bound_of(&self, value: f64) -> f64 {
         self.bounds[self.step(value)]
     }
 
-    /// Returns the bound of the bucket that holds a value, and notes that this bucket is needed.
+    /// Returns the upper bound of the bucket that holds a value, and records that this bucket is needed.
     pub(super) fn admit(&mut self, value: f64) -> f64 {
         let step = self.step(value);
         self.used.insert(step);
         self.bounds[step]
     }
 
-    /// The bounds of the buckets that hold a value, and their lower bounds. Others change no quantile.
+    /// Returns the upper and lower bounds of the buckets that hold values. Other bounds would not change any quantile.
     pub(super) fn needed(&self) -> Vec<f64> {
-        // Below a first bucket of zeros, a quantile would become negative.
+        // If the first bucket ends at 0, omit its lower bound. Otherwise a quantile of zeros would become negative.
         let has_lower = |step: &&usize| self.bounds[**step] != 0.0 || self.used.first() != Some(*step);
         let is_finite = |step: &&usize| self.bounds[**step].is_finite();
         let lower = self.used.iter().filter(has_lower).filter(is_finite).filter_map(|step| step.checked_sub(1));
@@ -115,7 +125,7 @@ impl Ladder {
         steps.into_iter().map(|step| self.bounds[step]).collect()
     }
 
-    /// The label of any bound: as a matcher wrote it, if one did.
+    /// Formats a bound for the `le` label, using the matcher's spelling if a matcher named the bound.
     pub(super) fn label(&self, bound: f64) -> String {
         let step = self.step(bound);
         match self.written.get(step).filter(|_| self.bounds[step] == bound) {

@@ -1,15 +1,16 @@
-//! The series of the table `metrics`: statsd and OTLP, translated as they are read.
+//! Translates the statsd and OTLP rows of the `metrics` table into Prometheus series, as the rows are read.
 //!
 //! | sent | becomes |
 //! |---|---|
 //! | gauge, set, sum that may fall | a gauge |
 //! | counter | a counter |
 //! | timer, histogram | the counters `_count`, `_sum` and `_bucket`; from statsd, also gauges with `quantile` |
-//! | exponential histogram | those three counters, and a native histogram |
+//! | exponential histogram | the same three counters, and a native histogram |
 //! | summary | `_count`, `_sum`, and gauges with `quantile` |
 //! | resource | `target_info` |
 //!
-//! Here each stored series gets its `routes` into the `output`. Stored series that get the same labels are combined.
+//! When a stored series is first seen, `routes` decides which series of the `output` its rows go to. Stored series that
+//! get the same labels are combined.
 mod counters;
 mod guesses;
 mod ladder;
@@ -42,23 +43,23 @@ use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use targets::Resources;
 
-/// The memory of a stored series that is not selected.
+/// The estimated memory for remembering one stored series, whether or not it is selected.
 const KNOWN_BYTES: usize = 48;
 
-/// A selection, and how it is read.
+/// A selection, with the settings for reading it.
 #[derive(Clone, Copy)]
 pub(super) struct Reading<'s> {
     pub(super) selection: Selection<'s>,
-    /// False if it need only find each series.
+    /// False if only the labels of the series are needed, and no samples.
     pub(super) has_values: bool,
-    /// In milliseconds.
+    /// The time of the request, in milliseconds.
     pub(super) now: i64,
     /// `statsd.idle_after`, in milliseconds.
     pub(super) idle_after: i64,
 }
 
 impl Reading<'_> {
-    /// True if the matchers of one label accept a series.
+    /// Returns whether a series passes the selection's matchers on the label `name`. Other matchers are ignored.
     fn accepts_label(&self, name: &str, labels: &Labels) -> bool {
         self.selection.matchers.iter().filter(|it| it.name == name).all(|matcher| matcher.accepts(labels.get(name)))
     }
@@ -67,7 +68,7 @@ impl Reading<'_> {
         self.accepts_label(NAME, &Labels::new([(NAME, TARGET_INFO)]))
     }
 
-    /// The first millisecond in which a row can leave a series alive in the selection.
+    /// Returns the earliest millisecond at which a row can still keep its series alive at the start of the selection.
     fn first_alive(&self) -> i64 {
         self.selection.start.saturating_sub(if self.has_values { self.idle_after.max(LOOKBACK) } else { 0 })
     }
@@ -83,7 +84,7 @@ impl Reading<'_> {
             columns: rows::COLUMNS.into(),
             dictionary: None,
             times: conditions::times(start, self.selection.end),
-            // Any row may be the only one of its resource.
+            // `target_info` needs rows of every name, because any row may be the only one of its resource.
             conditions: Vec::from_iter(names::condition(&self.selection).filter(|_| !self.may_want_targets())),
             needs_all_rows: self.has_values,
         }
@@ -93,8 +94,8 @@ impl Reading<'_> {
 /// The series that a scan has found so far.
 pub(super) struct Metrics<'s> {
     reading: Reading<'s>,
-    /// By 128 bits of a hash of a stored series, its place in `routes` if it is selected. Texts would let the series that a
-    /// selection rejects use up its memory.
+    /// Maps a 128-bit hash of each stored series to an index in `routes`, or to `None` if the series is not selected.
+    /// With the full text as the key, rejected series could use up the query's memory.
     known: HashMap<[u64; 2], Option<usize>>,
     hashers: [DefaultHashBuilder; 2],
     routes: Vec<Routes>,
@@ -122,7 +123,7 @@ impl<'s> Metrics<'s> {
         self.output.ladder.iter_mut().for_each(|ladder| ladder.share(shared));
     }
 
-    /// True if it has cut buckets from sketches.
+    /// Returns whether any buckets were cut from sketches.
     pub(super) fn has_buckets(&self) -> bool {
         self.output.ladder.is_some()
     }
@@ -142,7 +143,7 @@ impl<'s> Metrics<'s> {
         let mut key = Vec::new();
         for at in 0..rows.num_rows() {
             let row = columns.row(at);
-            // Only cumulative rows are needed from further back.
+            // The scan starts earlier only for the totals of cumulative series, so skip other rows from that time.
             if windows::milliseconds(row.end) < first_alive
                 && !row.description.is_some_and(Description::is_of_cumulative)
             {
@@ -157,7 +158,7 @@ impl<'s> Metrics<'s> {
             let texts = [name, stored.kind, stored.hostname, row.description.unwrap_or_default()];
             for text in texts.into_iter().chain(tags.iter().flat_map(|(key, value)| [*key, *value])) {
                 key.extend_from_slice(text.as_bytes());
-                // UTF-8 never has this byte.
+                // This byte is a safe separator, because UTF-8 never contains it.
                 key.push(0xff);
             }
             let hash = self.hashers.each_ref().map(|it| it.hash_one((&key, row.timer_types, row.has_statsd_times)));
@@ -174,7 +175,7 @@ impl<'s> Metrics<'s> {
         Ok(())
     }
 
-    /// Visits its series, and returns what the user should know about them.
+    /// Visits each translated series, and returns the warnings for the user.
     pub(super) fn visit(self, visit: VisitSamples<'_>) -> Result<BTreeSet<String>, Error> {
         let Metrics { reading, mut output, resources, .. } = self;
         for (labels, samples) in resources.into_series().filter(|(labels, _)| reading.selection.accepts(labels)) {
@@ -186,7 +187,7 @@ impl<'s> Metrics<'s> {
 
     pub(super) fn into_series(self) -> impl Iterator<Item = Labels> + use<> {
         let mut series = Vec::new();
-        // Only the visitor can fail.
+        // Only the visitor can fail, and this one never does.
         let _ = self.visit(&mut |labels, _| {
             series.push(labels);
             Ok(())

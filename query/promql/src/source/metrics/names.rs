@@ -1,5 +1,13 @@
-//! The names and labels of statsd and OTLP series: those of statsd_exporter without mappings, and of Prometheus's own OTLP
-//! receiver if it promotes the attributes of resources and scopes.
+//! Gives Prometheus names and labels to statsd and OTLP series.
+//!
+//! statsd series are named as by statsd_exporter without mappings. OTLP series are named as by Prometheus's own OTLP
+//! receiver, when that promotes the attributes of resources and scopes.
+//!
+//! | sent | name |
+//! |---|---|
+//! | statsd `shop.cart.add` | `shop_cart_add` |
+//! | OTLP counter `system.network.io`, unit `By` | `system_network_io_bytes_total` |
+//! | OTLP gauge `system.cpu.utilization`, unit `1` | `system_cpu_utilization_ratio` |
 use crate::labels::{Labels, NAME};
 use crate::source::conditions;
 use crate::storage::Selection;
@@ -8,18 +16,18 @@ use metlog_model::sent::{Description, MetricType, Origin};
 use metlog_runtime::exposition::underscored;
 use std::collections::BTreeMap;
 
-/// The series with the attributes of a resource.
+/// The name of the series that carries a resource's attributes.
 pub(super) const TARGET_INFO: &str = "target_info";
 /// The attributes of a resource that become `job` and `instance`.
 pub(super) const IDENTIFYING: [&str; 3] = ["service.name", "service.namespace", "service.instance.id"];
 
-/// More names than this choose nothing: their pattern would take longer to compile than it saves.
+/// A matcher with more names is not used for pruning, because compiling the pattern would cost more than it saves.
 const PATTERNS_MAX: usize = 16;
-/// The words that are moved to the end of a counter's name, and of a gauge's with the unit 1.
+/// `TOTAL` is moved or added to the end of a counter's name, and `RATIO` to the end of a gauge's name if the unit is 1.
 const TOTAL: &str = "total";
 const RATIO: &str = "ratio";
 
-/// UCUM's codes, as OpenTelemetry spells them out.
+/// UCUM unit codes, with the words that OpenTelemetry uses for them in names.
 #[rustfmt::skip]
 pub(super) const UNITS: [(&str, &str); 26] = [
     ("d", "days"), ("h", "hours"), ("min", "minutes"), ("s", "seconds"), ("ms", "milliseconds"), ("us", "microseconds"),
@@ -31,23 +39,24 @@ pub(super) const UNITS: [(&str, &str); 26] = [
 pub(super) const PER_UNITS: [(&str, &str); 7] =
     [("s", "second"), ("m", "minute"), ("h", "hour"), ("d", "day"), ("w", "week"), ("mo", "month"), ("y", "year")];
 
-/// A series of the table `metrics`.
+/// The identity of a series as stored in the `metrics` table, before translation.
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Stored<'a> {
     pub(super) name: &'a str,
     pub(super) kind: &'a str,
     pub(super) hostname: &'a str,
-    /// Sorted by key.
+    /// The tags, sorted by key.
     pub(super) tags: &'a [(&'a str, &'a str)],
 }
 
-/// Adds a label. The values of keys that get the same name are joined.
+/// Adds a label. If several keys translate to the same name, their values are joined with `;`.
 pub(super) fn join(labels: &mut BTreeMap<String, String>, name: String, value: &str) {
     let known = labels.entry(name).or_default();
     *known = if known.is_empty() { value.to_owned() } else { format!("{known};{value}") };
 }
 
-/// Sets a label of the target. As in a scrape, a tag that has its name is kept under another.
+/// Sets a target label such as `job` or `instance`. As in a scrape, an existing label of that name is renamed to
+/// `exported_<name>`.
 pub(super) fn set_of_target(labels: &mut BTreeMap<String, String>, name: &str, value: &str) {
     if !value.is_empty()
         && let Some(tag) = labels.insert(name.to_owned(), value.to_owned())
@@ -65,7 +74,7 @@ impl<'a> Stored<'a> {
         self.tags.iter().find(|(other, _)| *other == key).map_or("", |(_, value)| value)
     }
 
-    /// A timer's name still lacks the suffixes of its parts.
+    /// Returns the labels of a statsd series. For a timer, the caller appends suffixes such as `_count` to the name.
     pub(super) fn statsd_labels(&self) -> Labels {
         let mut labels = BTreeMap::new();
         self.tags.iter().for_each(|(key, value)| join(&mut labels, statsd_word(key), value));
@@ -74,14 +83,14 @@ impl<'a> Stored<'a> {
         Labels::new(labels)
     }
 
-    /// Its tags of some origins, with the keys that they were sent with.
+    /// Returns the tags that have one of these origins, under their original keys without numbers such as `#2`.
     fn attributes(&self, description: &Description, origins: &[Origin]) -> Vec<(&'a str, &'a str)> {
         let tags = self.tags.iter().zip(&description.tags).filter(|(_, source)| origins.contains(&source.origin));
         let unnumbered = |key: &'a str| key.rsplit_once('#').map_or(key, |(first, _)| first);
         tags.map(|((key, value), source)| (if source.is_numbered { unnumbered(key) } else { key }, *value)).collect()
     }
 
-    /// The labels of its resource, and apart from them its `job` and `instance`.
+    /// Returns the labels for the resource's attributes, and separately the `job` and `instance` labels.
     fn resource(&self, description: &Description) -> (BTreeMap<String, String>, [(&'static str, String); 2]) {
         let mut attributes = self.attributes(description, &[Origin::Resource]);
         let [name, namespace, instance] =
@@ -95,7 +104,7 @@ impl<'a> Stored<'a> {
         (labels_of(&attributes), [("job", job), ("instance", instance.unwrap_or_default().to_owned())])
     }
 
-    /// A histogram's name still lacks the suffixes of its parts.
+    /// Returns the labels of an OTLP series. For a histogram, the caller appends suffixes such as `_count` to the name.
     pub(super) fn otlp_labels(&self, description: &Description) -> Labels {
         let (mut labels, target) = self.resource(description);
         labels.extend(labels_of(&self.attributes(description, &[Origin::Scope])));
@@ -106,7 +115,8 @@ impl<'a> Stored<'a> {
         Labels::new(labels)
     }
 
-    /// The labels of its [`TARGET_INFO`]; `None` if that could not be joined, or would add nothing.
+    /// Returns the labels of the resource's [`TARGET_INFO`] series. Returns `None` if there is no `job` or `instance`
+    /// to join on, or no other attribute.
     pub(super) fn target_labels(&self, description: &Description) -> Option<Labels> {
         let (mut labels, target) = self.resource(description);
         if labels.is_empty() || target.iter().all(|(_, value)| value.is_empty()) {
@@ -121,11 +131,11 @@ impl<'a> Stored<'a> {
         self.attributes(description, &[Origin::Unit]).first().map_or("", |(_, unit)| unit)
     }
 
-    /// The words for an OTLP metric's unit, and for what that is divided by; either may be empty.
+    /// Spells out both parts of an OTLP unit: `m/s` gives `meters` and `per_second`. Either part may be empty.
     fn unit_words(&self, description: &Description) -> [String; 2] {
         let unit = self.ucum(description);
         let (main, per) = unit.split_once('/').unwrap_or((unit, ""));
-        // What is in braces is only a remark.
+        // Text in braces, as in `{request}`, is an annotation rather than a unit.
         let spell = |code: &str, known: &[(&str, &'static str)]| match code.contains(['{', '}']) {
             true => String::new(),
             false => words(spelled_out(code.trim(), known)).join("_"),
@@ -134,7 +144,7 @@ impl<'a> Stored<'a> {
         [spell(main, &UNITS), if per.is_empty() { per } else { format!("per_{per}") }]
     }
 
-    /// The unit of an OTLP metric; empty if there is none.
+    /// Returns the unit of an OTLP metric in words, or an empty string if there is none.
     pub(super) fn unit(&self, description: &Description) -> String {
         self.unit_words(description).join("_").trim_matches('_').to_owned()
     }
@@ -155,7 +165,8 @@ impl<'a> Stored<'a> {
         words.retain(|word| Some(*word) != last);
         words.extend(last);
         let name = words.join("_");
-        // OpenTelemetry allows no punctuation there, and [`condition`] could not find such a name by its first word.
+        // A name that began with punctuation also gets a leading `_`. OpenTelemetry forbids such names, and
+        // [`condition`] could not find one by its first word.
         let has_odd_start = self.name.starts_with(|first: char| !is_of_word(first) && first != '_');
         let needs_start = has_odd_start || !name.starts_with(|first: char| !first.is_ascii_digit());
         if needs_start { format!("_{name}") } else { name }
@@ -185,7 +196,8 @@ fn labels_of(attributes: &[(&str, &str)]) -> BTreeMap<String, String> {
     labels
 }
 
-/// Each other character becomes `_`, except that a run of dashes becomes one.
+/// Sanitises a name as statsd_exporter does: each disallowed character becomes `_`, and a run of dashes becomes one
+/// `_`.
 fn statsd_word(text: &str) -> String {
     let mut letters: Vec<char> = text.chars().collect();
     letters.dedup_by(|a, b| (*a, *b) == ('-', '-'));
@@ -193,8 +205,10 @@ fn statsd_word(text: &str) -> String {
     if word.starts_with(|first: char| first.is_ascii_digit()) { format!("_{word}") } else { word }
 }
 
-/// The rows whose names may become one that the selection accepts. Renaming changes what is between a name's words, adds
-/// words at its end, and moves [`TOTAL`] and [`RATIO`] there.
+/// Returns a scan condition that keeps every stored name that could translate to a selected name.
+///
+/// The condition must allow for what translation does: it changes the separators between words, appends words, and
+/// moves [`TOTAL`] and [`RATIO`] to the end.
 pub(super) fn condition(selection: &Selection<'_>) -> Option<TextCondition> {
     let term = |values: &Values| {
         let (Values::Exactly(name) | Values::StartingWith(name)) = values;

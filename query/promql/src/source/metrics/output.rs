@@ -1,4 +1,4 @@
-//! The translated series of a selection: where rows are gathered, and how they are visited afterwards.
+//! Collects the rows of a selection under their translated series, and turns them into samples after the scan.
 use super::counters::{Amount, Counter, Increment, Point, Tracks};
 use super::ladder::Ladder;
 use super::windows::{self, Pace};
@@ -13,10 +13,11 @@ use metlog_engine::Error;
 use metlog_model::sent::Link;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The time in ms after the end of a statsd window by which its rows are expected.
+/// How long after the end of a statsd window its rows may still arrive, in ms.
 const CLOSING_MILLISECONDS: i64 = 2_000;
 
-/// What a series was sent as. Of statsd's kinds, only the first that has a name is shown under it.
+/// What a series was sent as. If statsd metrics of several kinds share a name, only the first kind in this order is
+/// shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Counter,
@@ -24,12 +25,12 @@ pub(super) enum Kind {
     Set,
     /// A timer's `_count`, `_sum` or `_bucket`.
     Timer,
-    /// One of its quantiles.
+    /// One of a timer's quantiles.
     Quantile,
     Otlp,
 }
 
-/// Series, each with its place in the list.
+/// A list of series, with an index by labels and kind.
 #[derive(Default)]
 pub(super) struct Listed<V> {
     places: BTreeMap<(Labels, Kind), usize>,
@@ -53,16 +54,16 @@ impl<V: Default> Listed<V> {
 #[derive(Default)]
 pub(super) struct Gauge {
     samples: Packed,
-    /// That of its longest window, in ms.
+    /// The length of the gauge's longest window, in ms.
     length: i64,
 }
 
-/// Bounds in ascending order, each with the number of observations up to it.
+/// The buckets of one row: ascending upper bounds, each with the cumulative number of observations.
 #[derive(Default)]
 pub(super) struct Cells(Box<[(f64, f64)]>);
 
 impl Cells {
-    /// Adds up the counts of buckets, which come in ascending order with their bounds.
+    /// Accumulates `(bound, count)` pairs, which must be in ascending order. Pairs with the same bound are merged.
     pub(super) fn new(buckets: impl Iterator<Item = (f64, f64)>) -> Cells {
         let mut cells: Vec<(f64, f64)> = Vec::new();
         for (bound, count) in buckets {
@@ -85,18 +86,19 @@ impl Cells {
 /// Where the rows of a histogram are cut into buckets.
 #[derive(Clone, PartialEq)]
 pub(super) enum Bounds {
-    /// At the bounds that its sender declared, and at infinity.
+    /// At the bounds that the sender declared, and at infinity.
     Declared(Vec<f64>),
     /// At the bounds of the [`Ladder`].
     Any,
-    /// At the bounds of the [`Ladder`], unless newer rows with its name tell which bounds its sender declared.
+    /// For older rows, which did not store their bounds: at the bounds that newer rows with the same name declare, or
+    /// else at the bounds of the [`Ladder`].
     Lost,
 }
 
-/// The rows of a histogram, by their bounds.
+/// The rows of a histogram, in one *layer* for each set of bounds.
 pub(super) type Histogram = Vec<(Bounds, Counter<Cells>)>;
 
-/// A row's times in µs, and how it leads to a total if it is a [`Point`].
+/// A row's period in µs and, if the row is a [`Point`], its writer and link.
 #[derive(Clone, Copy)]
 pub(super) struct Stamp {
     pub(super) since: i64,
@@ -105,8 +107,8 @@ pub(super) struct Stamp {
 }
 
 impl Stamp {
-    /// Adds the row to a counter, and returns the bytes that its lists grew by. If values are not needed, one row shows
-    /// that the counter exists.
+    /// Adds the row to a counter, and returns how many bytes the counter grew by. Unless `has_values`, only the first
+    /// row is kept, which is enough to show that the counter exists.
     pub(super) fn add_to<T>(self, counter: &mut Counter<T>, has_values: bool, value: T, total: T) -> usize {
         let before = counter.memory_bytes();
         let increment = Increment { since: self.since, end: self.end, value };
@@ -132,7 +134,7 @@ pub(super) struct Output {
 }
 
 impl Output {
-    /// Adds a sample to a gauge; times are in ms.
+    /// Adds a sample to a gauge. The time and the window's length are in ms.
     pub(super) fn set(&mut self, gauge: usize, time: i64, length: i64, value: f64) {
         let gauge = &mut self.gauges.list[gauge];
         self.bytes -= gauge.samples.memory_bytes();
@@ -141,7 +143,7 @@ impl Output {
         self.bytes += gauge.samples.memory_bytes();
     }
 
-    /// The place of a histogram, and that of the rows with these bounds in it.
+    /// Finds or adds a histogram and its layer for `bounds`, and returns the indexes of both.
     pub(super) fn histogram(&mut self, labels: Labels, kind: Kind, bounds: Bounds) -> (usize, usize) {
         let place = self.histograms.place(labels, kind);
         let histogram = &mut self.histograms.list[place];
@@ -160,7 +162,7 @@ impl Output {
         self.all().next().is_none()
     }
 
-    /// Leaves one kind of statsd metric under each name.
+    /// Keeps only the first [`Kind`] of statsd metric under each name, and warns if any other was hidden.
     fn separate_kinds(&mut self) {
         let mut firsts = HashMap::<String, Kind>::new();
         for (labels, kind) in self.all().filter(|(_, kind)| *kind != Kind::Otlp) {
@@ -179,7 +181,8 @@ impl Output {
         self.warnings.extend(hidden);
     }
 
-    /// Visits each series that has a sample in the selection or, if values are not needed, any row. Returns the warnings.
+    /// Visits each series that has a sample in the selection, and returns the warnings. If values are not needed, any
+    /// row is enough for a series to be visited.
     pub(super) fn visit(mut self, reading: &Reading<'_>, visit: VisitSamples<'_>) -> Result<BTreeSet<String>, Error> {
         self.separate_kinds();
         let Output { gauges, counters, histograms, natives, ladder, warnings, .. } = self;
@@ -237,7 +240,7 @@ impl Visitor<'_, '_> {
         if self.is_selected(times) { (self.visit)(labels, SeriesSamples::Floats(times, values)) } else { Ok(()) }
     }
 
-    /// `None` if no sample is selected.
+    /// Builds a counter's tracks, and records any warnings. Returns `None` if no sample is in the selected range.
     fn tracks<T: Amount>(&mut self, counter: Counter<T>, pace: Pace) -> Option<Vec<Track<T>>> {
         if !self.reading.has_values {
             return Some(Vec::new());
@@ -292,7 +295,7 @@ impl Visitor<'_, '_> {
         for (labels, kind, mut histogram) in all {
             histogram.iter_mut().for_each(|(_, rows)| rows.sort());
             let of_name = declared.get(labels.get(NAME));
-            // Each bucket's bound, with the rows that have it and the cell that it ends with.
+            // For each bucket and layer: the bucket's bound, the layer's rows, and the bound of the last cell to count.
             let mut cuts: Vec<(f64, &Counter<Cells>, f64)> = Vec::new();
             for (bounds, rows) in histogram.iter().filter(|(_, rows)| !rows.is_empty()) {
                 match (bounds, of_name) {

@@ -1,4 +1,8 @@
-//! Which series a stored one becomes, and what each of its rows adds to them.
+//! Decides which Prometheus series a stored series becomes, and adds each row to these series.
+//!
+//! The decision is made once per stored series, and kept as [`Routes`]. For example, a statsd timer `wait` can feed
+//! `wait_count`, `wait_sum`, `wait_bucket` and `wait{quantile="…"}`. A route is set only if the selection wants that
+//! series.
 use super::ladder::Ladder;
 use super::names::{Stored, TARGET_INFO};
 use super::output::{Bounds, Cells, Kind, Stamp};
@@ -15,28 +19,28 @@ use std::hash::BuildHasher;
 const QUANTILE: &str = "quantile";
 /// statsd_exporter's default quantiles.
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
-/// The label by which a selector chooses among statsd's kinds. No series shows it.
+/// The label with which a selector chooses among statsd metrics of the same name. The label is not shown in results.
 const TYPE: &str = "__type__";
-/// The finest scale whose buckets are wider than the bins of a sketch.
+/// The finest scale of a native histogram whose buckets are still wider than the bins of a sketch.
 const SKETCH_SCALE: i32 = 5;
-/// A stored rank has ten digits.
+/// The tolerance for matching a quantile's rank, because a stored rank has only ten digits.
 const RANK_TOLERANCE: f64 = 1e-10;
-/// The memory of a series in the output besides its labels and rows.
+/// The estimated memory of an output series, excluding labels and rows.
 const SERIES_BYTES: usize = 256;
 
 /// How a stored series was sent.
 enum Form {
-    /// With what a timer's values are divided by.
+    /// statsd, with the divisor that converts a timer's values to seconds where they are durations.
     Statsd(f64),
     Otlp(Description),
-    /// OTLP, by a guess.
+    /// An older row without a description, which is guessed to be OTLP.
     Older,
 }
 
-/// Where the rows of a stored series go, as far as the selection wants them.
+/// The indexes of the output series that a stored series feeds. A series that is not wanted is `None`.
 pub(super) struct Routes {
     form: Form,
-    /// Stays the same if only the scale or the bounds change.
+    /// Identifies the stored series for finding writers. The ID stays the same if only the scale or the bounds change.
     id: u64,
     gauge: Option<usize>,
     count: Option<usize>,
@@ -44,23 +48,26 @@ pub(super) struct Routes {
     buckets: Option<(usize, usize)>,
     native: Option<usize>,
     resource: Option<usize>,
-    /// The labels of its quantiles, if some may be wanted, and the gauge of each rank so far.
+    /// The labels of the quantile series without `quantile`, if the selection may want any of these series.
     summary: Option<Labels>,
+    /// Each rank seen so far, with the index of its gauge if the selection wants that rank.
     quantiles: Vec<(f64, Option<usize>)>,
 }
 
-/// The labels that a stored series may be selected by.
+/// The labels by which a stored series may be selected.
 struct Names<'r> {
     reading: &'r Reading<'r>,
     labels: Labels,
-    /// Those that guesses gave it, if they differ.
+    /// The labels that earlier releases guessed for the series, if different from `labels`.
     former: Option<Labels>,
-    /// Its [`TYPE`].
+    /// The value of [`TYPE`] for a statsd series, and empty for OTLP.
     statsd_kind: &'r str,
 }
 
 impl Names<'_> {
-    /// The labels of the series with this suffix, if the selection wants it, whatever it says of the label `open`.
+    /// Returns the labels of the series whose name ends in `suffix`, if the selection wants that series. Matchers on
+    /// the label `open` are ignored, because that label is added later. The former labels are used only if the selector
+    /// explicitly asks for a former name or label.
     fn wanted(&self, suffix: &str, open: &str) -> Option<Labels> {
         let matchers = self.reading.selection.matchers;
         let part = |labels: &Labels| labels.with(NAME, &[labels.get(NAME), suffix].concat());
@@ -79,7 +86,7 @@ impl Names<'_> {
         (has_former_name || matchers.iter().any(|matcher| is_former_label(&matcher.name))).then_some(former)
     }
 
-    /// True if the selection spells out this series' name.
+    /// Returns whether the selection names this series literally, rather than by a wildcard.
     fn is_named(&self, labels: &Labels) -> bool {
         let name = Values::Exactly(labels.get(NAME).to_owned());
         conditions::values(&self.reading.selection, NAME).is_some_and(|values| values.contains(&name))
@@ -96,8 +103,8 @@ fn metadata_type(metric_type: MetricType) -> &'static str {
 }
 
 impl Metrics<'_> {
-    /// Translates a stored series by its first row, and matches what it becomes. Returns the place of its routes, if it
-    /// has any.
+    /// Translates a stored series, given its first row, and matches the resulting series against the selection. Returns
+    /// the index of the new routes, or `None` if nothing is wanted.
     pub(super) fn route(&mut self, stored: Stored<'_>, row: &Row<'_>) -> Option<usize> {
         let own = row.description.and_then(Description::read);
         let is_untyped = row.timer_types == TimerTypes::UNKNOWN;
@@ -176,7 +183,7 @@ impl Metrics<'_> {
             "set" => names.wanted("", "").map(|labels| output.gauges.place(labels, Kind::Set)),
             _ => names.wanted("", "").map(|labels| output.gauges.place(labels, kind(Kind::Gauge))),
         };
-        // Its bounds, and whether it has quantiles and is a native histogram.
+        // Decide the histogram's bounds, whether there are quantile series, and whether there is a native histogram.
         let (bounds, has_quantiles, is_native) = match &form {
             _ if stored_kind != "timer" => (None, false, false),
             Form::Statsd(_) => (Some(Bounds::Any), true, false),
@@ -209,7 +216,7 @@ impl Metrics<'_> {
                 if row.sent.link == Link::Total { row.sent.total } else { row.value.or(row.count).unwrap_or(STALE) };
             self.output.set(gauge, time, length, value);
         }
-        // A point without a number is no sample.
+        // A point without a number adds no sample, unless the point marks the end of the series.
         if has_values && row.count.is_none() && link != Some(Link::End) {
             return Ok(());
         }
@@ -223,7 +230,7 @@ impl Metrics<'_> {
             Some(Link::Total) => row.sent.total_sum.is_some(),
             _ => row.sum.is_some(),
         };
-        // A summary leaves out a sum of 0, and a histogram one that it does not know.
+        // A missing sum means 0 for a summary, but unknown for a histogram.
         let sum = sum.filter(|_| has_sum || is_summary);
         let of_count = (*count, row.count.unwrap_or_default(), row.sent.total);
         let of_sum = (sum, row.sum.unwrap_or_default() / divisor, row.sent.total_sum.unwrap_or_default());
@@ -246,7 +253,8 @@ impl Metrics<'_> {
         Ok(())
     }
 
-    /// The buckets of a row's increase.
+    /// Returns the bucket counts of a row's increase: the stored counts if there are any, or else counts from the
+    /// sketch.
     fn buckets(&self, layout: Layout<'_>, row: &Row<'_>) -> Buckets {
         if row.sent.buckets.is_empty() { layout.buckets_of(&self.bins) } else { row.sent.buckets.clone() }
     }
@@ -265,12 +273,13 @@ impl Metrics<'_> {
                 let increase = self.buckets(Layout::Bounds(numbers), row);
                 (cells(&increase, count), cells(&row.sent.total_buckets, row.sent.total))
             }
-            // An older summary has no buckets.
+            // An older row without a sketch is from a summary, which has no buckets.
             Form::Older if row.sketch.is_none() && (count > 0.0 || row.quantiles().next().is_some()) => return,
             _ => {
-                // The totals of an exponential histogram would move between the buckets whenever its scale changes.
+                // Treat the row as an increment, because the totals of an exponential histogram would move between
+                // buckets whenever its scale changes.
                 stamp.point = stamp.point.filter(|(_, link)| *link == Link::End);
-                // A sketch's weights are whole numbers, but the bucket `+Inf` must equal `_count`.
+                // A sketch's weights are whole numbers, so rescale them to make the `+Inf` bucket equal `_count`.
                 let weight = count / self.bins.count();
                 let ladder = self.output.ladder.get_or_insert_with(|| Ladder::new(&self.reading.selection));
                 let bins = self.bins.bins.iter().map(|(value, count)| (ladder.admit(value / divisor), count * weight));
@@ -329,7 +338,7 @@ impl Metrics<'_> {
 }
 
 impl Form {
-    /// The time of a row's sample of a gauge, and the length of its window, in milliseconds.
+    /// Returns the time of a row's gauge sample, and the length of the row's window. Both are in milliseconds.
     fn time_and_length(&self, row: &Row<'_>) -> (i64, i64) {
         match self {
             Form::Statsd(_) => (windows::milliseconds(row.end), (row.end - row.since) / 1_000),

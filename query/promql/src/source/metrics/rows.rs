@@ -1,4 +1,4 @@
-//! The rows of `metrics`, as a scan returns them.
+//! Typed access to the rows that a scan of the `metrics` table returns.
 use crate::source::column;
 use arrow::array::{
     Array, AsArray, BinaryArray, Float64Array, Int64Array, MapArray, RecordBatch, StringArray,
@@ -11,7 +11,7 @@ use metlog_model::sent::{Sent, TimerTypes};
 use metlog_model::time::SECOND;
 use std::ops::Range;
 
-/// What a scan must read besides the time.
+/// The columns that a scan must read in addition to the timestamp.
 pub(super) const COLUMNS: [&str; 12] = [
     "name",
     "kind",
@@ -27,7 +27,7 @@ pub(super) const COLUMNS: [&str; 12] = [
     "percentiles",
 ];
 
-/// The columns of a batch.
+/// The columns of one batch, downcast to their types.
 pub(super) struct Columns<'b> {
     pub(super) names: &'b StringArray,
     pub(super) kinds: &'b StringArray,
@@ -46,20 +46,20 @@ pub(super) struct Columns<'b> {
 
 /// The values of a row.
 pub(super) struct Row<'b> {
-    /// In µs.
+    /// The row covers the period from `since` to `end`, in µs.
     pub(super) since: i64,
     pub(super) end: i64,
     pub(super) count: Option<f64>,
-    /// Scaled like `count`.
+    /// The sum, scaled up by the sample rate in the same way as `count`.
     pub(super) sum: Option<f64>,
     pub(super) min: Option<f64>,
     pub(super) value: Option<f64>,
     pub(super) sketch: Option<&'b [u8]>,
-    /// The key of its description; `None` unless it is a newer row of OTLP.
+    /// The encoded OTLP description. `None` for statsd, and for older OTLP rows, which have no description.
     pub(super) description: Option<&'b str>,
     pub(super) sent: Sent,
     pub(super) timer_types: TimerTypes,
-    /// True if it is a window of the clock, or a statsd value with a timestamp.
+    /// True if the times look like statsd's: a window aligned to the clock, or a value sent with its own timestamp.
     pub(super) has_statsd_times: bool,
     percentiles: (&'b StringArray, &'b Float64Array, Range<usize>),
 }
@@ -134,7 +134,8 @@ impl<'b> Columns<'b> {
 }
 
 impl Row<'_> {
-    /// The quantiles that the sender of a summary has computed, with their ranks. A key is such as `upper_99_9`.
+    /// Returns the quantiles that the sender of a summary computed, as `(rank, value)`. The rank is parsed from a key
+    /// such as `upper_99_9`, and the minimum has rank 0.
     pub(super) fn quantiles(&self) -> impl Iterator<Item = (f64, f64)> {
         let (keys, values, entries) = &self.percentiles;
         let rank = |key: &str| format!("{}e-2", key.strip_prefix("upper_")?.replace('_', ".")).parse().ok();

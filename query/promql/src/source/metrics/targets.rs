@@ -1,16 +1,18 @@
-//! `target_info`: a series for each OTLP resource, with its attributes, and a sample whenever it has sent a point.
+//! Builds `target_info`: one series per OTLP resource, with the resource's attributes as labels, and a sample at each
+//! time at which the resource sent a point.
 use super::names::TARGET_INFO;
 use crate::labels::{Labels, NAME};
 use crate::storage::STALE;
 use hashbrown::HashMap;
 use std::collections::BTreeSet;
 
-/// The memory of a time in a set.
+/// The estimated memory of one time in a `BTreeSet`.
 const TIME_BYTES: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Resources {
-    /// By their labels or, for older rows, by only `job` and `instance`; with true for those.
+    /// Maps a resource's labels to an index in `list`. The flag is true for older rows, which are keyed by only `job`
+    /// and `instance`.
     places: HashMap<(Labels, bool), usize>,
     list: Vec<(Labels, BTreeSet<i64>)>,
     pub(super) bytes: usize,
@@ -21,12 +23,13 @@ fn is_identifying(name: &str) -> bool {
 }
 
 impl Resources {
-    /// The place of the resource with these labels.
+    /// Finds or adds the resource with these labels, and returns its index.
     pub(super) fn place(&mut self, labels: Labels) -> usize {
         self.insert((labels.clone(), false), labels)
     }
 
-    /// Older rows do not say which tags are their resource's, so it gets those that all series of its target have.
+    /// Finds or adds the resource of an older row. Such rows do not say which tags belong to the resource, so the
+    /// resource gets the labels that all series with the same `job` and `instance` share.
     pub(super) fn place_of_older(&mut self, series: &Labels) -> Option<usize> {
         let labels = series.filter(|name| !name.starts_with("otel_scope_")).with(NAME, TARGET_INFO);
         let target = Some(labels.filter(is_identifying)).filter(|target| target.iter().count() > 1)?;
@@ -44,12 +47,12 @@ impl Resources {
         })
     }
 
-    /// Notes a point's time, in milliseconds.
+    /// Records the time of a resource's point, in milliseconds.
     pub(super) fn add(&mut self, place: usize, time: i64) {
         self.bytes += TIME_BYTES * usize::from(self.list[place].1.insert(time));
     }
 
-    /// Each series with its samples.
+    /// Returns the labels and samples of each `target_info` series.
     pub(super) fn into_series(self) -> impl Iterator<Item = (Labels, Vec<(i64, f64)>)> {
         let mut older = vec![false; self.list.len()];
         let mut firsts = HashMap::<Labels, i64>::new();
@@ -61,7 +64,7 @@ impl Resources {
             }
         }
         let series = self.list.into_iter().zip(older).map(move |((labels, times), is_older)| {
-            // A join needs one series for each target, so a guess ends where the truth begins.
+            // A join needs one series per target, so a guessed series ends where a real one for that target begins.
             let end = firsts.get(&labels.filter(is_identifying)).copied().filter(|_| is_older);
             let samples = times.range(..end.unwrap_or(i64::MAX)).map(|time| (*time, 1.0));
             (labels, samples.chain(end.map(|end| (end, STALE))).collect())

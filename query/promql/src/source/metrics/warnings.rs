@@ -1,4 +1,4 @@
-//! What a response says where its numbers may not be those of Prometheus.
+//! The warnings that a response carries when its numbers may differ from what Prometheus would return.
 
 /// The functions whose results do not depend on where a counter starts.
 pub(super) const OF_DIFFERENCES: [&str; 8] =

@@ -1,48 +1,61 @@
-//! The samples of series that have a row only for the windows in which they got a value.
+//! Makes regular samples for series that have a row only for the windows in which a value arrived.
+//!
+//! Prometheus would scrape such a series even while it is idle. So an idle counter gets increments of zero, and an idle
+//! gauge repeats its value, until the series expires. With windows of 10 s:
+//!
+//! ```text
+//! time       0    10    20    30    40    50
+//! rows            2                 6
+//! counter    0    2     0     0     6     0
+//! gauge           2     2     2     6     6
+//! ```
+//!
+//! Times in this file are in milliseconds, except in the increments.
 use super::counters::{Amount, Ending, Increment};
 use crate::storage::{STALE, Track};
 
-/// The least time between the samples of an idle series, in milliseconds like all times here.
+/// The minimum time between the samples of an idle series.
 const STEP_MIN: i64 = 1_000;
-/// The most between those of a gauge, which a selector must find whenever it looks back.
+/// The maximum time between the samples of an idle gauge, so that a selector's lookback always finds a sample.
 const GAUGE_STEP_MAX: i64 = 60_000;
-/// That of a gauge whose values have their own timestamps.
+/// The time between the samples of an idle gauge whose values have their own timestamps, and so no window.
 const GAUGE_STEP_USUAL: i64 = 10_000;
-/// Values without a window that are this close count for the time since the one before.
+/// A value without a window is taken to cover the time since the previous value, if that gap is at most this long.
 const REGULAR_GAP_MAX: i64 = 60_000;
 
-/// When a series has samples.
+/// The settings that determine which samples are generated for a series.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pace {
-    /// No sample is needed before this.
+    /// No sample is needed before this time.
     pub(super) first: i64,
-    /// Nor is any made up after this.
+    /// No idle sample is generated after this time.
     pub(super) last: i64,
-    /// It ends if it has had no row for longer than this.
+    /// The series ends after this long without a row.
     pub(super) idle: i64,
-    /// True if its next row may be late by up to a window, as an export may.
+    /// True if the next row may be late by up to a window, as an OTLP export may be.
     pub(super) may_be_late: bool,
-    /// True for a counter's tracks, and false for its total.
+    /// True to return a counter's separate tracks, and false to return their total.
     pub(super) wants_tracks: bool,
-    /// True if a total has a staleness marker where it ends.
+    /// True to put a staleness marker where a total ends.
     pub(super) marks_ends: bool,
 }
 
 impl Pace {
-    /// The times after `end` and up to `until` that are whole steps from it, at least `skipped` of them left out.
+    /// Returns the times of idle samples: whole steps after `end`, up to `until`. The first `skipped` steps are left
+    /// out, as are steps long before `self.first`.
     fn idle_times(&self, end: i64, until: i64, step: i64, skipped: i64) -> impl Iterator<Item = i64> {
         let skipped = skipped.max(self.first.saturating_sub(end) / step - 1);
         (end.saturating_add(step.saturating_mul(skipped + 1))..=until).step_by(step as usize)
     }
 }
 
-/// Rounded up, a window ends within a range of whole milliseconds exactly if it does in SQL.
+/// Converts µs to ms, rounding up. A window then ends within a range of whole milliseconds exactly when it does in SQL.
 pub(super) fn milliseconds(micros: i64) -> i64 {
     (micros + 999).div_euclid(1_000)
 }
 
-/// A counter's samples: at the start and end of each window, and zeros while it is idle. `increments` and the `ends` that
-/// its sender has announced are sorted.
+/// Builds a counter's track of increments, with a sample at the start and end of each window, and zeros while the
+/// counter is idle. `ends` has the times at which the sender marked the series as ended. Both lists must be sorted.
 pub(super) fn track<T: Amount>(increments: &[Increment<T>], ends: &[i64], pace: Pace) -> Ending<T> {
     let mut track = Track::<T>::default();
     let mut expiries = ends.to_vec();
@@ -51,12 +64,12 @@ pub(super) fn track<T: Amount>(increments: &[Increment<T>], ends: &[i64], pace: 
         track.times.push(time);
         track.values.push(value);
     };
-    // Since when the window of some rows with one end counts.
+    // Returns the start of the window for rows that end at the same time. `before` is the previous window's end.
     let start_of = |rows: &[Increment<T>], before: Option<i64>| {
         let end = milliseconds(rows[0].end);
         let start = rows.iter().map(|row| milliseconds(row.since)).max().unwrap_or(end);
         let gap_max = if start == end { REGULAR_GAP_MAX } else { (end - start - 1) / 2 };
-        // A gap that is shorter than half a window comes from the sender's clock.
+        // A gap of less than half a window is jitter in the sender's clock, so the window starts at the previous end.
         before.filter(|before| (0..=gap_max).contains(&(start - before))).unwrap_or(start.min(end - 1))
     };
     let mut windows = increments.chunk_by(|a, b| milliseconds(a.end) == milliseconds(b.end)).peekable();
@@ -86,8 +99,8 @@ pub(super) fn track<T: Amount>(increments: &[Increment<T>], ends: &[i64], pace: 
     (track, expiries)
 }
 
-/// Repeats each sample of a gauge while it is idle, as if it were scraped after each window of this length, and marks
-/// where it ends.
+/// Repeats each sample of a gauge while the gauge is idle, as if it were scraped after each window of this length. Adds
+/// a staleness marker where the gauge expires.
 pub(super) fn hold(times: &mut Vec<i64>, values: &mut Vec<f64>, length: i64, pace: Pace) {
     let step = if length == 0 { GAUGE_STEP_USUAL } else { length.clamp(STEP_MIN, GAUGE_STEP_MAX) };
     let mut held = Vec::with_capacity(times.len());

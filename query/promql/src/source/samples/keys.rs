@@ -1,6 +1,7 @@
-//! What identifies a series in `samples`: its name, and the JSON of its other labels.
+//! The key that identifies a series in the `samples` table: the name, followed by the other labels as JSON.
 //!
-//! Equal labels are always stored as the same text, so a matcher can be looked for in it without parsing it.
+//! Equal labels are always stored as the same text, so a scan can test a matcher without parsing the JSON. For example,
+//! `job="api"` becomes a search for `"job":"api"`.
 use crate::labels::{Labels, NAME};
 use crate::source::conditions;
 use crate::storage::Selection;
@@ -9,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use std::borrow::{Borrow, Cow};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Between the name and the labels in a key. UTF-8 never has this byte.
+/// Separates the name from the labels in a key. UTF-8 never contains this byte.
 const SEPARATOR: u8 = 0xff;
-/// Further labels are only matched once a series is parsed.
+/// Maximum labels that become scan conditions. Further labels are matched only after a series' key is parsed.
 const CONDITIONS_MAX: usize = 4;
 
-/// Replaces `key`.
+/// Overwrites `key` with the key of a series, reusing the buffer.
 pub(super) fn write(name: &str, labels: &str, key: &mut Vec<u8>) {
     key.clear();
     key.extend_from_slice(name.as_bytes());
@@ -22,7 +23,7 @@ pub(super) fn write(name: &str, labels: &str, key: &mut Vec<u8>) {
     key.extend_from_slice(labels.as_bytes());
 }
 
-/// Borrowed unless it has escapes.
+/// A JSON string, which is borrowed from the key unless it contains escapes.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Text<'k>(#[serde(borrow)] Cow<'k, str>);
 
@@ -32,7 +33,7 @@ impl Borrow<str> for Text<'_> {
     }
 }
 
-/// The labels in a key.
+/// The labels parsed from a key.
 pub(super) struct Pairs<'k> {
     name: Cow<'k, str>,
     others: BTreeMap<Text<'k>, Text<'k>>,
@@ -47,7 +48,7 @@ impl<'k> Pairs<'k> {
         Ok(Pairs { name, others })
     }
 
-    /// Empty if there is no such label.
+    /// Returns a label's value, or an empty string if there is no such label.
     pub(super) fn get(&self, label: &str) -> &str {
         if label == NAME { &self.name } else { self.others.get(label).map_or("", |value| &value.0) }
     }
@@ -61,7 +62,7 @@ impl<'k> Pairs<'k> {
     }
 }
 
-/// The key without a label, and that label's value, if it has it.
+/// Removes the replica label from a key. Returns the shorter key, and the label's value if the series had the label.
 pub(super) fn split_replica(key: Box<[u8]>, label: Option<&str>) -> Result<(Box<[u8]>, Option<String>), Error> {
     let Some(label) = label else { return Ok((key, None)) };
     let Pairs { name, mut others } = Pairs::of(&key)?;
@@ -71,12 +72,13 @@ pub(super) fn split_replica(key: Box<[u8]>, label: Option<&str>) -> Result<(Box<
     Ok((shorter.into(), replica))
 }
 
-/// Conditions on the column `labels` that keep at least the selected series. The other labels have columns of their own.
+/// Returns conditions on the `labels` column that keep at least the selected series. The name and `instance` are left
+/// out, because they have columns of their own.
 pub(super) fn conditions(selection: &Selection<'_>) -> Vec<TextCondition> {
     let json = |text: &str| serde_json::to_string(text).unwrap_or_default();
     let condition = |label: &str| {
         let pattern = |values: &Values| match values {
-            // Any series may lack the label.
+            // An empty value also matches a series without the label, so there is no text to search for.
             Values::Exactly(value) if value.is_empty() => None,
             Values::Exactly(value) => Some(regex::escape(&format!("{}:{}", json(label), json(value)))),
             Values::StartingWith(prefix) => {

@@ -1,7 +1,7 @@
-//! The series of the table `samples`.
+//! Reads series from the `samples` table, which holds the data from Prometheus's remote write.
 //!
-//! Stored rows come in long runs of one series, so labels are compared row by row but looked up only once for each run.
-//! Memory follows the series that a selection accepts, however many others there are.
+//! Stored rows come in long *runs* of one series, so labels are compared row by row but looked up only once per run.
+//! Memory use depends on the series that a selection accepts, however many other series the scan passes over.
 mod keys;
 mod replicas;
 
@@ -19,26 +19,27 @@ use metlog_engine::{Error, SeriesScan, TextCondition, Values};
 use metlog_model::table::Table;
 use replicas::Replica;
 
-/// The memory of a known series besides its text.
+/// The estimated memory of a known series, excluding the key.
 const SERIES_BYTES: usize = 128;
-/// A shorter run of samples is not worth keeping as it was decoded.
+/// A run with at least this many rows may be kept as a slice of the decoded batch. Shorter runs are packed.
 const RUN_ROWS_MIN: usize = 32;
-/// Series that need nothing more are remembered in this fraction of the memory: unstored rows repeat them all the time.
+/// The `settled` cache may use the memory limit divided by this. The cache saves parsing, because rows that a listener
+/// still holds repeat the same series constantly.
 const SETTLED_FRACTION: usize = 16;
 
-/// What is wanted of the selected series.
+/// What the caller needs from the selected series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wanted<'s> {
     Samples,
     Labels,
-    /// The distinct names of their labels.
+    /// The distinct label names.
     Names,
     /// The distinct values of this label.
     Values(&'s str),
 }
 
 impl Wanted<'_> {
-    /// The text, if any, that a label adds to a list.
+    /// Returns the text that a label contributes to a list of names or values, if any.
     pub(super) fn text<'l>(self, (name, value): (&'l str, &'l str)) -> Option<&'l str> {
         match self {
             Wanted::Names => Some(name),
@@ -52,33 +53,34 @@ impl Wanted<'_> {
 pub(super) struct Samples<'s> {
     selection: Selection<'s>,
     wanted: Wanted<'s>,
-    /// The only name that the scan returns, if there is one. Its column is then not read.
+    /// The metric name, if the selection accepts only one. The `name` column is then not read.
     name: Option<String>,
-    /// Series that differ only in this label become one.
+    /// Series that differ only in this label are merged into one.
     replica_label: Option<String>,
-    /// By their keys, the places in `samples` of the series that the selection accepts.
+    /// Maps the key of each accepted series to an index in `samples`.
     known: HashMap<Box<[u8]>, usize>,
     samples: Vec<Series>,
-    /// The keys of some series that were rejected, or added to `texts`.
+    /// A cache of keys that need no more work, because the series was rejected or has been added to `texts`.
     settled: HashSet<Box<[u8]>>,
     settled_bytes: usize,
     texts: HashSet<String>,
     bytes: usize,
     bytes_max: usize,
-    /// The memory that decoded batches may still take. They are faster than packed samples, and several times as large.
+    /// The memory that is still available for keeping decoded batches. These are faster than packed samples, but
+    /// several times as large.
     spare_bytes: usize,
 }
 
-/// The samples of a series, in no order.
+/// The samples of one series, not yet sorted.
 #[derive(Default)]
 struct Series {
-    /// Parts of decoded batches: times in µs, and their values.
+    /// Slices of decoded batches: times in µs, and the corresponding values.
     runs: Vec<(ScalarBuffer<i64>, ScalarBuffer<f64>)>,
     packed: Packed,
 }
 
 impl Series {
-    /// Replaces those of `into` with its samples, in order and with each time once.
+    /// Replaces the contents of `into` with the samples, sorted by time and without duplicates.
     fn unpack(mut self, into: &mut Replica) {
         let Replica { times, values } = into;
         times.clear();
@@ -93,7 +95,8 @@ impl Series {
     }
 }
 
-/// The number of keys that equal the first. Slices are compared many times faster than single keys.
+/// Counts the leading keys that equal the first key. Whole chunks are compared, which is many times faster than
+/// comparing single keys.
 fn run_length(keys: &[i32]) -> usize {
     let Some(first) = keys.first() else { return 0 };
     let same = [*first; RUN_ROWS_MIN];
@@ -101,7 +104,7 @@ fn run_length(keys: &[i32]) -> usize {
     whole + keys[whole..].iter().take_while(|key| *key == first).count()
 }
 
-/// The only name that a selection accepts.
+/// Returns the metric name if the selection can match only one.
 fn only_name(selection: &Selection<'_>) -> Option<String> {
     match conditions::values(selection, NAME).as_deref() {
         Some([Values::Exactly(name)]) => Some(name.clone()),
@@ -110,9 +113,9 @@ fn only_name(selection: &Selection<'_>) -> Option<String> {
 }
 
 impl<'s> Samples<'s> {
-    /// `bytes_max` is the limit on [`Samples::memory_bytes`].
+    /// Creates an empty collection. `bytes_max` is the limit that the caller enforces on [`Samples::memory_bytes`].
     pub(super) fn new(selection: &Selection<'s>, wanted: Wanted<'s>, settings: &Settings, bytes_max: usize) -> Self {
-        // A selector that names the label asks for the replicas themselves.
+        // A selector that names the replica label asks for individual replicas, so they are not merged.
         let is_unnamed = |label: &String| selection.matchers.iter().all(|matcher| matcher.name != *label);
         Samples {
             selection: *selection,
@@ -130,7 +133,7 @@ impl<'s> Samples<'s> {
         }
     }
 
-    /// The scan for its rows; `None` in a program that is built without the table.
+    /// Returns the scan for the selection, or `None` in a build without the `samples` table.
     pub(super) fn scan(&self) -> Option<SeriesScan> {
         let Selection { start, end, .. } = self.selection;
         let has_values = self.wanted == Wanted::Samples;
@@ -148,12 +151,12 @@ impl<'s> Samples<'s> {
         })
     }
 
-    /// Visits each series, with its samples if those are wanted.
+    /// Visits each series, merging replicas. The samples are empty unless they were wanted.
     pub(super) fn finish(mut self, visit: Visit<'_>) -> Result<(), Error> {
         let replica_label = self.replica_label.as_deref();
         let split = |(key, at)| keys::split_replica(key, replica_label).map(|(key, replica)| (key, replica, at));
         let mut all = self.known.into_iter().map(split).collect::<Result<Vec<_>, _>>()?;
-        // Sums of floats depend on their order, which must not depend on what has been merged.
+        // Sort the series, because sums of floats depend on the order, which must not vary with how objects are merged.
         all.sort_unstable();
         let mut series = Replica::default();
         for copies in all.chunk_by(|a, b| a.0 == b.0) {
@@ -176,7 +179,7 @@ impl<'s> Samples<'s> {
         Ok(())
     }
 
-    /// The names or values that are wanted.
+    /// Returns the label names or values that were wanted. The replica label's name is hidden.
     pub(super) fn into_texts(mut self) -> HashSet<String> {
         if let Some(label) = self.replica_label.filter(|_| self.wanted == Wanted::Names) {
             self.texts.remove(&label);
@@ -184,7 +187,8 @@ impl<'s> Samples<'s> {
         self.texts
     }
 
-    /// `None` if nothing more is needed of the series.
+    /// Returns the index in `samples` for a series, adding the series if it is new. Returns `None` if the series is
+    /// rejected, or only its label texts are wanted.
     fn place(&mut self, key: &[u8]) -> Result<Option<usize>, Error> {
         if let Some(place) = self.known.get(key) {
             return Ok(Some(*place));
@@ -222,7 +226,7 @@ impl<'s> Samples<'s> {
         let names = self.name.is_none().then(|| column::<StringArray>(rows, "name")).transpose()?;
         let times = column::<TimestampMicrosecondArray>(rows, "timestamp")?.values();
         let values = column::<Float64Array>(rows, "value").ok();
-        // Any part of a batch keeps all of it in memory.
+        // A slice keeps the whole batch in memory, so the first slice is charged for all of the batch.
         let mut unpaid_bytes = times.inner().capacity() + values.map_or(0, |it| it.values().inner().capacity());
         let first_run = run_length(keys);
         let has_long_runs = first_run + run_length(&keys[first_run..]) >= RUN_ROWS_MIN;
@@ -239,7 +243,8 @@ impl<'s> Samples<'s> {
             if let Some((place, values)) = self.place(&key)?.zip(values) {
                 let Series { runs, packed } = &mut self.samples[place];
                 let count = end - start;
-                // The rest of a run at either end is in another batch, and all of it should stay in order.
+                // A short run at either end of a batch probably continues in another batch. Keep such a run as a slice
+                // too, so that the series stays in order.
                 let is_long = count >= RUN_ROWS_MIN || ((start == 0 || end == keys.len()) && has_long_runs);
                 if is_long && values.null_count() == 0 && unpaid_bytes <= self.spare_bytes {
                     self.spare_bytes -= unpaid_bytes;

@@ -1,15 +1,24 @@
-//! Makes one series of those that replicas of a Prometheus have scraped, each at times of its own.
+//! Merges the copies of a series that several Prometheus replicas have scraped, each at slightly different times.
 //!
-//! The first replica's samples all count, and a later one's only in the gaps that the others leave. That depends on
-//! nothing but the samples nearby, so all servers agree, whichever listeners received them and in whatever order.
+//! All samples of the first replica are kept. A later replica only fills the gaps that the earlier ones leave:
+//!
+//! ```text
+//! first     0                        30
+//! second      3       13      23       33
+//! merged    0         13      23     30
+//! ```
+//!
+//! The choice depends only on nearby samples, so all servers agree, whichever listeners received the samples and in
+//! whatever order.
 use crate::storage::{STALE, is_stale};
 
-/// The samples this many ms beyond either end of a range are read, to find the gaps that reach into it.
+/// How many ms are read beyond either end of a range, to find the gaps that reach into the range.
 pub(super) const MARGIN: i64 = 300_000;
-/// A replica's interval at a sample is the median of this many to either side. It can change with its configuration.
+/// The scrape interval at a sample is the median of this many intervals on either side. The estimate is local, because
+/// the interval can change with the replica's configuration.
 const NEIGHBOURS: usize = 3;
 
-/// One replica's samples, with their times in order.
+/// One replica's samples, sorted by time.
 #[derive(Debug, Default)]
 pub(super) struct Replica {
     pub(super) times: Vec<i64>,
@@ -18,7 +27,8 @@ pub(super) struct Replica {
 
 type Sample = (i64, f64);
 
-/// The interval around a place in a list of times; `None` if there is only one.
+/// Estimates the scrape interval around index `place` in a list of `count` times. Returns `None` if there are fewer
+/// than two times.
 fn interval(count: usize, time: impl Fn(usize) -> i64, place: usize) -> Option<i64> {
     let around = place.saturating_sub(NEIGHBOURS)..(place + NEIGHBOURS).min(count.checked_sub(1)?);
     let mut all = [0; 2 * NEIGHBOURS];
@@ -29,7 +39,7 @@ fn interval(count: usize, time: impl Fn(usize) -> i64, place: usize) -> Option<i
 }
 
 impl Replica {
-    /// Those that are not staleness markers.
+    /// Iterates over the samples with their indexes, skipping staleness markers.
     fn samples(&self) -> impl DoubleEndedIterator<Item = (usize, Sample)> {
         let all = self.times.iter().copied().zip(self.values.iter().copied());
         all.enumerate().filter(|(_, (_, value))| !is_stale(*value))
@@ -39,14 +49,17 @@ impl Replica {
         interval(self.times.len(), |at| self.times[at], place)
     }
 
-    /// True if its last scrape up to a time had the series, and the next is not overdue.
+    /// Returns whether this replica has the series at `time`: the last scrape found the series, and the next scrape is
+    /// not overdue.
     fn has_series_at(&self, time: i64) -> bool {
         let Some(last) = self.times.partition_point(|other| *other <= time).checked_sub(1) else { return false };
         !is_stale(self.values[last]) && 2 * (time - self.times[last]) <= 3 * self.interval(last).unwrap_or(MARGIN)
     }
 
-    /// Adds its samples where `merged` lacks one. Each of those stands for half an interval to either side, so that a gap
-    /// gets as many samples as it lacks, and a difference between the replicas' clocks does not look like a reset.
+    /// Adds this replica's samples to the gaps in `merged`.
+    ///
+    /// Each sample in `merged` covers half an interval on either side. A gap therefore gets exactly as many samples as
+    /// it lacks, and a difference between the replicas' clocks does not look like a counter reset.
     fn fill(&self, merged: &mut Vec<Sample>) {
         let Some((_, (first, _))) = self.samples().next() else { return };
         let last = self.samples().next_back().map_or(first, |(_, (time, _))| time);
@@ -60,7 +73,7 @@ impl Replica {
             let after = merged[..known].get(next).map(|(time, _)| *time);
             let is_gap = match (before, after) {
                 (Some(before), Some(after)) => 2 * (after - before) > 3 * interval,
-                // At either end, one replica is always a little ahead of the other.
+                // One replica is always a little ahead of the other, so a gap at either end must be a whole interval.
                 (Some(before), None) => last - before >= interval,
                 (None, Some(after)) => after - first >= interval,
                 (None, None) => true,
@@ -75,7 +88,8 @@ impl Replica {
     }
 }
 
-/// A staleness marker counts only if no replica still has the series: a scrape that fails writes them, too.
+/// Merges replicas, giving priority to earlier ones in the list. A staleness marker is kept only if no replica still
+/// has the series, because a failed scrape also writes such markers.
 pub(super) fn merge(replicas: &[Replica]) -> Replica {
     let mut merged = Vec::new();
     replicas.iter().for_each(|replica| replica.fill(&mut merged));
@@ -93,7 +107,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// A scrape every 10 ms from `offset` on: `.` has its time as its value, `x` is a marker, and a space nothing.
+    /// Builds a replica with a scrape every 10 ms from `offset` on. In `scrapes`, `.` is a sample whose value is its
+    /// time, `x` is a staleness marker, and a space is a missed scrape.
     fn replica(offset: i64, scrapes: &str) -> Replica {
         let sample = |(time, letter): (i64, char)| match letter {
             ' ' => None,
@@ -103,7 +118,7 @@ mod tests {
         Replica { times, values }
     }
 
-    /// Markers are negative.
+    /// Returns the merged times, with the times of staleness markers negated.
     fn merged(replicas: &[Replica]) -> Vec<i64> {
         let Replica { times, values } = merge(replicas);
         times.into_iter().zip(values).map(|(time, value)| if is_stale(value) { -time } else { time }).collect()
