@@ -1,11 +1,12 @@
-//! JSON of many spans that is written one span at a time. A tree of values would take many times the text's size.
+//! Serialises many spans as JSON, one span at a time. Building a tree of values for all spans first would take many
+//! times the size of the text.
 use metlog_model::span::json;
 use metlog_model::span::proto::{ResourceSpans, ScopeSpans, TracesData};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-/// An array of what a function makes of each item.
+/// Serialises a slice as a JSON array, converting each item with the function just before the item is written.
 pub(crate) struct Mapped<'a, T, F>(pub(crate) &'a [T], pub(crate) F);
 
 impl<'a, T, J: Serialize, F: Fn(&'a T) -> J> Serialize for Mapped<'a, T, F> {
@@ -14,7 +15,7 @@ impl<'a, T, J: Serialize, F: Fn(&'a T) -> J> Serialize for Mapped<'a, T, F> {
     }
 }
 
-/// The members of an object, followed by an array, which is left out if it is empty.
+/// Serialises an object with the given `members`, followed by `array` under `key`. An empty array is left out.
 struct WithArray<'a, T, F> {
     members: Value,
     key: &'static str,
@@ -34,7 +35,7 @@ impl<'a, T, J: Serialize, F: Fn(&'a T) -> J> Serialize for WithArray<'a, T, F> {
     }
 }
 
-/// Traces as OTLP JSON.
+/// Returns a value that serialises traces as OTLP JSON, one span at a time.
 pub fn otlp_json(data: &TracesData) -> impl Serialize {
     WithArray { members: Value::Null, key: "resourceSpans", array: Mapped(&data.resource_spans, resource_json) }
 }

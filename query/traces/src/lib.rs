@@ -18,7 +18,7 @@ use std::sync::Arc;
 #[cfg(test)]
 use metlog_engine::{Batches, Config, Engine, Error, Permissions};
 
-/// The routes of Jaeger and Zipkin together with those of SQL, to be merged into the server's.
+/// Returns the routes of the Jaeger, Zipkin and SQL APIs, to be merged into the server's router.
 pub fn router(pool: Arc<Pool>) -> Router {
     let sql = metlog_engine::api::sql::router(Arc::clone(&pool));
     sql.merge(jaeger::router(Arc::clone(&pool))).merge(zipkin::router(pool))

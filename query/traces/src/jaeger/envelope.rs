@@ -6,7 +6,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
-/// A result in v1 format.
+/// The JSON object that wraps every v1 result.
 #[derive(Debug, Serialize)]
 pub(super) struct Envelope<D: Serialize> {
     pub(super) data: D,
@@ -27,12 +27,12 @@ pub(super) struct Problem {
 }
 
 impl<D: Serialize> Envelope<D> {
-    /// A complete result.
+    /// Wraps a result that has no errors.
     pub(super) fn of(data: D, total: usize) -> Envelope<D> {
         Envelope { data, total, limit: 0, offset: 0, errors: None }
     }
 
-    /// Adds the reason why something is missing.
+    /// Appends a problem to the envelope's errors, if one is given.
     pub(super) fn but(mut self, problem: Option<Problem>) -> Envelope<D> {
         if let Some(problem) = problem {
             self.errors.get_or_insert_default().push(problem);
@@ -41,7 +41,7 @@ impl<D: Serialize> Envelope<D> {
     }
 }
 
-/// Writes a result; if it is partial, the first of its errors says so, as does a header.
+/// Writes a response. A partial result is marked twice: by the first entry in `errors`, and by a header.
 pub(super) fn marked<D: Serialize>(result: MaybePartial<Envelope<D>>, parameters: &Parameters) -> Response {
     let write = |mut envelope: Envelope<D>, reason: Option<&str>| {
         if let Some(reason) = reason {
@@ -83,7 +83,7 @@ pub(crate) fn status_of(kind: ErrorKind) -> StatusCode {
         ErrorKind::ReadOnly | ErrorKind::Forbidden => StatusCode::FORBIDDEN,
         ErrorKind::Timeout => StatusCode::GATEWAY_TIMEOUT,
         ErrorKind::Storage => StatusCode::SERVICE_UNAVAILABLE,
-        // We generated the SQL.
+        // An SQL error is not the client's fault, because the server generated the SQL.
         ErrorKind::Sql | ErrorKind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
@@ -107,7 +107,7 @@ pub(super) fn as_error(status: StatusCode, body: &impl Serialize) -> Response {
     (status, headers, text).into_response()
 }
 
-/// Compact JSON, or pretty-printed if the request asks for it.
+/// Writes a JSON response, which is indented if the request has `prettyPrint`.
 pub(super) fn written(body: &impl Serialize, parameters: &Parameters) -> Response {
     let pretty = parameters.get("prettyPrint").is_some_and(|value| !value.is_empty() && value != "false");
     let text = if pretty {

@@ -48,7 +48,7 @@ fn methods() -> [(&'static str, MethodRouter<Service>); 6] {
     ]
 }
 
-/// The names of the methods of `jaeger.api_v3.QueryService` that are served. The OpenAPI description omits them.
+/// Returns the names of the `jaeger.api_v3.QueryService` methods that are served. The OpenAPI description omits gRPC.
 pub fn grpc_methods() -> Vec<&'static str> {
     methods().into_iter().map(|(name, _)| name).collect()
 }
@@ -131,7 +131,7 @@ fn messages(found: Found, is_raw: bool) -> Streamed<TracesData> {
     let adjustments = if is_raw { Adjustments::NONE } else { Adjustments::JAEGER };
     let pieces = found.otlp_in_pieces(adjustments, SPANS_A_MESSAGE);
     let send = move |piece| {
-        // Its memory stays reserved until the client has read the last piece.
+        // Capture `found`, so that its memory stays reserved until the client has read the last piece.
         let _ = &found;
         Ok(piece)
     };

@@ -9,7 +9,7 @@ macro_rules! messages {
 }
 
 messages! {
-    /// A timestamp or a duration.
+    /// A protobuf `Timestamp` or `Duration`, which have the same fields.
     Seconds {
         #[prost(int64, tag = "1")] seconds: i64,
         #[prost(int32, tag = "2")] nanos_of_second: i32,
@@ -31,7 +31,7 @@ messages! {
         #[prost(int32, tag = "8")] search_depth: i32,
         #[prost(bool, tag = "9")] raw_traces: bool,
     }
-    /// Also used by `FindTraceSummaries`.
+    /// The request of both `FindTraces` and `FindTraceSummaries`.
     FindTracesRequest {
         #[prost(message, optional, tag = "1")] query: Option<TraceQueryParameters>,
     }
@@ -84,7 +84,7 @@ messages! {
 }
 
 impl Seconds {
-    /// In nanoseconds; negative values become zero.
+    /// Converts the value to nanoseconds. Negative values become zero.
     pub(super) fn nanos(&self) -> u64 {
         let nanos = i128::from(self.seconds) * 1_000_000_000 + i128::from(self.nanos_of_second);
         u64::try_from(nanos.max(0)).unwrap_or(u64::MAX)

@@ -6,13 +6,13 @@ use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// JavaScript clients would round anything larger.
+/// The largest integer that is written as a JSON number, because JavaScript clients would round anything larger.
 const INTEGER_MAX: i64 = (1 << 53) - 1;
 
 /// The link attribute that marks an additional parent.
 const REF_TYPE: &str = "opentracing.ref_type";
 
-/// A v1 trace.
+/// A trace in the form that Jaeger's v1 API serialises.
 #[derive(Debug, Serialize)]
 pub struct TraceJson {
     #[serde(rename = "traceID")]
@@ -72,7 +72,7 @@ struct Process {
     tags: Vec<Tag>,
 }
 
-/// Writes a trace.
+/// Converts a trace to v1 JSON with the given warnings. Spans with equal resources share one process entry.
 pub fn trace(trace: &Trace, warnings: Vec<String>) -> TraceJson {
     let mut ids: HashMap<*const Resource, String> = HashMap::new();
     let mut processes: Vec<Process> = Vec::new();
@@ -106,11 +106,12 @@ fn process(resource: &Resource) -> Process {
     }
 }
 
-/// The format whose tags are stored verbatim as attributes, so the columns derived from them are not emitted again.
+/// The `source` of spans that Jaeger clients sent. Such spans keep their tags verbatim as attributes, so no tags are
+/// derived again from columns such as the kind and status.
 const OWN: &str = "jaeger";
 
 fn write(span: &Span, process_id: String) -> SpanJson {
-    // If the parent reference is not `CHILD_OF`, a link records its kind.
+    // If the parent reference was not `CHILD_OF`, a link records the real kind and replaces the default reference.
     let is_parent = |link: &Link| link.trace_id == span.trace_id && link.span_id == span.parent_id;
     let is_told = span.source == OWN && span.links.iter().any(is_parent);
     let parent = (!span.is_root() && !is_told).then(|| Reference {
@@ -182,7 +183,7 @@ fn tag(attribute: &Attribute) -> Tag {
     let (r#type, value) = match &attribute.value {
         Value::Bool(value) => ("bool", (*value).into()),
         Value::Int(value) if value.abs_diff(0) <= INTEGER_MAX.unsigned_abs() => ("int64", (*value).into()),
-        // Without `.0`, as Jaeger writes it and as it is searched for.
+        // Write a whole number without `.0`, which is how Jaeger writes it and how searches match it.
         Value::Double(value)
             if value.abs() <= INTEGER_MAX as f64 && (*value as i64 as f64).to_bits() == value.to_bits() =>
         {

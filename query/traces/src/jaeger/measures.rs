@@ -50,7 +50,8 @@ struct Gauge {
     double_value: f64,
 }
 
-/// A metric's name, help text and value in an interval, if it has one.
+/// One of the Monitor's metrics: the name, the help text, and a function that computes the value from a point and the
+/// step in nanoseconds.
 struct Measure {
     name: &'static str,
     help: String,
@@ -124,7 +125,7 @@ async fn measured(
     let until = parameters.millis("endTs")?.unwrap_or_else(now);
     let lookback = parameters.millis("lookback")?.unwrap_or(LOOKBACK_NANOS);
     let step = parameters.millis("step")?.filter(|step| *step > 0).unwrap_or(STEP_NANOS);
-    // Rates are computed per step, but the parameter must still be valid.
+    // `ratePer` is only validated, because rates are always computed per step.
     parameters.millis("ratePer")?;
     let is_scaled = parameters.read("scaled", texts::truth)?.unwrap_or_default() && quantile.is_none();
     let scaled = if is_scaled { ", scaled by sampling probability" } else { "" };
@@ -169,7 +170,7 @@ pub(super) async fn minstep(_: Permissions, parameters: Parameters) -> Response 
     written(&Envelope::of(STEP_MIN_MILLIS, 0), &parameters)
 }
 
-/// Jaeger returns fixed sample data here. We do not report what we do not measure.
+/// Returns an empty report, because metlog does not measure trace quality. Jaeger returns fixed sample data here.
 pub(super) async fn quality(_: Permissions, parameters: Parameters) -> Response {
     let body = json!({
         "traceQualityDocumentationLink": "https://github.com/jaegertracing/jaeger-analytics-java#trace-quality-metrics",

@@ -1,9 +1,13 @@
-//! Jaeger's query APIs over the `spans` table: HTTP v1 (`/api/traces` and the endpoints that its UI and Grafana use),
-//! `/api/v3`, and gRPC. Paths, parameters, units, envelopes and error messages match Jaeger's, so its clients work
-//! unchanged.
+//! Jaeger's query APIs over the `spans` table: HTTP v1 (`/api/traces` and the other endpoints that Jaeger's UI and
+//! Grafana use), `/api/v3`, and gRPC. Paths, parameters, units, envelopes and error messages match Jaeger's, so
+//! Jaeger's clients work unchanged.
 //!
-//! Deliberate improvements: search is newest first over the whole range, `error=false` means what it says, events keep
-//! their order, and adjustments are reported and selectable (`adjust=`).
+//! These differences from Jaeger are deliberate:
+//!
+//! - A search returns the newest traces of the whole range first.
+//! - `error=false` matches spans that have no error.
+//! - Events keep their order.
+//! - Adjustments to spans are reported, and can be selected with `adjust=`.
 pub(crate) mod envelope;
 mod grpc;
 mod grpc_messages;
@@ -41,7 +45,7 @@ impl Service {
     }
 }
 
-/// The description of the routes.
+/// The OpenAPI description of the HTTP routes.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
 /// The routes of Jaeger's HTTP APIs, at the root and under `/jaeger`, to merge into the server's router.

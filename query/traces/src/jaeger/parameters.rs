@@ -49,12 +49,12 @@ impl Parameters {
         self.0.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// The first non-empty value.
+    /// Returns a parameter's first value, unless that value is empty.
     pub(crate) fn filled(&self, name: &str) -> Option<&str> {
         self.get(name).filter(|value| !value.is_empty())
     }
 
-    /// Parses a value, if present.
+    /// Parses a parameter with `read`, if the parameter is present. Errors have Jaeger's wording.
     pub(super) fn read<T, E: Display>(
         &self,
         name: &str,
@@ -64,18 +64,19 @@ impl Parameters {
         self.filled(name).map(read).transpose().map_err(wrong)
     }
 
-    /// Converts a timestamp in units of `unit` nanoseconds to nanoseconds.
+    /// Parses an integer parameter and multiplies it by `unit`, such as 1,000 for µs to ns. Negative values become
+    /// zero.
     pub(super) fn moment(&self, name: &str, unit: u64) -> Result<Option<u64>, ApiError> {
         let moment = self.read(name, texts::integer)?;
         Ok(moment.map(|moment| u64::try_from(moment).unwrap_or_default().saturating_mul(unit)))
     }
 
-    /// A number of milliseconds, in nanoseconds.
+    /// Parses a parameter in milliseconds into nanoseconds.
     pub(super) fn millis(&self, name: &str) -> Result<Option<u64>, ApiError> {
         self.moment(name, 1_000_000)
     }
 
-    /// The requested adjustments.
+    /// Returns the span adjustments that `raw` and `adjust` ask for. The default is what Jaeger applies.
     pub(super) fn adjustments(&self) -> Result<Adjustments, ApiError> {
         if self.read("raw", texts::truth)? == Some(true) {
             return Ok(Adjustments::NONE);
@@ -103,7 +104,7 @@ pub(super) struct Wanted {
     pub(super) adjustments: Adjustments,
 }
 
-/// Nanoseconds since 1970.
+/// Returns the current time in nanoseconds since 1970.
 pub(crate) fn now() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
@@ -162,7 +163,7 @@ impl Wanted {
     }
 }
 
-/// A text in a request that should have been a trace id.
+/// The error for a trace id in a request that cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 #[error("'{text}' is not a valid trace ID: expected up to 32 hexadecimal digits or up to 24 base64 characters")]
 pub(super) struct InvalidTraceId {
@@ -175,7 +176,7 @@ impl From<InvalidTraceId> for ApiError {
     }
 }
 
-/// Parses a trace id, or explains why it is invalid.
+/// Parses a trace id in hexadecimal or base64.
 pub(super) fn trace_id(text: &str) -> Result<TraceId, InvalidTraceId> {
     TraceId::parse(text).ok_or_else(|| InvalidTraceId { text: text.to_owned() })
 }
@@ -190,7 +191,7 @@ pub(super) fn filter(parameters: &Parameters) -> Result<Option<Filter>, ApiError
     parameters.read("filter", |text| Filter::parse(Table::Spans, text))
 }
 
-/// Tags by key; the last duplicate wins.
+/// Parses the `tag` and `tags` parameters into pairs sorted by key. If a key is repeated, the last value wins.
 fn tags(parameters: &Parameters) -> Result<Vec<(String, String)>, ApiError> {
     let mut tags = BTreeMap::new();
     for tag in parameters.all("tag") {

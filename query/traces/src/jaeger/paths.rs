@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// Maximum number of traces examined.
 const TRACES_MAX: usize = 100;
 
-/// Maximum path length.
+/// Maximum number of steps in a path.
 const STEPS_MAX: usize = 64;
 
 const LOOKBACK_NANOS: u64 = 48 * 3_600 * 1_000_000_000;
@@ -69,7 +69,8 @@ pub(super) async fn deep_dependencies(
     Ok(written(&Ways { dependencies: ways.into_iter().map(way).collect() }, &parameters))
 }
 
-/// Collects root-to-leaf paths through a service, merging steps within the same service.
+/// Adds the trace's root-to-leaf paths that pass through the service `focal`. Consecutive spans of one service are
+/// merged into one step.
 fn collect(trace: &Trace, focal: &str, ways: &mut BTreeMap<Vec<Step>, String>) {
     let nodes = tree::of(trace);
     for leaf in nodes.iter().filter(|node| node.children == 0) {
@@ -78,7 +79,7 @@ fn collect(trace: &Trace, focal: &str, ways: &mut BTreeMap<Vec<Step>, String>) {
         while let Some(at) = node {
             let span = &trace.spans[at.span];
             match path.last_mut() {
-                // Walking up from the leaf, so keep the operation through which the service was entered.
+                // The walk goes upwards, so overwriting leaves the operation through which the service was entered.
                 Some(step) if step.service == span.service => step.operation.clone_from(&span.name),
                 _ => path.push(Step { service: span.service.clone(), operation: span.name.clone() }),
             }

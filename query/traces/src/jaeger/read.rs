@@ -16,7 +16,7 @@ enum InvalidId {
 /// Parses the traces in `{"data": […]}`.
 ///
 /// # Errors
-/// A human-readable description of the problem.
+/// A message for the user, if `data` is not an array or an id is invalid.
 pub fn read_traces(body: &Json) -> Result<Vec<Trace>, String> {
     let data = body.get("data").and_then(Json::as_array).ok_or("`data` is not an array of traces")?;
     data.iter().map(|trace| read_trace(trace).map_err(|error| error.to_string())).collect()
@@ -76,7 +76,7 @@ fn read_span(of: &Json, resources: &HashMap<&str, (String, Arc<Resource>)>) -> R
     Ok(span)
 }
 
-/// Adds a tag, or sets the field it represents.
+/// Adds a tag to the span. A tag that stands for a field of the span, such as `span.kind`, sets that field instead.
 fn take(span: &mut Span, attribute: Attribute) {
     match (attribute.key.as_str(), &attribute.value) {
         ("span.kind", Value::Text(kind)) if SpanKind::ALL.iter().any(|of| of.word() == kind) => {
@@ -121,7 +121,7 @@ fn text(of: &Json, key: &str) -> String {
     of.get(key).and_then(Json::as_str).unwrap_or_default().to_owned()
 }
 
-/// Microseconds as nanoseconds.
+/// Reads a member in microseconds, and returns nanoseconds. A missing member gives 0.
 fn micros(of: &Json, key: &str) -> u64 {
     let none = Map::new();
     let number = of.as_object().unwrap_or(&none).get(key).and_then(Json::as_f64).unwrap_or_default();

@@ -4,7 +4,7 @@ use chrono::DateTime;
 /// The v1 and v3 message for a missing trace.
 pub(super) const TRACE_NOT_FOUND: &str = "trace not found";
 
-/// Why a text is not the value that was expected, in the words of the Go function that Jaeger parses it with.
+/// A parse error, worded like the error of the Go function that Jaeger uses for that type.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ParseError {
     #[error("strconv.{function}: parsing {text:?}: invalid syntax")]
@@ -48,7 +48,7 @@ pub(super) fn truth(text: &str) -> Result<bool, ParseError> {
     }
 }
 
-/// A duration such as `1.5ms` or `1h2m`, in nanoseconds.
+/// Parses a duration such as `1.5ms` or `1h2m` into nanoseconds.
 ///
 /// # Errors
 /// Same as `time.ParseDuration`.
@@ -95,10 +95,11 @@ pub fn duration(text: &str) -> Result<i64, String> {
     i64::try_from(if is_negative { -nanos } else { nanos }).map_err(|_| invalid())
 }
 
-/// Parses an RFC 3339 timestamp to nanoseconds since 1970. A `+` that the client did not escape arrives as a space.
+/// Parses an RFC 3339 timestamp into nanoseconds since 1970. A space is read as `+`, because a `+` that the client did
+/// not escape arrives as a space.
 ///
 /// # Errors
-/// The problem, and the expected format.
+/// If the text is not such a timestamp. The message includes the expected format.
 pub(super) fn moment(text: &str) -> Result<u64, ParseError> {
     let whole = text.replace(' ', "+");
     let parsed =

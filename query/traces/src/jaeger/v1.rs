@@ -1,4 +1,4 @@
-//! v1 `/api/…`: traces, search, services, operations, dependencies, uploads.
+//! The handlers of Jaeger's v1 HTTP API: traces, search, services, operations, dependencies and uploads.
 use super::envelope::{ApiError, Envelope, Problem, marked, written};
 use super::json::{TraceJson, trace as write};
 use super::parameters::{Parameters, Wanted, now, trace_id};
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 /// Maximum size of an upload body.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 20;
 
-/// An upload is parsed into a tree of values, which takes about this many times its size.
+/// Memory to reserve per byte of an upload. The parsed tree of values is about this many times the size of the body.
 const BYTES_PER_BODY_BYTE: u64 = 24;
 
 /// The default lookback for dependencies, in nanoseconds.
@@ -42,7 +42,7 @@ pub(super) async fn trace(
         envelope(found, adjustments)
     });
     if is_missing {
-        // It may be in the unreadable part.
+        // After a partial read, the trace may be in the part that could not be read, so fail instead of reporting 404.
         found.complete()?;
         return Err(ApiError::not_found());
     }
@@ -76,7 +76,7 @@ async fn find(traces: Traces, wanted: Wanted) -> Result<Envelope<TracesJson>, Er
 #[serde(transparent)]
 struct TracesJson {
     traces: Vec<TraceJson>,
-    /// Keeps the memory reserved until they are written.
+    /// Keeps the traces' memory reserved until the response has been serialised.
     #[serde(skip)]
     _found: Found,
 }
@@ -101,7 +101,7 @@ pub(super) async fn archive(
     if found.is_empty() {
         return Err(ApiError::not_found());
     }
-    // All traces are kept permanently, so there is nothing to copy.
+    // Archiving has nothing to copy, because metlog has no separate archive. The trace expires like any other.
     let done = Envelope { errors: Some(Vec::new()), ..Envelope::of(Vec::<()>::new(), 0) };
     Ok(written(&done, &parameters))
 }
@@ -190,7 +190,7 @@ pub(super) async fn dependencies(
     Ok(marked(found.map(|(found, _), _| calls(found, parameters.filled("service"))), &parameters))
 }
 
-/// The calls from or to a service, or all calls.
+/// Sums the calls between each pair of services. If `of` is given, only calls from or to that service are kept.
 fn calls(found: Vec<Dependency>, of: Option<&str>) -> Envelope<Vec<DependencyJson>> {
     let mut calls: BTreeMap<(String, String), u64> = BTreeMap::new();
     for dependency in found {

@@ -41,7 +41,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// The value of a parameter in either spelling.
+/// Returns a parameter's value, given the camel-case name. The snake-case spelling is accepted too.
 fn get<'p>(parameters: &'p Parameters, camel: &str) -> Option<&'p str> {
     let mut snake = String::new();
     for letter in camel.chars() {

@@ -1,11 +1,13 @@
-//! Spans in Zipkin v2 JSON: lower-case names, microseconds, string tags. Spans from Zipkin clients are shown as sent:
-//! without the attributes derived from the remote endpoint, and with Zipkin-specific flags.
+//! Writes spans as Zipkin v2 JSON, which has lower-case names, times in microseconds and string tags.
+//!
+//! Spans from Zipkin clients are shown as sent: with Zipkin's own flags, and without the attributes that were derived
+//! from the remote endpoint.
 use crate::lazy::Mapped;
 use crate::trace::{Span, SpanKind, Status, Trace, Value, value_of};
 use serde::Serialize;
 use serde_json::{Map, Value as Json, json};
 
-/// Spans of a trace.
+/// Returns a value that serialises a trace as an array of spans.
 pub(super) fn trace(trace: &Trace) -> impl Serialize {
     Mapped(&trace.spans, span)
 }

@@ -1,5 +1,5 @@
 //! Zipkin's v2 read API over the `spans` table, under `/api/v2` and `/zipkin/api/v2`, for Lens, Grafana and other
-//! Zipkin consumers. Spans from any source are shown; those from Zipkin clients appear as sent.
+//! Zipkin consumers. Spans from any source are shown, and spans from Zipkin clients appear as sent.
 mod json;
 mod read;
 
@@ -10,7 +10,7 @@ use metlog_engine::Pool;
 use metlog_runtime::openapi::Description;
 use std::sync::Arc;
 
-/// The description of the routes.
+/// The OpenAPI description of the routes.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
 /// The read API's routes, to merge into a server's router.

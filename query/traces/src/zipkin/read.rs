@@ -1,4 +1,4 @@
-//! The read API's routes.
+//! The handlers of Zipkin's read API: names, trace search, lookup by id, dependencies and autocompletion.
 use super::json;
 use crate::error::Error;
 use crate::jaeger::envelope::status_of;
@@ -22,7 +22,7 @@ const LOOKBACK_MILLIS: u64 = 86_400_000;
 const LIMIT: u64 = 10;
 const LIMIT_MAX: u64 = 10_000;
 
-/// Browsers cache names if a site has more services than this.
+/// Browsers may cache lists of names only if there are more services than this.
 const SERVICES_FEW: usize = 3;
 
 /// Maximum number of autocomplete values.
@@ -30,7 +30,7 @@ const VALUES_MAX: usize = 1_000;
 
 type Store = Arc<dyn SpanSource>;
 
-/// An error: its status and a line of text.
+/// An error response: the HTTP status, and a line of plain text.
 pub(super) struct ApiError(StatusCode, String);
 
 impl ApiError {
@@ -55,7 +55,7 @@ fn written(body: &impl Serialize) -> Response {
     axum::Json(body).into_response()
 }
 
-/// Responds with names, which rarely change once there are many.
+/// Responds with a list of names. With many services, the names rarely change, so browsers may cache the list.
 fn names(names: BTreeSet<String>, services: usize) -> Response {
     let mut response = written(&json!(names));
     if services > SERVICES_FEW {
@@ -186,15 +186,15 @@ pub(super) async fn traces(
     Ok(written(&Mapped(&found.traces(), json::trace)))
 }
 
-/// `error and http.method=GET`: each term matches a tag with the given value or, without one, an annotation or a tag
-/// with any value.
+/// Translates an `annotationQuery` such as `error and http.method=GET` into SQL conditions. A term with a value matches
+/// a tag. A term without a value matches an annotation, or a tag with any value.
 fn annotations(query: &str) -> Vec<String> {
     let terms = query.split(" and ").map(str::trim).filter(|term| !term.is_empty());
     let condition = |term: &str| match term.split_once('=') {
         Some((key, value)) => {
             let name = literal(key.trim());
             let value = literal(value.trim());
-            // Tags that `json::tags` derives for spans of other formats.
+            // Also match the tags that `json::tags` derives for spans of other formats.
             let derived = match key.trim() {
                 "error" => format!("status = 'error' and coalesce(nullif(status_message, ''), 'true') = {value}"),
                 "otel.scope.name" => format!("scope_name = {value}"),
@@ -212,7 +212,7 @@ fn annotations(query: &str) -> Vec<String> {
     terms.map(condition).collect()
 }
 
-/// Parses an id as Zipkin clients write it.
+/// Parses a trace id, which Zipkin requires to be at most 32 lower-case hexadecimal digits.
 fn id(text: &str) -> Result<TraceId, ApiError> {
     let is_lower_hex = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     let short = || ApiError::bad(format!("{text} should be lower-hex encoded with no prefix"));
@@ -285,7 +285,7 @@ pub(super) async fn dependencies(
     Ok(written(&Mapped(&found, link)))
 }
 
-/// The past day, which is the range searched for values.
+/// Returns the SQL condition for the past day, which is the range that autocompletion searches.
 fn last_day() -> String {
     let until = now();
     within(until.saturating_sub(LOOKBACK_MILLIS * 1_000_000), until)

@@ -1,4 +1,4 @@
-//! gRPC, frame by frame.
+//! Tests Jaeger's gRPC API by sending and decoding raw gRPC frames.
 use super::super::grpc_messages::{
     FindTraceSummariesResponse, FindTracesRequest, GetServicesRequest, GetServicesResponse, GetTraceRequest, Seconds,
     TraceQueryParameters,

@@ -38,7 +38,7 @@ fn span(trace: u128, id: u64, parent: u64, service: &str, at: u64, takes: u64) -
     }
 }
 
-/// Jaeger over these spans.
+/// A router with Jaeger's APIs over test spans, for a user who may see everything.
 struct Server(axum::Router);
 
 impl Server {
@@ -55,13 +55,13 @@ impl Server {
         (status, kind.unwrap_or_default(), String::from_utf8(body.to_vec()).unwrap())
     }
 
-    /// Status and body.
+    /// Sends a GET request, and returns the status and the JSON body.
     async fn get(&self, path: &str) -> (u16, Json) {
         let (status, _, body) = self.send(Request::get(path).body(Body::empty()).unwrap()).await;
         (status, serde_json::from_str(&body).unwrap_or_else(|error| panic!("{path}: {error}: {body}")))
     }
 
-    /// The last digits of the trace ids that a search finds, in order.
+    /// Runs a search, and returns the trace ids in order, without leading zeros.
     async fn found(&self, parameters: &str) -> Vec<String> {
         let times = format!("start={}&end={}", T / 1_000 - 3_600_000_000, T / 1_000 + 3_600_000_000);
         let (status, body) = self.get(&format!("/api/traces?{times}&{parameters}")).await;
@@ -70,7 +70,7 @@ impl Server {
         traces.map(|trace| trace["traceID"].as_str().unwrap().trim_start_matches('0').to_owned()).collect()
     }
 
-    /// The error message.
+    /// Sends a request that should fail, checks the error envelope, and returns the status and the message.
     async fn error(&self, path: &str) -> (u16, String) {
         let (status, kind, body) = self.send(Request::get(path).body(Body::empty()).unwrap()).await;
         assert_eq!(kind, "text/plain; charset=utf-8", "{path}: {body}");

@@ -1,4 +1,4 @@
-//! No endpoint of Jaeger or Zipkin presents a partial read as complete.
+//! Tests that no endpoint of Jaeger or Zipkin presents a partial read as complete.
 use super::super::grpc_messages::GetTraceRequest;
 use super::*;
 use crate::trace::find::SpanSource;
@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 const REASON: &str = "the store is down";
 
-/// Rows of which one read is partial.
+/// A span source that marks exactly one read as partial.
 struct Failing {
     rows: Arc<dyn SpanSource>,
-    /// Counts down to the partial read.
+    /// The number of reads that still succeed before the partial one.
     good_reads: AtomicUsize,
 }
 
@@ -25,7 +25,7 @@ impl SpanSource for Failing {
 }
 
 async fn failing() -> (Arc<Failing>, Server) {
-    // Zipkin lets browsers cache the names of more than three services.
+    // Use four services, because the Zipkin API lets browsers cache names only if there are more than three.
     let spans = [(1, "shop"), (2, "bank"), (3, "cron"), (4, "mail")].map(|(id, name)| span(1, id, id - 1, name, id, 9));
     let source = Arc::new(Failing { rows: rows::engine(&spans).await, good_reads: 0.into() });
     let router = super::super::over(source.clone()).merge(crate::zipkin::over(source.clone()));

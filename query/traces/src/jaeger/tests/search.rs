@@ -1,4 +1,4 @@
-//! Search: which traces are found, and in which order.
+//! Tests which traces a search finds, and in which order.
 use super::*;
 
 async fn shop() -> Server {

@@ -1,4 +1,4 @@
-//! Results: v1 and v3 traces, services, dependencies, metrics.
+//! Tests the JSON of responses: v1 and v3 traces, services, dependencies and metrics.
 use super::*;
 
 fn rich() -> Span {
@@ -145,12 +145,12 @@ async fn dependencies_are_counted_from_spans() {
         span(1, 3, 1, "shop", 2, 5),
         span(1, 4, 2, "bank", 2, 1),
         span(1, 5, 4, "bank", 2, 1),
-        // A client and a server that share an id, and the server's work.
+        // A trace in which a client span and a server span share an id, and the server has a child span.
         span(2, 1, 0, "front", 0, 9),
         client,
         span(2, 5, 1, "shop", 2, 3),
         span(2, 6, 5, "bank", 3, 1),
-        // Elsewhere, and at a different time.
+        // These add no calls: a span whose parent is in another trace, and a span outside the time range.
         span(3, 4, 2, "bank", 0, 1),
         span(4, 1, 0, "front", 9_000_000_000, 1),
     ])

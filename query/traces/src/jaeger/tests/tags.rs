@@ -1,8 +1,9 @@
-//! Whatever the API shows of a span can be searched for.
+//! Tests that every tag that the API shows for a span can also be searched for.
 use super::*;
 use std::collections::BTreeSet;
 
-/// Trace 1 has tags of every origin and type; trace 2 is a span in halves; trace 3 has nearly no tags.
+/// Trace 1 has tags of every origin and type. Trace 2 is one span that was reported in two halves, by the client and by
+/// the server. Trace 3 has almost no tags.
 fn spans() -> Vec<Span> {
     let mut attributes = vec![
         Attribute::text("repeated", "first"),
@@ -38,7 +39,7 @@ fn spans() -> Vec<Span> {
         source: "milo".into(),
         kind,
         attributes: vec![Attribute::text("side", service)],
-        // Outside the search for the others, which must work without halves.
+        // The halves lie outside the time range of the other searches, which must also work without any halves.
         ..span(2, 1, 0, service, 60_000, 9)
     };
     let nameless = Span { resource: Arc::default(), status: Status::Ok, ..span(1, 2, 1, "", 1, 1) };

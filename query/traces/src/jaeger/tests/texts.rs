@@ -1,4 +1,4 @@
-//! Errors as Jaeger clients expect them.
+//! Tests that error messages and the parsing of durations match what Jaeger's clients expect.
 use super::super::texts;
 use super::*;
 
