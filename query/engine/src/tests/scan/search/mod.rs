@@ -339,6 +339,9 @@ async fn times_in_another_unit_are_converted() {
     fields[0] = Arc::new(fields[0].as_ref().clone().with_data_type(in_nanos));
     let foreign = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).unwrap();
     put(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &foreign).await;
-    let sql = "select timestamp from messages where logger = 'app' order by 1";
-    compare(&store, rows, &[sql.to_owned()], "nanoseconds").await;
+    // Taken for microseconds, the footer's times would lie outside this range.
+    let in_range = "timestamp between '2000-01-01' and '2100-01-01'";
+    let conditions = ["logger = 'app'".to_owned(), format!("{in_range} and fields['status'] = '500'")];
+    let queries = conditions.map(|condition| format!("select timestamp from messages where {condition} order by 1"));
+    compare(&store, rows, &queries, "nanoseconds").await;
 }
