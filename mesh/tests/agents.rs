@@ -69,7 +69,7 @@ struct Row {
 }
 
 impl Row {
-    fn of(ping: &Ping<'_>) -> Row {
+    fn from_ping(ping: &Ping<'_>) -> Row {
         assert_eq!(ping.timestamp % 1_000_000, 0, "intervals begin at multiples of their length");
         Row {
             source: ping.pair.source.into(),
@@ -99,7 +99,7 @@ async fn heard(listener: &tokio::net::UdpSocket, rows: &mut Vec<Row>, is_enough:
         let length = tokio::time::timeout_at(deadline, listener.recv(&mut bytes)).await.unwrap().unwrap();
         let datagram = Datagram::decode(&bytes[..length]).unwrap();
         rows.extend(datagram.frames().filter_map(|frame| match frame.unwrap() {
-            Frame::Ping(ping) => Some(Row::of(&ping)),
+            Frame::Ping(ping) => Some(Row::from_ping(&ping)),
             _ => None,
         }));
     }

@@ -67,7 +67,7 @@ impl Arrival {
     ///
     /// # Errors
     /// If the specified server is invalid.
-    pub fn of(options: &ServerOptions, to: &str) -> Result<Option<Arrival>, Failure> {
+    pub fn from_options(options: &ServerOptions, to: &str) -> Result<Option<Arrival>, Failure> {
         let runtime = runtime()?;
         if options.server.is_some() || options.config.is_some() {
             return Ok(Some(Arrival { server: ApiClient::new(options)?, runtime }));

@@ -24,7 +24,7 @@ pub fn run(options: &SendOptions) -> Result<(), Failure> {
     let datagrams = datagrams(options, &payload)?;
     let transport = Transport::open(&options.to)
         .map_err(|error| Failure::failed(format!("not sent: {} cannot be reached: {error}", options.to)))?;
-    let arrival = Arrival::of(&options.server, &options.to)?;
+    let arrival = Arrival::from_options(&options.server, &options.to)?;
     let before = arrival.as_ref().map(Arrival::begin).transpose()?;
     for datagram in &datagrams {
         transport.send(datagram).map_err(|error| refused(options, &error))?;

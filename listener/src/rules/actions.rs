@@ -73,9 +73,11 @@ impl Rules {
             let decide = |seen: &Row<'_>| rule.decide(filter, seen, is_only_failure, may_be_joined);
             // Once privacy rules have rewritten the row, a filter must see the rewritten message.
             let decision = match &verdict {
-                Verdict::Covered(message) => {
-                    decide(&Row { received_at: row.received_at, constants: row.constants, ..Row::of(message) })
-                }
+                Verdict::Covered(message) => decide(&Row {
+                    received_at: row.received_at,
+                    constants: row.constants,
+                    ..Row::from_message(message)
+                }),
                 _ => decide(row),
             };
             if decision == Decision::Skip {

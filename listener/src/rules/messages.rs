@@ -58,7 +58,9 @@ impl<'r> Rewriter<'r> {
             let outcome = match rules.judge(&mut row, is_from_log, |_| ()) {
                 Verdict::Unchanged => return,
                 Verdict::Changed => push_replacement(splice, &row, origin, header.opened_at),
-                Verdict::Covered(message) => push_replacement(splice, &Row::of(&message), origin, header.opened_at),
+                Verdict::Covered(message) => {
+                    push_replacement(splice, &Row::from_message(&message), origin, header.opened_at)
+                }
                 Verdict::Dropped(rule) => {
                     self.count_dropped(rule);
                     Ok(())
@@ -162,7 +164,7 @@ impl<'r> Rewriter<'r> {
                 let is_stream_unchanged = matches!(row.shared, Cow::Borrowed(_));
                 output.push(row, is_stream_unchanged.then_some(stream));
             }
-            Verdict::Covered(message) => output.push(&Row::of(&message), None),
+            Verdict::Covered(message) => output.push(&Row::from_message(&message), None),
             Verdict::Dropped(rule) => self.count_dropped(rule),
             Verdict::Refused(reason) => output.rewritten.rejected.push((reason, 1)),
         }

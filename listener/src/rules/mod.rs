@@ -202,7 +202,7 @@ impl Rules {
             return Trial { rejection: Some(reason), ..trial };
         }
         let constants = self.constants(None, fields);
-        let mut row = Row { constants: &constants, received_at: crate::clock::wall(), ..Row::of(&message) };
+        let mut row = Row { constants: &constants, received_at: crate::clock::wall(), ..Row::from_message(&message) };
         let stored = |message| with_constants(message, &constants);
         let is_from_log = true;
         match self.judge(&mut row, is_from_log, |rule| trial.selected_by.push(rule.name.clone())) {

@@ -182,7 +182,7 @@ fn change(
         Some(otlp_span) if !written.is_empty() => Some(cover(otlp_span, &row, &written, privacy, former_services)?),
         _ => None,
     };
-    let row = covered.as_ref().map_or(row, Row::of);
+    let row = covered.as_ref().map_or(row, Row::from_message);
     if let Some(otlp_span) = span_in(&mut data) {
         write_back(otlp_span, &row, former, rule);
     }

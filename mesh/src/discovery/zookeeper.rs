@@ -86,7 +86,7 @@ impl ZooKeeper {
 
     async fn step(&mut self) -> Result<(), zookeeper_client::Error> {
         if self.session.is_none() {
-            let record = Record::of(&self.own, &self.config);
+            let record = Record::new(&self.own, &self.config);
             self.session = Some(Session::open(&self.config, &record).await?);
             self.has_looked = false;
         }

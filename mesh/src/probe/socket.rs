@@ -65,7 +65,7 @@ impl Stamped {
         // A smaller buffer will do if the kernel grants less.
         let _ = socket.set_recv_buffer_size(BUFFER_BYTES);
         socket.bind(&address.into())?;
-        Stamped::of(socket)
+        Stamped::from_socket(socket)
     }
 
     /// A socket for ICMP echo requests.
@@ -75,10 +75,10 @@ impl Stamped {
     pub fn icmp(is_ipv4: bool) -> io::Result<Stamped> {
         let (domain, protocol) =
             if is_ipv4 { (Domain::IPV4, Protocol::ICMPV4) } else { (Domain::IPV6, Protocol::ICMPV6) };
-        Stamped::of(Socket::new(domain, Type::DGRAM, Some(protocol))?)
+        Stamped::from_socket(Socket::new(domain, Type::DGRAM, Some(protocol))?)
     }
 
-    fn of(socket: Socket) -> io::Result<Stamped> {
+    fn from_socket(socket: Socket) -> io::Result<Stamped> {
         socket.set_nonblocking(true)?;
         let socket = UdpSocket::from(socket);
         stamp(&socket)?;

@@ -51,7 +51,7 @@ impl ColumnType {
         }
     }
 
-    fn of(r#type: &DataType) -> Option<ColumnType> {
+    fn from_data_type(r#type: &DataType) -> Option<ColumnType> {
         let is_text = |field: &Field| *field.data_type() == DataType::Utf8;
         match r#type {
             DataType::Utf8 => Some(ColumnType::Text),
@@ -83,9 +83,9 @@ pub(super) fn find(table: Table, name: &str) -> Option<Column> {
     let plural = format!("{name}s");
     let field = schema.field_with_name(name).ok().or_else(|| {
         let list = schema.field_with_name(&plural).ok()?;
-        (ColumnType::of(list.data_type()) == Some(ColumnType::List)).then_some(list)
+        (ColumnType::from_data_type(list.data_type()) == Some(ColumnType::List)).then_some(list)
     })?;
-    let kind = ColumnType::of(field.data_type())?;
+    let kind = ColumnType::from_data_type(field.data_type())?;
     let is_nullable = field.is_nullable() || kind == ColumnType::Map;
     Some(Column { name: field.name().clone(), key: None, kind, is_nullable, is_derived: false })
 }
@@ -93,7 +93,8 @@ pub(super) fn find(table: Table, name: &str) -> Option<Column> {
 /// Returns the names of the table's columns that map strings to strings.
 pub(super) fn maps(table: Table) -> Vec<String> {
     let schema = table.schema();
-    let maps = schema.fields().iter().filter(|field| ColumnType::of(field.data_type()) == Some(ColumnType::Map));
+    let maps =
+        schema.fields().iter().filter(|field| ColumnType::from_data_type(field.data_type()) == Some(ColumnType::Map));
     maps.map(|field| field.name().clone()).collect()
 }
 
@@ -105,7 +106,7 @@ pub(super) fn searched(table: Table) -> Option<Column> {
 /// Returns the name of every column as written in a filter: `type`, `token`, `fields.<key>`.
 pub(super) fn names(table: Table) -> Vec<String> {
     let schema = table.schema();
-    let name = |field: &Field| match ColumnType::of(field.data_type())? {
+    let name = |field: &Field| match ColumnType::from_data_type(field.data_type())? {
         ColumnType::Map => Some(format!("{}.<key>", field.name())),
         ColumnType::List => Some(field.name().strip_suffix('s').unwrap_or(field.name()).to_owned()),
         _ => Some(field.name().clone()),

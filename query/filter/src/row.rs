@@ -41,7 +41,7 @@ pub struct Row<'a> {
 
 impl<'a> Row<'a> {
     /// Borrows a message as a row without shared or constant fields.
-    pub fn of(message: &'a Message) -> Row<'a> {
+    pub fn from_message(message: &'a Message) -> Row<'a> {
         Row {
             timestamp: message.timestamp,
             r#type: &message.r#type,
@@ -124,7 +124,7 @@ enum Node {
 impl RowFilter {
     /// Compiles a filter. Returns `None` if the filter is for a table other than `messages`.
     pub fn new(filter: &Filter) -> Option<RowFilter> {
-        let root = filter.wanted.as_ref().map_or(Some(Node::And(Vec::new())), Node::of)?;
+        let root = filter.wanted.as_ref().map_or(Some(Node::And(Vec::new())), Node::compile)?;
         (filter.table == Table::Messages).then_some(RowFilter(root))
     }
 
@@ -136,18 +136,18 @@ impl RowFilter {
 }
 
 impl Node {
-    fn of(expression: &Expression) -> Option<Node> {
+    fn compile(expression: &Expression) -> Option<Node> {
         let sorted = |parts: &[Expression]| {
-            let mut nodes = parts.iter().map(Node::of).collect::<Option<Vec<_>>>()?;
+            let mut nodes = parts.iter().map(Node::compile).collect::<Option<Vec<_>>>()?;
             nodes.sort_by_key(Node::cost);
             Some(nodes)
         };
         Some(match expression {
             Expression::And(parts) => Node::And(sorted(parts)?),
             Expression::Or(parts) => Node::Or(sorted(parts)?),
-            Expression::Not(inner) => Node::Not(Box::new(Node::of(inner)?)),
+            Expression::Not(inner) => Node::Not(Box::new(Node::compile(inner)?)),
             Expression::Is(column, test) => Node::of_column(column, test.clone())?,
-            Expression::Rotation { meaning, .. } => Node::of(meaning)?,
+            Expression::Rotation { meaning, .. } => Node::compile(meaning)?,
             Expression::Anywhere(search) => match &search.kind {
                 Kind::Contains(pattern) | Kind::Matches(pattern) => Node::AnyText(pattern.clone()),
                 Kind::Field => Node::AnyField(search.value.clone()),

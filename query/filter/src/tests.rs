@@ -51,7 +51,7 @@ fn finds(filter: &str, expected: &[i64]) {
     let read = read(filter);
     assert_eq!(pids(&read, &messages()), expected, "{filter}");
     let of_rows = row::RowFilter::new(&read).unwrap();
-    let one_by_one = sent().into_iter().filter(|message| of_rows.matches(&row::Row::of(message)));
+    let one_by_one = sent().into_iter().filter(|message| of_rows.matches(&row::Row::from_message(message)));
     assert_eq!(Vec::from_iter(one_by_one.map(|message| message.pid)), expected, "{filter}, one by one");
     let again = self::read(&read.to_string());
     assert_eq!(pids(&again, &messages()), expected, "{filter}, written as {read}");
@@ -97,7 +97,7 @@ fn the_name_of_a_rotation_finds_its_rows_under_the_name_of_its_log() {
         assert_eq!(filter.to_string(), text);
         assert_eq!(pids(&filter, &rows), expected, "{text}");
         let of_rows = row::RowFilter::new(&filter).unwrap();
-        let one_by_one = sent.iter().filter(|message| of_rows.matches(&row::Row::of(message)));
+        let one_by_one = sent.iter().filter(|message| of_rows.matches(&row::Row::from_message(message)));
         assert_eq!(Vec::from_iter(one_by_one.map(|message| message.pid)), expected, "{text}, one by one");
     }
     assert_eq!(read("logger=web-1").to_sql(), "logger = 'web-1'");

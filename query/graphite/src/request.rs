@@ -39,7 +39,7 @@ impl<S: Send + Sync> FromRequest<S> for Parameters {
 impl Parameters {
     /// Builds parameters from names and values.
     #[cfg(test)]
-    pub fn of(pairs: &[(&str, &str)]) -> Parameters {
+    pub fn from_pairs(pairs: &[(&str, &str)]) -> Parameters {
         Parameters(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
     }
 

@@ -132,7 +132,7 @@ impl Builder {
     /// Adds a column of numbers, with a code for each row; see [`Section::numbers`].
     pub fn numbers(&mut self, name: &str, key: &str, values: &[f64], codes: &[u32]) -> Result<()> {
         let bytes = append_part(&mut self.bytes, &compress(&numbers::encode(values, codes))?);
-        let bounds = Bounds::of(values.iter().copied());
+        let bounds = Bounds::from_numbers(values.iter().copied());
         let key = Some(key.to_owned());
         self.section.numbers.push(StoredColumn { name: name.to_owned(), key, bytes, bounds, is_by_stream: false });
         Ok(())

@@ -26,10 +26,10 @@ pub(super) struct Bounds([u64; 2]);
 impl Bounds {
     /// Returns the bounds of the texts as numbers; `None` if there is no text, or one is not a number.
     pub(super) fn of_texts<'t>(texts: impl Iterator<Item = &'t str>) -> Option<Bounds> {
-        Bounds::of(texts.map(parse).collect::<Option<Vec<f64>>>()?.into_iter())
+        Bounds::from_numbers(texts.map(parse).collect::<Option<Vec<f64>>>()?.into_iter())
     }
 
-    pub(super) fn of(numbers: impl Iterator<Item = f64> + Clone) -> Option<Bounds> {
+    pub(super) fn from_numbers(numbers: impl Iterator<Item = f64> + Clone) -> Option<Bounds> {
         Some(Bounds([numbers.clone().min_by(f64::total_cmp)?, numbers.max_by(f64::total_cmp)?].map(f64::to_bits)))
     }
 

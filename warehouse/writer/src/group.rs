@@ -118,7 +118,7 @@ impl<'b> Input<'b> {
         }
         let mut rows = Rows::new(&self.runs);
         for column in self.columns.iter_mut().filter(|column| is_numbered(column)) {
-            column.maps = Maps::of(&column.arrays, &rows);
+            column.maps = Maps::new(&column.arrays, &rows);
         }
         let index = is_indexed.then(|| Index::new(&self.columns, &rows));
         if let Some(index) = index.as_ref().filter(|_| arrangement == Arrangement::ByShape) {
@@ -201,7 +201,7 @@ impl<'b> Column<'b> {
         layout: &WriterProperties,
     ) -> Column<'b> {
         let of_leaf = |(nth, leaf)| {
-            let batches: Vec<_> = arrays.iter().map(|array| Leaf::of(*array, nth)).collect::<Option<_>>()?;
+            let batches: Vec<_> = arrays.iter().map(|array| Leaf::new(*array, nth)).collect::<Option<_>>()?;
             encode::is_supported(leaf, &batches, layout).then_some(batches)
         };
         let strings: Option<_> = leaves.iter().enumerate().map(of_leaf).collect();

@@ -87,7 +87,7 @@ struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    fn of(maps: &'a MapArray) -> Option<Source<'a>> {
+    fn new(maps: &'a MapArray) -> Option<Source<'a>> {
         let source = Source {
             offsets: maps.value_offsets(),
             keys: maps.keys().as_string_opt()?,
@@ -166,15 +166,15 @@ impl<'a> Numbering<'a> {
 impl<'a> Maps<'a> {
     /// Numbers the fields of a column, given its array in each batch. The result's rows are in the order of their
     /// numbers. Returns `None` unless the column has maps of texts without nulls.
-    pub fn of(columns: &[&'a dyn Array], rows: &Rows) -> Option<Maps<'a>> {
+    pub fn new(columns: &[&'a dyn Array], rows: &Rows) -> Option<Maps<'a>> {
         let mut numbering = Numbering::default();
         let mut lists = Lists::with_capacity(rows.len(), 0);
         let mut previous = 0..0;
         for (batch, rows) in rows.by_batch() {
             let FieldsColumn { own, shared } = FieldsColumn::of(columns[batch])?;
-            let own = Source::of(own)?;
+            let own = Source::new(own)?;
             let mut shared = match shared {
-                Some(shared) => Some((Source::of(shared.streams)?, shared.of_rows, vec![None; shared.streams.len()])),
+                Some(shared) => Some((Source::new(shared.streams)?, shared.of_rows, vec![None; shared.streams.len()])),
                 None => None,
             };
             for row in rows {

@@ -50,7 +50,7 @@ const ERROR_BYTES_MAX: usize = 8 << 10;
 /// If a query fails; includes the position of the error in the SQL.
 pub fn run(options: &QueryOptions) -> Result<(), Failure> {
     require_readable_output(options)?;
-    run_with(options, &runtime()?, &Source::of(options)?, &|| printer(options))
+    run_with(options, &runtime()?, &Source::from_options(options)?, &|| printer(options))
 }
 
 /// Like [`run`], on these messages and no other rows. The bar of their `reading` is removed before a row is printed.
@@ -215,7 +215,7 @@ pub enum Source {
 }
 
 impl Source {
-    fn of(options: &QueryOptions) -> Result<Source, Failure> {
+    fn from_options(options: &QueryOptions) -> Result<Source, Failure> {
         match &options.warehouse {
             Some(url) => Ok(Source::Warehouse(Box::new(warehouse(url, options, None)?))),
             None => Ok(Source::ApiClient(ApiClient::new(&options.server)?, options.strict)),

@@ -48,7 +48,7 @@ pub fn run(options: &ReplayOptions, state: &Path) -> Result<(), Failure> {
 pub fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Failure> {
     let origin = origin()?;
     let transport = transport(options)?;
-    let Some(arrival) = Arrival::of(&options.server, &options.to)? else {
+    let Some(arrival) = Arrival::from_options(&options.server, &options.to)? else {
         let who = if options.state.is_some() { "--state" } else { "an import" };
         let hint = "no local server listens there, so --server ADDR is required";
         return Err(Failure::usage(format!("{who} needs to verify delivery to {}: {hint}", options.to)));

@@ -52,7 +52,7 @@ pub fn run(options: &ReplayOptions) -> Result<(), Failure> {
         return follow::run(options, state);
     }
     let transport = transport(options)?;
-    let arrival = Arrival::of(&options.server, &options.to)?;
+    let arrival = Arrival::from_options(&options.server, &options.to)?;
     let before = arrival.as_ref().map(Arrival::begin).transpose()?;
     let packer = Packer::new(&origin);
     let totals = Totals::default();

@@ -123,7 +123,7 @@ pub struct Sort {
 }
 
 impl Sort {
-    pub fn of(pane: Pane) -> Sort {
+    pub fn for_pane(pane: Pane) -> Sort {
         Sort::by(pane, pane.sorted_by())
     }
 

@@ -70,7 +70,8 @@ pub struct Model {
 
 impl Model {
     pub fn new(server: &str, has_colour: bool) -> Model {
-        let table = |pane| Table { sort: Sort::of(pane), state: TableState::default(), rows: Err(NoRows::Loading) };
+        let table =
+            |pane| Table { sort: Sort::for_pane(pane), state: TableState::default(), rows: Err(NoRows::Loading) };
         Model {
             server: harmless(server),
             has_colour,

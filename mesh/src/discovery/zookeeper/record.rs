@@ -30,7 +30,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn of(own: &Identity, config: &Config) -> Record {
+    pub(super) fn new(own: &Identity, config: &Config) -> Record {
         Record {
             address: config.host.clone().unwrap_or_else(|| own.address.ip().to_string()),
             port: own.address.port(),
@@ -77,7 +77,7 @@ mod tests {
             rack: String::new(),
             labels: BTreeMap::new(),
         };
-        let record = Record::of(&own, &Config { host: Some("localhost".into()), ..Config::default() });
+        let record = Record::new(&own, &Config { host: Some("localhost".into()), ..Config::default() });
         let text = serde_json::to_string(&record).unwrap();
         assert_eq!(
             text,

@@ -98,7 +98,8 @@ impl ScalarUDFImpl for Guarded {
 
     fn invoke_with_args(&self, mut call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let rows = call.number_rows;
-        let given = call.args.iter().map(|value| Given::of(value, rows, self.growth)).collect::<Result<Vec<_>>>()?;
+        let given =
+            call.args.iter().map(|value| Given::from_value(value, rows, self.growth)).collect::<Result<Vec<_>>>()?;
         check(self.name(), made(self.name(), self.growth, &given, rows))?;
         normalize(self.name(), &mut call.args)?;
         match self.name() {
@@ -176,7 +177,7 @@ struct Given {
 }
 
 impl Given {
-    fn of(value: &ColumnarValue, rows: usize, growth: Growth) -> Result<Given> {
+    fn from_value(value: &ColumnarValue, rows: usize, growth: Growth) -> Result<Given> {
         match value {
             ColumnarValue::Array(array) => Ok(Given::in_array(array, growth)),
             ColumnarValue::Scalar(scalar) => {
@@ -344,7 +345,7 @@ impl ScalarUDFImpl for Short {
 
     fn invoke_with_args(&self, mut call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let value = call.args.swap_remove(0);
-        check("||", Given::of(&value, call.number_rows, Growth::Text)?.bytes.saturating_mul(FACTOR))?;
+        check("||", Given::from_value(&value, call.number_rows, Growth::Text)?.bytes.saturating_mul(FACTOR))?;
         Ok(value)
     }
 }

@@ -29,7 +29,7 @@ enum Consumer {
 }
 
 impl Consumer {
-    fn of(reservation: &MemoryReservation) -> Consumer {
+    fn from_reservation(reservation: &MemoryReservation) -> Consumer {
         let consumer = reservation.consumer();
         match consumer.name() {
             _ if consumer.can_spill() => Consumer::Spilling,
@@ -147,17 +147,17 @@ impl MemoryPool for QueryMemory {
     }
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
-        self.state.lock().add(Consumer::of(reservation), additional);
+        self.state.lock().add(Consumer::from_reservation(reservation), additional);
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
         let mut state = self.state.lock();
         state.total -= shrink;
-        state.held -= if Consumer::of(reservation).yields() { 0 } else { shrink };
+        state.held -= if Consumer::from_reservation(reservation).yields() { 0 } else { shrink };
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
-        let consumer = Consumer::of(reservation);
+        let consumer = Consumer::from_reservation(reservation);
         let mut state = self.state.lock();
         if self.allows(&state, consumer, reservation.size(), additional) {
             state.add(consumer, additional);

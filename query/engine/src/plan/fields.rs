@@ -58,7 +58,7 @@ impl PhysicalOptimizerRule for PushDownFields {
 /// scan would compute them.
 fn push(columns: &ProjectionExprs, plan: &Plan) -> Result<Option<Plan>> {
     let above = |input: &Plan| ProjectionExec::try_new(columns.iter().cloned(), Arc::clone(input));
-    if ObjectScan::of(plan).is_some() {
+    if ObjectScan::from_plan(plan).is_some() {
         return plan.try_swapping_with_projection(&above(plan)?);
     }
     if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {

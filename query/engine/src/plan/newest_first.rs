@@ -73,7 +73,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &SessionState, sources: &Arc<Sourc
             LogicalPlan::Sort(sort) => sort,
             _ => return Ok(Transformed::no(node)),
         };
-        let Some(newest) = NewestRows::of(sort, state, sources) else { return Ok(Transformed::no(node)) };
+        let Some(newest) = NewestRows::from_sort(sort, state, sources) else { return Ok(Transformed::no(node)) };
         let scan = TableScan {
             table_name: newest.table.name().into(),
             source: provider_as_source(Arc::new(newest)),
@@ -126,7 +126,7 @@ struct NewestRows {
 }
 
 impl NewestRows {
-    fn of(sort: &Sort, state: &SessionState, sources: &Arc<Sources>) -> Option<NewestRows> {
+    fn from_sort(sort: &Sort, state: &SessionState, sources: &Arc<Sources>) -> Option<NewestRows> {
         let limit = sort.fetch.filter(|limit| *limit <= LIMIT_MAX)?;
         let column = sort.expr.first().filter(|key| !key.asc)?.expr.try_as_col()?;
         let (scan, name) = origin(&sort.input, column)?;
@@ -150,7 +150,7 @@ impl NewestRows {
         let newest = periods.split_off(periods.len().saturating_sub(DAYS_BY_HOUR));
         periods
             .extend(try_join_all(newest.iter().map(|day| warehouse.hours(self.table, *day, &pruning))).await?.concat());
-        let allowed = Times::of(self.table.definition().time, &self.filters).range();
+        let allowed = Times::from_filters(self.table.definition().time, &self.filters).range();
         let end = allowed.map_or(i64::MAX, |(_, last)| last).min(chrono::Utc::now().timestamp_micros());
         let is_search = !terms::clauses(&Predicate::of_filters(&self.filters)).is_empty();
         Ok(Windows { unread: periods, hours_read: 0, from: None, end, is_search })

@@ -64,7 +64,7 @@ fn inputs(plan: &Arc<dyn ExecutionPlan>) -> impl Iterator<Item = &Arc<dyn Execut
 }
 
 fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
-    if let Some(scan) = ObjectScan::of(plan) {
+    if let Some(scan) = ObjectScan::from_plan(plan) {
         sum.objects += scan.count_objects() as u64;
         let metrics = plan.metrics().unwrap_or_default();
         for metric in metrics.iter() {

@@ -111,7 +111,7 @@ impl Pruning {
         // are handled without one.
         let (ranges, others): (Vec<Expr>, Vec<Expr>) =
             filters.iter().filter(|filter| may_prune(filter)).cloned().partition(|filter| is_exact(TIME, filter));
-        let range = Times::of(TIME, &ranges).range().and_then(|range| Pruning::between(range).range);
+        let range = Times::from_filters(TIME, &ranges).range().and_then(|range| Pruning::between(range).range);
         let predicate = conjunction(others).and_then(|filter| {
             let columns = DFSchema::try_from(Arc::clone(schema)).ok()?;
             let expression = state.create_physical_expr(filter, &columns).ok()?;

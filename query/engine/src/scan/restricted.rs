@@ -44,7 +44,7 @@ pub(crate) struct Filtered {
 impl Filtered {
     /// Wraps `inner` so that only permitted rows are visible. Returns `inner` itself for an unrestricted user, and
     /// `None` if a restricted user may not read the table at all.
-    pub(crate) fn of(
+    pub(crate) fn wrap(
         table: Table,
         inner: Arc<dyn TableProvider>,
         permissions: &Arc<Permissions>,
@@ -154,7 +154,7 @@ pub(crate) fn may_be_visible(table: Table, permissions: &Permissions) -> Option<
 /// Returns true for a condition that is safe to apply below the permission filter. Conditions on trace ids must be
 /// allowed, or opening a trace would read all spans.
 fn is_harmless(table: Table, filter: &Expr) -> bool {
-    let predicate = Predicate::of(filter);
+    let predicate = Predicate::from_expr(filter);
     is_of_times(table, &predicate) || trace_index::is_only_ids(&predicate) || is_of_series(table, &predicate)
 }
 

@@ -72,7 +72,7 @@ impl Rollups {
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let schema = self.schema();
-        let times = Times::of(Table::Metrics.definition().time, filters);
+        let times = Times::from_filters(Table::Metrics.definition().time, filters);
         let columns = projection.cloned().unwrap_or_else(|| (0..schema.fields().len()).collect());
         let (_, warehouse) = self.sources.get().await?;
         let objects = warehouse.list(Table::Metrics, &Pruning::new(state, &schema, filters)).await?;
@@ -83,7 +83,8 @@ impl Rollups {
         let names: Vec<&str> = columns.iter().map(|at| schema.field(*at).name().as_str()).collect();
         let mut plans = vec![unrolled(state, &rest, &names, filters).await?];
         if !stored.is_empty() {
-            let filters_first = !filters.iter().all(|filter| is_of_times(Table::Metrics, &Predicate::of(filter)));
+            let filters_first =
+                !filters.iter().all(|filter| is_of_times(Table::Metrics, &Predicate::from_expr(filter)));
             let reading = Reading { projection: Some(columns), filters_first, ..Reading::default() };
             plans.push(warehouse.read(state, self.schema.clone(), stored, reading)?);
         }

@@ -118,7 +118,7 @@ impl Sources {
 
     /// Returns `table` filtered by the user's permissions, or `None` if the user may not read the table.
     pub(crate) fn table(self: &Arc<Self>, table: Table) -> Option<Arc<dyn TableProvider>> {
-        Filtered::of(table, Arc::new(FactTable::new(table, Arc::clone(self))), &self.permissions)
+        Filtered::wrap(table, Arc::new(FactTable::new(table, Arc::clone(self))), &self.permissions)
     }
 
     /// Returns the keys of `fields` that the query reads, or `None` if the query may need all keys.
@@ -222,7 +222,7 @@ impl SchemaProvider for Snapshot {
         if let Some(table) = SERIES_OF.iter().find(|(series, _)| *series == name).and_then(|it| Table::from_name(it.1))
         {
             let rows = Arc::new(FactTable::of_series(table, Arc::clone(&self.sources)));
-            return Ok(Filtered::of(table, rows, &self.permissions));
+            return Ok(Filtered::wrap(table, rows, &self.permissions));
         }
         let sources = Arc::clone(&self.sources);
         let table = match (name, &self.sources.listener, &self.sources.peers) {

@@ -41,7 +41,7 @@ pub(crate) async fn plan(scan: &SpanScan, state: &SessionState, sources: &Arc<So
     let parse = |sql: &String| simplifier.simplify(simplifier.coerce(state.create_logical_expr(sql, &named)?, &named)?);
     let conditions = scan.conditions.iter().map(parse).collect::<Result<Vec<_>>>()?;
     let last_time = |condition: &Expr| {
-        let times = Times::of(Table::Spans.definition().time, &split_conjunction_owned(condition.clone()));
+        let times = Times::from_filters(Table::Spans.definition().time, &split_conjunction_owned(condition.clone()));
         times.range().map_or(i64::MAX, |(_, last)| last)
     };
     sources.end_at(conditions.iter().map(last_time).max().unwrap_or(i64::MIN));
@@ -55,7 +55,7 @@ pub(crate) async fn plan(scan: &SpanScan, state: &SessionState, sources: &Arc<So
     let all = Arc::new(CoalescePartitionsExec::new(UnionExec::try_new(parts)?));
     let plan: Plan = Arc::new(GlobalLimitExec::new(all, 0, Some(scan.limit)));
     // A scan of objects skips rows only by conditions that the optimiser pushes down. Other plans need no optimising.
-    if !plan.has_node(|node| Ok(ObjectScan::of(node).is_some()))? {
+    if !plan.has_node(|node| Ok(ObjectScan::from_plan(node).is_some()))? {
         return Ok(plan);
     }
     state.physical_optimizers().iter().try_fold(plan, |plan, rule| rule.optimize(plan, state.config_options()))

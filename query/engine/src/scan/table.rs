@@ -136,7 +136,7 @@ impl FactTable {
         };
         objects.retain(|object| !self.left_out.contains(&object.path));
         let time = self.table.definition().time;
-        let times = Times::of(time, filters);
+        let times = Times::from_filters(time, filters);
         let times_of = |object: &Object| warehouse.contents(object)?.times;
         if let Some((first, last)) = times.range() {
             let is_short = last.min(chrono::Utc::now().timestamp_micros()).saturating_sub(first) <= SHORT_RANGE_MICROS;
@@ -185,7 +185,8 @@ impl FactTable {
         if let Some(hot) = hot.filter(|_| pruning.keeps_unpartitioned()) {
             let partitions = state.config().target_partitions();
             let visible = may_be_visible(self.table, self.sources.permissions());
-            let predicates: Vec<_> = predicates.iter().cloned().chain(visible.as_ref().map(Predicate::of)).collect();
+            let predicates: Vec<_> =
+                predicates.iter().cloned().chain(visible.as_ref().map(Predicate::from_expr)).collect();
             let rows =
                 hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), &predicates, limit_below, partitions);
             inputs.extend(rows.await?);

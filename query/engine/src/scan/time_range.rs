@@ -31,7 +31,7 @@ pub(crate) fn is_exact(time: &str, filter: &Expr) -> bool {
     {
         return column.name == time && is_bound(*op);
     }
-    range(time, &Predicate::of(filter)).is_some()
+    range(time, &Predicate::from_expr(filter)).is_some()
 }
 
 /// Returns true for the operators that set a lower or an upper bound.
@@ -81,7 +81,7 @@ fn is_of_time(time: &str, filter: &Expr) -> bool {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right }) => {
             is_of_time(time, left) && is_of_time(time, right)
         }
-        comparison => Predicate::of(comparison).only_compares(&|column| column == time),
+        comparison => Predicate::from_expr(comparison).only_compares(&|column| column == time),
     }
 }
 
@@ -95,9 +95,10 @@ pub(crate) struct Times {
 
 impl Times {
     /// Extracts the conditions on the column `time` from a scan's filters.
-    pub(crate) fn of(time: &str, filters: &[Expr]) -> Times {
+    pub(crate) fn from_filters(time: &str, filters: &[Expr]) -> Times {
         let filters: Vec<Expr> = filters.iter().filter(|filter| is_of_time(time, filter)).cloned().collect();
-        let ranges = filters.iter().map(|filter| range(time, &Predicate::of(filter))).collect::<Option<Vec<Range>>>();
+        let ranges =
+            filters.iter().map(|filter| range(time, &Predicate::from_expr(filter))).collect::<Option<Vec<Range>>>();
         let range = ranges.map(|ranges| ranges.into_iter().fold((i64::MIN, i64::MAX), intersection));
         Times { filter: conjunction(filters), range }
     }
@@ -105,12 +106,12 @@ impl Times {
     /// Returns the conditions that select an inclusive range of the column `time`.
     pub(crate) fn between(time: &str, (first, last): Range) -> Times {
         let at = |micros| Expr::Literal(ScalarValue::TimestampMicrosecond(Some(micros), Some("UTC".into())), None);
-        Times::of(time, &[ident(time).gt_eq(at(first)), ident(time).lt_eq(at(last))])
+        Times::from_filters(time, &[ident(time).gt_eq(at(first)), ident(time).lt_eq(at(last))])
     }
 
     /// Returns the conditions as one predicate, if there are any.
     pub(crate) fn predicate(&self) -> Option<Predicate> {
-        self.filter.as_ref().map(Predicate::of)
+        self.filter.as_ref().map(Predicate::from_expr)
     }
 
     /// Returns true if the scan has no condition on the time.
@@ -195,14 +196,14 @@ mod tests {
             (lit(true), None),
         ];
         for (filter, expected) in cases {
-            assert_eq!(range("timestamp", &Predicate::of(&filter)), expected, "{filter}");
+            assert_eq!(range("timestamp", &Predicate::from_expr(&filter)), expected, "{filter}");
         }
     }
 
     #[test]
     fn an_hour_is_within_only_where_all_of_it_is() {
         let hour = Hour(1_000);
-        let holds = |filters: &[Expr]| Times::of("timestamp", filters).hold_throughout(Partition::Hour(hour));
+        let holds = |filters: &[Expr]| Times::from_filters("timestamp", filters).hold_throughout(Partition::Hour(hour));
         let time = || col("timestamp");
         let start = hour.start();
         assert!(holds(&[]) && holds(&[col("payload").eq(lit("x"))]), "what is not about time is for others");

@@ -92,7 +92,7 @@ impl Summaries {
         };
         let (_, warehouse) = sources.get().await?;
         let objects = warehouse.list(Table::Spans, &Pruning::new(state, &self.spans.schema(), filters)).await?;
-        let stored = warehouse.summaries(objects, &Times::of(TIME, filters)).await?;
+        let stored = warehouse.summaries(objects, &Times::from_filters(TIME, filters)).await?;
         let rest = FactTable::new(Table::Spans, Arc::clone(sources)).without(stored.iter().map(|of| of.path.clone()));
         let mut plans = vec![computed(state, Arc::new(rest), filters, columns.clone()).await?];
         if !stored.is_empty() {

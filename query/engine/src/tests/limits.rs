@@ -70,7 +70,7 @@ async fn no_function_makes_much_out_of_little() {
 #[tokio::test]
 async fn segments_in_the_journal_may_be_larger_than_the_memory_of_the_query() {
     let hot = FakeHot::new(0, Vec::new());
-    let segment = FakeCold::of(&[(Table::Messages, messages(HOUR, &vec!["x"; 10_000]))]);
+    let segment = FakeCold::from_tables(&[(Table::Messages, messages(HOUR, &vec!["x"; 10_000]))]);
     hot.cold.lock().extend(vec![segment; 3]);
     let config = Config { memory_bytes: 1 << 16, ..Config::default() };
     let engine = engine_with(config, &Arc::new(InMemory::new()), Some(hot));

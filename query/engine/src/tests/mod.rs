@@ -94,7 +94,7 @@ struct FakeCold {
 }
 
 impl FakeCold {
-    fn of(tables: &[(Table, RecordBatch)]) -> FakeCold {
+    fn from_tables(tables: &[(Table, RecordBatch)]) -> FakeCold {
         let streams = tables.iter().map(|(table, batch)| {
             let mut writer = arrow::ipc::writer::StreamWriter::try_new(Vec::new(), &batch.schema()).unwrap();
             writer.write(batch).unwrap();

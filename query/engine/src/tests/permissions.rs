@@ -47,7 +47,7 @@ async fn two_services() -> Engine {
     let stored = of_loggers(&[("sync", "stored"), ("browserid", SECRET), ("sync", "0"), ("", SECRET)]);
     put(&*store, &key(Table::Messages, HOUR, "a", 1), &stored).await;
     let hot = FakeHot::new(3, vec![of_loggers(&[("browserid", SECRET), ("sync", "hot")])]);
-    let cold = FakeCold::of(&[(Table::Messages, of_loggers(&[("sync.b", SECRET), ("sync", "cold")]))]);
+    let cold = FakeCold::from_tables(&[(Table::Messages, of_loggers(&[("sync.b", SECRET), ("sync", "cold")]))]);
     hot.cold.lock().push(cold);
     let names: [(&str, &[(&str, &str)]); 6] = [
         ("sync.requests", &[]),

@@ -154,7 +154,7 @@ async fn stored_hot_and_cold_rows_come_over_the_channel() {
     let many: Vec<String> = (0..20_000).map(|n| format!("hot {n} {}", "x".repeat(200))).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     let hot = FakeHot::new(2, vec![messages(HOUR, &many), no_rows(Table::Messages), messages(HOUR, &["hot"])]);
-    let segment = FakeCold::of(&[(Table::Messages, messages(HOUR, &["cold"]))]);
+    let segment = FakeCold::from_tables(&[(Table::Messages, messages(HOUR, &["cold"]))]);
     hot.cold.lock().push(segment.clone());
     // Run one query at a time. Otherwise a query that arrives before the previous worker is idle would start a second
     // worker.

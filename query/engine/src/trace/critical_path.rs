@@ -37,7 +37,7 @@ struct Frame {
 pub fn of(trace: &Trace) -> Vec<Section> {
     let Some(root) = trace.root() else { return Vec::new() };
     let spans = &trace.spans;
-    let children = Children::of(spans);
+    let children = Children::from_spans(spans);
     let mut is_seen = vec![false; spans.len()];
     let mut frame = |span: usize, start: u64, end: u64| {
         let mut left: Vec<(u64, u64, usize)> = Vec::new();

@@ -28,7 +28,7 @@ pub struct Node {
 /// share an id, the first becomes the parent of that id's children.
 pub fn of(trace: &Trace) -> Vec<Node> {
     let spans = &trace.spans;
-    let children = Children::of(spans);
+    let children = Children::from_spans(spans);
     let mut nodes: Vec<Node> = Vec::with_capacity(spans.len());
     let mut is_seen = vec![false; spans.len()];
     for root in &children.roots {
@@ -93,7 +93,7 @@ pub(super) struct Children {
 }
 
 impl Children {
-    pub(super) fn of(spans: &[Span]) -> Children {
+    pub(super) fn from_spans(spans: &[Span]) -> Children {
         let mut places: HashMap<SpanId, usize> = HashMap::with_capacity(spans.len());
         for (at, span) in spans.iter().enumerate() {
             places.entry(span.span_id).or_insert(at);

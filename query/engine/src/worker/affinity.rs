@@ -28,7 +28,7 @@ static TIMES: LazyLock<Regex> = LazyLock::new(|| {
 pub(crate) struct Template(u64);
 
 impl Template {
-    pub(crate) fn of(sql: &str) -> Template {
+    pub(crate) fn from_sql(sql: &str) -> Template {
         let mut hasher = DefaultHasher::new();
         TIMES.split(sql).for_each(|part| part.hash(&mut hasher));
         Template(hasher.finish())
@@ -149,12 +149,14 @@ mod tests {
 
     #[test]
     fn a_query_is_recognised_with_other_times_until_it_is_displaced() {
-        let of = |time: &str, nanos: u64, app: u8| Template::of(&format!("t > '{time}' and n > {nanos} and a = {app}"));
+        let of = |time: &str, nanos: u64, app: u8| {
+            Template::from_sql(&format!("t > '{time}' and n > {nanos} and a = {app}"))
+        };
         let mut recent = Recent::default();
         recent.note(of("2026-03-04T10:00:00Z", 1_772_618_400_000, 1), Duration::ZERO);
         let later = of("2026-03-04T10:05:00.25Z", 1_772_618_700_250, 1);
         assert!(recent.contains(later) && !recent.contains(of("2026-03-04T10:00:00Z", 1_772_618_400_000, 2)));
-        (0..REMEMBERED).for_each(|n| recent.note(Template::of(&"x".repeat(n)), Duration::ZERO));
+        (0..REMEMBERED).for_each(|n| recent.note(Template::from_sql(&"x".repeat(n)), Duration::ZERO));
         assert!(!recent.contains(later));
     }
 
@@ -164,15 +166,15 @@ mod tests {
         let millis = Duration::from_millis;
         let mut recent = Recent::default();
         for (sql, time) in [("slow", 60_000), ("medium", 300), ("medium", 5)] {
-            recent.note(Template::of(sql), millis(time));
+            recent.note(Template::from_sql(sql), millis(time));
         }
         let busy = Busy::default();
         let waited = async |sql: &str, idle: Idle| {
             let start = Instant::now();
-            busy.wait(Template::of(sql), || idle).await;
+            busy.wait(Template::from_sql(sql), || idle).await;
             start.elapsed()
         };
-        let lease = busy.lease(&recent, Template::of("other"));
+        let lease = busy.lease(&recent, Template::from_sql("other"));
         assert_eq!(waited("slow", Idle::Other).await, WAIT_MAX);
         assert_eq!(waited("medium", Idle::Other).await, millis(300));
         assert_eq!(waited("medium", Idle::Knowing).await, Duration::ZERO);

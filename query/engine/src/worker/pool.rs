@@ -297,7 +297,7 @@ impl Pool {
         progress: watch::Sender<Scanned>,
     ) -> Result<Reply, Failure> {
         let time_max = self.config.query.time_max;
-        let template = Template::of(&query.sql);
+        let template = Template::from_sql(&query.sql);
         let worker = self.worker_for(query, template);
         let mut worker = timeout_at(until, worker).await.map_err(|_| too_late(time_max))??;
         let lease = self.busy.lease(&worker.recent, template);

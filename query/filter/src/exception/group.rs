@@ -72,7 +72,7 @@ impl Group {
     pub const PART_DIGITS: usize = 8;
 
     /// Returns the group of a message's exception, or `None` if the message reports no exception.
-    pub fn of(payload: &str, fields: &[(&str, &str)]) -> Option<Group> {
+    pub fn from_message(payload: &str, fields: &[(&str, &str)]) -> Option<Group> {
         read(payload, fields.iter().copied(), |thrown| {
             let id_of = |parts: &[String]| format!("{:016x}", hash(&parts.join("\n")));
             let first = first_parts(thrown);

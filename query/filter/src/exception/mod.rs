@@ -155,7 +155,7 @@ pub fn messages(payloads: &StringArray, fields: &ArrayRef) -> Result<StringArray
 
 /// Returns the [`Group`] of each message's exception as JSON, or an empty string for a message without one.
 pub fn groups(payloads: &StringArray, fields: &ArrayRef) -> Result<StringArray, ArrowError> {
-    each(payloads, fields, |payload, fields| serde_json::to_string(&Group::of(payload, fields)?).ok())
+    each(payloads, fields, |payload, fields| serde_json::to_string(&Group::from_message(payload, fields)?).ok())
 }
 
 fn each(

@@ -18,7 +18,7 @@ const FIXTURES: [&str; 10] = [
 const JAVA: &str = "java.lang.IllegalStateException: boom\n\tat shop.Cart.pay(Cart.java:17)";
 
 fn group(stack: &str) -> Group {
-    Group::of(stack, &[]).unwrap_or_else(|| panic!("no exception in {stack}"))
+    Group::from_message(stack, &[]).unwrap_or_else(|| panic!("no exception in {stack}"))
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn words_around_the_exception_are_not_its_type() {
     assert_eq!(group("TypeError [ERR_X]: no\n    at file:///srv/app.mjs:12:9").name, "TypeError at app.mjs:12");
     assert_eq!(group("System.Exception: no\n   at Acme.Shop.Pay(Int32 n)").name, "Exception at Shop.Pay");
     for text in ["a TypeError came\n  at noon", "see main.go:12\nfor more", "Caused by: Error: x\nnothing"] {
-        assert_eq!(Group::of(text, &[]), None);
+        assert_eq!(Group::from_message(text, &[]), None);
     }
 }
 
@@ -87,9 +87,9 @@ fn the_fields_of_loggers_give_the_same_group() {
     for field in fields.into_iter().chain([("err", object.as_str())]) {
         let found = read("failed", [("error", "no trace"), field].into_iter().rev(), |it| it.message.to_owned());
         assert_eq!(found.as_deref(), Some("boom"), "{field:?}");
-        assert_eq!(Group::of("failed", &[field]).unwrap().id, group(JAVA).id, "{field:?}");
+        assert_eq!(Group::from_message("failed", &[field]).unwrap().id, group(JAVA).id, "{field:?}");
     }
-    assert_eq!(Group::of("failed", &[("stack", "blue"), ("error", "timeout")]), None);
+    assert_eq!(Group::from_message("failed", &[("stack", "blue"), ("error", "timeout")]), None);
     assert_eq!(of_message("no frames", [("exception.type", "builtins.KeyError")].into_iter()), "KeyError");
 }
 
@@ -139,11 +139,14 @@ fn without_telling_frames_the_text_decides() {
         let of = |message| {
             let fields = [("exception.type", "Oops"), ("exception.message", message), ("exception.stacktrace", stack)];
             assert_eq!(read("", fields.into_iter(), |thrown| thrown.stack.to_owned()).unwrap(), stack);
-            Group::of("", &fields).unwrap()
+            Group::from_message("", &fields).unwrap()
         };
         assert_eq!(of("order 12 failed").id, of("order 345 failed").id);
         assert_ne!(of("order 12 failed").id, of("nothing in stock").id);
-        assert_eq!(of("nothing in stock").former_id, Group::of("", &[("exception.type", "Oops")]).map(|it| it.id));
+        assert_eq!(
+            of("nothing in stock").former_id,
+            Group::from_message("", &[("exception.type", "Oops")]).map(|it| it.id)
+        );
     }
 }
 
@@ -173,6 +176,6 @@ proptest! {
     #[test]
     fn a_trace_may_be_cut_anywhere(fixture in 0..FIXTURES.len(), start in 0..3_000_usize, length in 0..900_usize) {
         let text = FIXTURES[fixture].chars().skip(start).take(length).collect::<String>().replace('e', "é");
-        prop_assert_eq!(Group::of(&text, &[]).map(|it| it.name).unwrap_or_default(), of_message(&text, [].into_iter()));
+        prop_assert_eq!(Group::from_message(&text, &[]).map(|it| it.name).unwrap_or_default(), of_message(&text, [].into_iter()));
     }
 }

@@ -61,7 +61,7 @@ async fn names_stay_text() {
     assert_eq!(found[0]["target"], "<script>alert(1)</script>\u{202e}=cmd");
     parameters[0].1 = "alias(constantLine(1),'=cmd(\"x\")')";
     parameters[3].1 = "csv";
-    let request = RenderRequest::read(&Parameters::of(&parameters), 1_772_600_400).unwrap();
+    let request = RenderRequest::read(&Parameters::from_pairs(&parameters), 1_772_600_400).unwrap();
     let fixture = Fixture::new(&[], Naming::default(), 0);
     let evaluator = Evaluator::new(&fixture, &fixture.names, 0, Vec::new());
     let series = evaluator.targets(&request.context, request.targets()).await.unwrap();

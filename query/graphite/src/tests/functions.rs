@@ -66,8 +66,9 @@ async fn rejects_calls_that_would_exhaust_time_or_memory() {
 #[tokio::test]
 async fn survives_extreme_arguments_in_every_position() {
     let fixture = fixture(&vectors());
-    let context =
-        RenderRequest::read(&Parameters::of(&[("format", "json"), ("from", "-2min")]), HOUR + 120).unwrap().context;
+    let context = RenderRequest::read(&Parameters::from_pairs(&[("format", "json"), ("from", "-2min")]), HOUR + 120)
+        .unwrap()
+        .context;
     let evaluator = Evaluator::new(&fixture, &fixture.names, 0, Vec::new());
     let series = evaluator.targets(&context, &["stats.gauges.web.[ab].*".to_owned()]).await.unwrap();
     use functions::Value::{Float, Integer, Series, Text};

@@ -74,7 +74,7 @@ impl Fixture {
     }
 
     async fn render(&self, parameters: &[(&str, &str)], now: i64) -> Result<Value, String> {
-        let parameters = Parameters::of(parameters);
+        let parameters = Parameters::from_pairs(parameters);
         let request = RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| why)?;
         let evaluator = Evaluator::new(self, &self.names, self.idle_after, parameters.templates());
         let series = evaluator.targets(&request.context, request.targets()).await.map_err(|error| error.message)?;

@@ -116,7 +116,7 @@ async fn finds_as_graphite_web() {
         let pairs = each["parameters"].as_array().unwrap().iter();
         let pairs: Vec<(&str, &str)> =
             pairs.map(|pair| (pair[0].as_str().unwrap(), pair[1].as_str().unwrap())).collect();
-        let parameters = Parameters::of(&pairs);
+        let parameters = Parameters::from_pairs(&pairs);
         let found = match each["address"].as_str().unwrap() {
             "/metrics/find" => find::found(&tree, &parameters),
             "/metrics/expand" => find::expanded(&tree, &parameters),

@@ -186,7 +186,7 @@ struct Maps<'a> {
 }
 
 impl<'a> Maps<'a> {
-    fn of(maps: &'a MapArray) -> Option<Maps<'a>> {
+    fn new(maps: &'a MapArray) -> Option<Maps<'a>> {
         let keys = maps.keys().as_string_opt()?;
         let values = maps.values().as_string_opt()?;
         (maps.null_count() == 0).then(|| Maps { offsets: maps.value_offsets(), keys, values })
@@ -211,11 +211,11 @@ struct Fields<'a, T> {
 }
 
 impl<'a, T> Fields<'a, T> {
-    fn of(column: &'a dyn Array, judge: impl Fn(Maps<'a>, usize) -> T) -> Option<Fields<'a, T>> {
+    fn new(column: &'a dyn Array, judge: impl Fn(Maps<'a>, usize) -> T) -> Option<Fields<'a, T>> {
         let FieldsColumn { own, shared } = FieldsColumn::of(column)?;
-        let own = Maps::of(own)?;
+        let own = Maps::new(own)?;
         let Some(shared) = shared else { return Some(Fields { own, of_streams: Vec::new(), of_rows: &[] }) };
-        let streams = Maps::of(shared.streams)?;
+        let streams = Maps::new(shared.streams)?;
         let of_streams = (0..shared.streams.len()).map(|stream| judge(streams, stream)).collect();
         Some(Fields { own, of_streams, of_rows: shared.of_rows })
     }
@@ -228,7 +228,7 @@ impl<'a, T> Fields<'a, T> {
 
 fn of_entry(column: &dyn Array, key: &str, test: &CompiledTest, rows: &BooleanBuffer) -> Option<BooleanBuffer> {
     let outcome = |maps: Maps<'_>, row| maps.find(row, key).map(|at| test.passes_text(text_at(maps.values, at)));
-    let fields = Fields::of(column, outcome)?;
+    let fields = Fields::new(column, outcome)?;
     Some(keep(rows, |row| {
         let of_stream = fields.of_stream(row).copied().flatten();
         of_stream.or_else(|| outcome(fields.own, row)).unwrap_or_else(|| test.passes_null())
@@ -239,7 +239,7 @@ fn of_entry(column: &dyn Array, key: &str, test: &CompiledTest, rows: &BooleanBu
 /// an empty exception text, so this works only for a test that the empty text fails.
 fn of_exception(column: &dyn Array, test: &CompiledTest, rows: &BooleanBuffer) -> Option<BooleanBuffer> {
     let has_one = |maps: Maps<'_>, row| maps.entries(row).any(|at| is_exception_key(maps.keys.value(at).as_bytes()));
-    let fields = Fields::of(column, has_one).filter(|_| !test.passes_text(Some("")))?;
+    let fields = Fields::new(column, has_one).filter(|_| !test.passes_text(Some("")))?;
     Some(keep(rows, |row| fields.of_stream(row) == Some(&true) || has_one(fields.own, row)))
 }
 
@@ -288,7 +288,7 @@ fn with_keys(column: &dyn Array, wanted: &BTreeSet<String>) -> Option<Result<Arr
         let entries = maps.entries(row).filter(move |at| wanted.contains(maps.keys.value(*at)));
         entries.map(move |at| (maps.keys.value(at), text_at(maps.values, at)))
     }
-    let fields = Fields::of(column, |maps, stream| Vec::from_iter(pairs(maps, stream, wanted)))?;
+    let fields = Fields::new(column, |maps, stream| Vec::from_iter(pairs(maps, stream, wanted)))?;
     let mut keys = StringBuilder::new();
     let mut values = StringBuilder::new();
     let offsets = OffsetBuffer::from_lengths((0..column.len()).map(|row| {

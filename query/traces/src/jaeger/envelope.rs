@@ -28,7 +28,7 @@ pub(super) struct Problem {
 
 impl<D: Serialize> Envelope<D> {
     /// Wraps a result that has no errors.
-    pub(super) fn of(data: D, total: usize) -> Envelope<D> {
+    pub(super) fn new(data: D, total: usize) -> Envelope<D> {
         Envelope { data, total, limit: 0, offset: 0, errors: None }
     }
 

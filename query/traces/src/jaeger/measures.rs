@@ -167,7 +167,7 @@ fn rfc3339(nanos: u64) -> String {
 }
 
 pub(super) async fn minstep(_: Permissions, parameters: Parameters) -> Response {
-    written(&Envelope::of(STEP_MIN_MILLIS, 0), &parameters)
+    written(&Envelope::new(STEP_MIN_MILLIS, 0), &parameters)
 }
 
 /// Returns an empty report, because metlog does not measure trace quality. Jaeger returns fixed sample data here.

@@ -30,12 +30,12 @@ impl<S: Send + Sync> FromRequestParts<S> for Parameters {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Parameters, Infallible> {
-        Ok(Parameters::of(parts.uri.query().unwrap_or_default()))
+        Ok(Parameters::parse(parts.uri.query().unwrap_or_default()))
     }
 }
 
 impl Parameters {
-    pub(crate) fn of(query: &str) -> Parameters {
+    pub(crate) fn parse(query: &str) -> Parameters {
         Parameters(url::form_urlencoded::parse(query.as_bytes()).into_owned().collect())
     }
 

@@ -87,7 +87,7 @@ fn envelope(found: Found, adjustments: Adjustments) -> Envelope<TracesJson> {
         write(&trace, found.cut.iter().cloned().collect())
     });
     let traces = traces.collect();
-    Envelope::of(TracesJson { traces, _found: found }, 0)
+    Envelope::new(TracesJson { traces, _found: found }, 0)
 }
 
 pub(super) async fn archive(
@@ -102,7 +102,7 @@ pub(super) async fn archive(
         return Err(ApiError::not_found());
     }
     // Archiving has nothing to copy, because metlog has no separate archive. The trace expires like any other.
-    let done = Envelope { errors: Some(Vec::new()), ..Envelope::of(Vec::<()>::new(), 0) };
+    let done = Envelope { errors: Some(Vec::new()), ..Envelope::new(Vec::<()>::new(), 0) };
     Ok(written(&done, &parameters))
 }
 
@@ -118,7 +118,7 @@ pub(super) async fn services(
 
 fn counted<T: Serialize>(items: Vec<T>) -> Envelope<Vec<T>> {
     let total = items.len();
-    Envelope::of(items, total)
+    Envelope::new(items, total)
 }
 
 #[derive(Serialize)]
@@ -167,7 +167,7 @@ pub(super) async fn transform(
     memory.grow(body.len() as u64 * BYTES_PER_BODY_BYTE).await?;
     let spans = otlp::read(&body).map_err(|error| ApiError::bad(format!("cannot unmarshal OTLP: {error}")))?;
     let traces = Trace::assemble(spans).iter().map(|trace| write(trace, Vec::new())).collect::<Vec<_>>();
-    Ok(written(&Envelope::of(traces, 0), &parameters))
+    Ok(written(&Envelope::new(traces, 0), &parameters))
 }
 
 #[derive(Serialize)]
@@ -202,7 +202,7 @@ fn calls(found: Vec<Dependency>, of: Option<&str>) -> Envelope<Vec<DependencyJso
     }
     let dependencies =
         calls.into_iter().map(|((parent, child), call_count)| DependencyJson { parent, child, call_count });
-    Envelope::of(dependencies.collect(), 0)
+    Envelope::new(dependencies.collect(), 0)
 }
 
 pub(super) async fn no_such_path() -> ApiError {

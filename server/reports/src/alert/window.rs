@@ -83,7 +83,7 @@ impl Rule {
     /// Returns how the compared column is measured, according to the query's plan.
     pub(super) fn measure(&self, batches: &[RecordBatch]) -> Measure {
         let Some(schema) = batches.first().map(RecordBatch::schema) else { return Measure::default() };
-        compared_column(self, &schema).map(|at| Measure::of(schema.field(at))).unwrap_or_default()
+        compared_column(self, &schema).map(|at| Measure::from_column(schema.field(at))).unwrap_or_default()
     }
 
     /// Turns a comparison at the end of the rule's PromQL into the threshold, so that a chart can show the values on

@@ -61,7 +61,7 @@ impl Marks {
         let time = rows.column(time)?;
         let compared = compared_column(rule, &rows.schema).ok()?;
         let name = rows.schema.field(compared).name();
-        let measure = metlog_engine::Measure::of(rows.schema.field(compared));
+        let measure = metlog_engine::Measure::from_column(rows.schema.field(compared));
         if !values.contains(&name.as_str()) || measure.is_total {
             return None;
         }

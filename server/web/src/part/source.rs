@@ -129,5 +129,5 @@ impl<'o> Origin<'o> {
 
 /// Returns true if a column is known to be a count or a sum, so that series can be stacked and a missing row means 0.
 pub(crate) fn adds_up(rows: &ResultSet, column: &str) -> bool {
-    rows.schema.field_with_name(column).is_ok_and(|column| Measure::of(column).adds_up)
+    rows.schema.field_with_name(column).is_ok_and(|column| Measure::from_column(column).adds_up)
 }

@@ -26,7 +26,7 @@ pub struct DailyKind(pub Option<Side>);
 
 impl DailyKind {
     /// The kinds of daily objects that a table has, with the kind for rows last. Search indexes cannot be combined.
-    pub fn of(table: Table) -> impl Iterator<Item = DailyKind> {
+    pub fn for_table(table: Table) -> impl Iterator<Item = DailyKind> {
         Side::of(table).filter(|side| *side != Side::Search).map(Some).chain([None]).map(DailyKind)
     }
 
@@ -98,7 +98,7 @@ impl Manifest {
     }
 
     pub(crate) fn daily_objects(&self, table: Table) -> impl Iterator<Item = (DailyKind, &StoredDaily)> {
-        DailyKind::of(table).filter_map(|kind| Some((kind, self.daily.get(&kind.name())?)))
+        DailyKind::for_table(table).filter_map(|kind| Some((kind, self.daily.get(&kind.name())?)))
     }
 
     /// Returns the keys and sizes of the day's daily objects, separate indexes and tallies.

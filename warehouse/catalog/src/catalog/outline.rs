@@ -164,13 +164,13 @@ impl HourOutline {
             has_lost_merged: !state.losses.merged.is_empty(),
             is_rowless: rowless == state.listed.objects && state.merged.is_empty(),
             files: (in_table().count() <= FILES_MAX).then(files),
-            daily: DailyKind::of(table).map(|kind| DailyShare::new(manifest, state, kind)).collect(),
+            daily: DailyKind::for_table(table).map(|kind| DailyShare::new(manifest, state, kind)).collect(),
         }
     }
 
     /// Returns what the hour contributes to one kind of daily object.
     pub fn daily(&self, table: Table, kind: DailyKind) -> DailyShare {
-        let found = DailyKind::of(table).zip(&self.daily).find(|(other, _)| *other == kind);
+        let found = DailyKind::for_table(table).zip(&self.daily).find(|(other, _)| *other == kind);
         found.map(|(_, share)| *share).unwrap_or_default()
     }
 }

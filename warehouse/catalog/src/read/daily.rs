@@ -113,12 +113,14 @@ impl TableView {
         let outline = &open.outline;
         let mut hours: Vec<Hour> = objects.iter().filter_map(|object| object.path.partition.hour()).collect();
         hours.dedup();
-        hours.retain(|hour| DailyKind::of(self.table).any(|it| outline.hour(*hour).daily(self.table, it).marked > 0));
+        hours.retain(|hour| {
+            DailyKind::for_table(self.table).any(|it| outline.hour(*hour).daily(self.table, it).marked > 0)
+        });
         let Ok(states) = self.manifests.hours(&self.storage, &open, &hours, Detail::Objects).await else {
             return parts;
         };
         let states: Vec<(Hour, SharedHour)> = hours.into_iter().zip(states).collect();
-        for kind in DailyKind::of(self.table).collect::<Vec<_>>() {
+        for kind in DailyKind::for_table(self.table).collect::<Vec<_>>() {
             let Some(stored) = outline.head.daily.get(&kind.name()) else { continue };
             if self.is_stored(&stored.id.daily_key(self.table, day, kind.0), stored.size).await {
                 parts.extend(self.parts_of(outline, &states, day, kind, stored, objects).unwrap_or_default());

@@ -36,7 +36,7 @@ fn has_rows_in(group: &RowGroupMetaData, bytes: &Range<u64>) -> bool {
 impl Remains {
     /// Finds the intact row groups of a damaged object. Returns `None` if the footer is damaged, or if no block fails
     /// its checksum.
-    pub(crate) fn of(object: &Bytes) -> Option<Remains> {
+    pub(crate) fn from_damaged(object: &Bytes) -> Option<Remains> {
         let blocks = damaged_blocks(object).ok().filter(|blocks| !blocks.is_empty())?;
         let footer = without_panic(|| ParquetMetaDataReader::new().parse_and_finish(object)).ok()?.ok()?;
         let groups = footer.row_groups();

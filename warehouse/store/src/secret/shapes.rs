@@ -31,7 +31,7 @@ pub(super) struct UrlParts<'u> {
 }
 
 impl UrlParts<'_> {
-    pub(super) fn of(url: &str) -> UrlParts<'_> {
+    pub(super) fn parse(url: &str) -> UrlParts<'_> {
         let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let port = authority.rsplit_once(':').map(|(_, port)| port).filter(|port| !port.contains(['@', ']']));
@@ -49,7 +49,7 @@ impl UrlParts<'_> {
 
 /// Returns a warehouse's URL without a password or a query, which no store uses. The result is safe to show and store.
 pub fn without_credentials(url: &str) -> String {
-    let UrlParts { scheme, user, location, .. } = UrlParts::of(url);
+    let UrlParts { scheme, user, location, .. } = UrlParts::parse(url);
     match scheme {
         "" | "file://" => url.to_owned(),
         // In Azure's URLs, the part before `@` names the container, and is no credential.
@@ -61,7 +61,7 @@ pub fn without_credentials(url: &str) -> String {
 }
 
 fn mask_url(url: &str) -> String {
-    let UrlParts { scheme, user, location, query } = UrlParts::of(url);
+    let UrlParts { scheme, user, location, query } = UrlParts::parse(url);
     let parameter = |parameter: &str| match parameter.split_once('=') {
         _ if parameter.split('=').next().is_some_and(|name| PUBLIC_PARAMETERS.contains(&name)) => parameter.to_owned(),
         // A parameter that ends with `=` may be a token in Base64, and is then masked whole.

@@ -82,7 +82,7 @@ impl Secrets {
             self.add(value);
             fields.iter().for_each(|(name, field)| self.add_option(name, field.as_str().unwrap_or_default()));
         } else if value.contains("://") || name.to_ascii_lowercase().contains("proxy") {
-            self.add_url(&UrlParts::of(value));
+            self.add_url(&UrlParts::parse(value));
         }
     }
 
@@ -97,7 +97,7 @@ impl Secrets {
     }
 
     pub fn add_webhook(&mut self, url: &str) {
-        let parts = UrlParts::of(url);
+        let parts = UrlParts::parse(url);
         self.add_url(&parts);
         parts.location.split(['/', '{', '}']).skip(1).for_each(|segment| self.add_unless_ordinary(segment));
     }

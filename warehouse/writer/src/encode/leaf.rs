@@ -34,7 +34,7 @@ pub(super) struct Cell<'a> {
 impl<'a> Leaf<'a> {
     /// Returns the `nth` leaf of a column; `None` if the column has nulls, or is of a kind that this module does not
     /// know.
-    pub fn of(column: &'a dyn Array, nth: usize) -> Option<Leaf<'a>> {
+    pub fn new(column: &'a dyn Array, nth: usize) -> Option<Leaf<'a>> {
         if let Some(TextColumn { texts, indexes: indexes @ Some(_) }) = TextColumn::new(column) {
             let offsets = texts.value_offsets();
             return Some(Leaf { entries: None, indexes, offsets, bytes: texts.value_data(), constant: None });

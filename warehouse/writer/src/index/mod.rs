@@ -48,10 +48,10 @@ pub struct Index {
 
 fn survey(column: &Column<'_>, rows: &Rows) -> Option<Survey> {
     if let Some(maps) = &column.maps {
-        return Some(Survey::Maps(InferredStreams::of(maps)));
+        return Some(Survey::Maps(InferredStreams::infer(maps)));
     }
     match column.field.data_type() {
-        DataType::Utf8 if column.field.name() == TEXT => Texts::of(&column.arrays, rows).map(Survey::Texts),
+        DataType::Utf8 if column.field.name() == TEXT => Texts::scan(&column.arrays, rows).map(Survey::Texts),
         DataType::Utf8 if column.field.name() == TRACE_ID => Some(Survey::Items),
         DataType::List(item) => match item.data_type() {
             DataType::Struct(parts) => parts.iter().any(|part| *part.data_type() == map_type()),
@@ -82,7 +82,7 @@ impl Index {
             }
         }
         let loggers = columns.iter().find(|column| column.field.name() == "logger");
-        if let Some(loggers) = loggers.and_then(|loggers| texts::Coded::of(&loggers.arrays, rows)) {
+        if let Some(loggers) = loggers.and_then(|loggers| texts::Coded::from_arrays(&loggers.arrays, rows)) {
             rows.sort(&loggers.ranks());
         }
     }

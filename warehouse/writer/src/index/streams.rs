@@ -99,7 +99,7 @@ impl Group {
 
 impl InferredStreams {
     /// Infers the streams of `maps`, which must have at least one row. Stream 0 has the rows that belong to no other.
-    pub fn of(maps: &Maps<'_>) -> InferredStreams {
+    pub fn infer(maps: &Maps<'_>) -> InferredStreams {
         let mut all = Group { rows: (0..maps.rows.len() as u32).collect(), leading: 0, trailing: 0 };
         all.extend(maps);
         let fields_min = all.leading + all.trailing + STREAM_FIELDS_MIN;

@@ -28,7 +28,7 @@ fn without_nulls(array: &dyn Array) -> Option<&StringArray> {
 
 impl Coded {
     /// Encodes a column. Returns `None` unless the column has texts without nulls.
-    pub fn of(arrays: &[&dyn Array], rows: &Rows) -> Option<Coded> {
+    pub fn from_arrays(arrays: &[&dyn Array], rows: &Rows) -> Option<Coded> {
         let mut coded = Coded::default();
         for (batch, rows) in rows.by_batch() {
             let texts = without_nulls(arrays[batch])?;
@@ -62,7 +62,7 @@ pub struct Texts {
 
 impl Texts {
     /// Scans the payloads. Returns `None` unless the column has texts without nulls.
-    pub fn of(arrays: &[&dyn Array], rows: &Rows) -> Option<Texts> {
+    pub fn scan(arrays: &[&dyn Array], rows: &Rows) -> Option<Texts> {
         let mut of_text = Keys::of(TEXT);
         let mut keys = Lists::with_capacity(rows.len(), rows.len());
         let mut shapes = Some(Coded::default());

@@ -101,7 +101,7 @@ impl Split<'_> {
         if let Some(recipe) = recipe.with_operator(plan) {
             return self.below(plan, &recipe);
         }
-        if let Some(scan) = ObjectScan::of(plan)
+        if let Some(scan) = ObjectScan::from_plan(plan)
             && let Some(recipe) = recipe.with_scan(scan)
             && let source = Arc::new(Source::new(self.session, scan, &recipe)?)
             && let Some(chunks) = chunk::split(&source.parts, self.threads)

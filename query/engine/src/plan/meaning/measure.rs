@@ -20,7 +20,7 @@ pub struct Measure {
 impl Measure {
     /// Reads the measure from the metadata of a result's column. PromQL results have no marks, so every property is
     /// false.
-    pub fn of(column: &Field) -> Measure {
+    pub fn from_column(column: &Field) -> Measure {
         let has = |key: &str| column.metadata().contains_key(key);
         Measure { grows: has(GROWS), adds_up: has(ADDS_UP), is_total: has(IS_TOTAL) }
     }

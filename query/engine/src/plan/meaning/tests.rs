@@ -48,7 +48,7 @@ async fn the_last_column_is_measured_by_its_plan() {
         ("select logger, count(*) from messages group by rollup (logger)".to_owned(), COUNT),
         ("select timestamp, count from metrics".to_owned(), OTHER),
     ] {
-        assert_eq!(Measure::of(schema(&sql).await.fields().last().unwrap()), expected, "{sql}");
+        assert_eq!(Measure::from_column(schema(&sql).await.fields().last().unwrap()), expected, "{sql}");
     }
 }
 

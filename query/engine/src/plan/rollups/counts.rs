@@ -70,13 +70,13 @@ struct Count {
 impl Count {
     /// Returns `None` if the aggregate does more than count, or distinguishes rows that every tally grouping merges.
     fn from_aggregate(aggregate: &Aggregate, state: &SessionState, is_restricted: bool) -> Option<Count> {
-        let input = Input::of(&aggregate.input)?;
+        let input = Input::from_plan(&aggregate.input)?;
         let table = input.table;
         (table.definition().time == TIME).then_some(())?;
         let conditions =
             input.inline_all(&aggregate.aggr_expr)?.iter().map(condition_of).collect::<Option<Vec<_>>>()?;
         let groups = input.inline_all(&aggregate.group_expr)?;
-        let is_range = |filter: &Expr| time_range::range(TIME, &Predicate::of(filter)).is_some();
+        let is_range = |filter: &Expr| time_range::range(TIME, &Predicate::from_expr(filter)).is_some();
         let (ranges, filters): (Vec<Expr>, Vec<Expr>) = input.filters.iter().cloned().partition(is_range);
         let is_enough = |grouping: &Option<Grouping>| {
             // The catalog's plain row counts are not split by logger, so a restricted reader cannot use them.
@@ -88,14 +88,15 @@ impl Count {
         };
         let grouping = [None].into_iter().chain(Grouping::ALL.map(Some)).find(is_enough)?;
         let pruning = Pruning::new(state, file_schema(table).table_schema(), &input.filters);
-        let wanted = Wanted { table, pruning, times: Times::of(TIME, &ranges), grouping };
+        let wanted = Wanted { table, pruning, times: Times::from_filters(TIME, &ranges), grouping };
         Some(Count { original: aggregate.clone(), wanted, filters, groups, conditions })
     }
 
     fn rewrite(&self, counted: Counted, state: &SessionState, sources: &Sources) -> Option<LogicalPlan> {
         let permissions = Arc::new(sources.permissions().clone());
-        let visible =
-            |rows: Arc<dyn TableProvider>| Filtered::of(self.wanted.table, rows, &permissions).map(provider_as_source);
+        let visible = |rows: Arc<dyn TableProvider>| {
+            Filtered::wrap(self.wanted.table, rows, &permissions).map(provider_as_source)
+        };
         let of_rest = self.over_rest(&visible(Arc::new(counted.rest))?).ok()?;
         let of_counts = state.optimize(&self.over_counts(visible(Arc::new(counted.counts))?).ok()?).ok()?;
         let mut pairs = of_rest.schema().fields().iter().zip(of_counts.schema().fields());
@@ -174,7 +175,8 @@ fn is_known(expr: &Expr, grouping: Option<Grouping>) -> bool {
         Some(tally::TOKEN) => grouping == Some(Grouping::Tokens),
         Some(column) => is_partition(column) || (grouping.is_some() && tally::LABELS.contains(&column)),
         None => {
-            is_bucket_of_time(expr, resolution) || (grouping.is_some() && Subject::of(expr).is_some_and(is_service))
+            is_bucket_of_time(expr, resolution)
+                || (grouping.is_some() && Subject::from_expr(expr).is_some_and(is_service))
         }
     }
 }

@@ -64,7 +64,7 @@ fn rewrite(
     sources: &Arc<Sources>,
     permissions: &Permissions,
 ) -> Option<LogicalPlan> {
-    let input = Input::of(&aggregate.input).filter(|input| input.table == Table::Metrics)?;
+    let input = Input::from_plan(&aggregate.input).filter(|input| input.table == Table::Metrics)?;
     let groups = input.inline_all(&aggregate.group_expr)?;
     let functions = input.inline_all(&aggregate.aggr_expr)?;
     let (times, filters): (Vec<_>, Vec<_>) = input.filters.into_iter().partition(|it| time_range::is_exact(TIME, it));
@@ -79,7 +79,7 @@ fn rewrite(
     let groups = groups.into_iter().enumerate().map(|(at, group)| group.alias(group_name(at)));
 
     let rollups = Arc::new(Rollups::new(resolution, Arc::clone(sources)));
-    let source = provider_as_source(Filtered::of(Table::Metrics, rollups, &Arc::new(permissions.clone()))?);
+    let source = provider_as_source(Filtered::wrap(Table::Metrics, rollups, &Arc::new(permissions.clone()))?);
     // The scan must get the time range, which decides which rollups can be used.
     let mut plan = LogicalPlanBuilder::scan_with_filters("metric_rollups", source, None, times).ok()?;
     if let Some(filter) = conjunction(filters) {
@@ -102,7 +102,7 @@ struct Input<'p> {
 }
 
 impl<'p> Input<'p> {
-    fn of(plan: &'p LogicalPlan) -> Option<Input<'p>> {
+    fn from_plan(plan: &'p LogicalPlan) -> Option<Input<'p>> {
         let input = match plan {
             LogicalPlan::TableScan(scan) => {
                 // A recursive query may give its working table the name of a stored table.
@@ -113,7 +113,7 @@ impl<'p> Input<'p> {
                 Input { plan, columns, filters, table, is_by_token: false }
             }
             LogicalPlan::Filter(filter) => {
-                let mut input = Input::of(&filter.input)?;
+                let mut input = Input::from_plan(&filter.input)?;
                 for condition in split_conjunction_owned(input.inline(&filter.predicate)?) {
                     if !input.filters.contains(&condition) {
                         input.filters.push(condition);
@@ -122,12 +122,13 @@ impl<'p> Input<'p> {
                 input
             }
             LogicalPlan::Projection(projection) => {
-                let input = Input::of(&projection.input)?;
+                let input = Input::from_plan(&projection.input)?;
                 Input { columns: input.inline_all(&projection.expr)?, ..input }
             }
-            LogicalPlan::SubqueryAlias(alias) => Input::of(&alias.input)?,
+            LogicalPlan::SubqueryAlias(alias) => Input::from_plan(&alias.input)?,
             LogicalPlan::Unnest(unnest) if unnest.options.null_handling == NullHandling::Drop => {
-                let input = Input::of(&unnest.input).filter(|it| it.table == Table::Messages && !it.is_by_token)?;
+                let input =
+                    Input::from_plan(&unnest.input).filter(|it| it.table == Table::Messages && !it.is_by_token)?;
                 let [(list, _)] = unnest.list_type_columns.as_slice() else { return None };
                 if column_name(&input.columns[*list]) != Some("tokens") || !unnest.struct_type_columns.is_empty() {
                     return None;

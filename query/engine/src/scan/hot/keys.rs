@@ -50,7 +50,7 @@ fn passes_on_maps(node: &LogicalPlan, keys: &mut BTreeSet<String>) -> Option<boo
 
 fn only_takes_entries(expr: &Expr, keys: &mut BTreeSet<String>) -> bool {
     let outcome = expr.walk(|part| {
-        if let Some(Subject::Entry { map, key }) = Subject::of(part)
+        if let Some(Subject::Entry { map, key }) = Subject::from_expr(part)
             && map == FIELDS
         {
             keys.insert(key);

@@ -162,7 +162,7 @@ impl ObjectBatches {
             open_bytes: 0,
             open_bytes_max,
             rows_left: scan.config.limit.unwrap_or(usize::MAX),
-            search: ObjectSearch::of(&scan)?.map(Arc::new),
+            search: ObjectSearch::for_scan(&scan)?.map(Arc::new),
             partition: Arc::new(Partition {
                 store: context.runtime_env().object_store(&scan.config.object_store_url)?,
                 batch_rows: context.session_config().batch_size(),

@@ -175,7 +175,7 @@ impl ObjectScan {
     }
 
     /// Returns the scan that `plan` runs, or `None` if `plan` is another kind of node.
-    pub(crate) fn of(plan: &Arc<dyn ExecutionPlan>) -> Option<&ObjectScan> {
+    pub(crate) fn from_plan(plan: &Arc<dyn ExecutionPlan>) -> Option<&ObjectScan> {
         plan.downcast_ref::<DataSourceExec>()?.data_source().downcast_ref()
     }
 

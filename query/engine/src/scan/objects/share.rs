@@ -91,7 +91,7 @@ struct Version {
 impl<'p> StoredScan<'p> {
     /// Returns the scan that `plan` runs, or `None` if `plan` does not read stored objects.
     pub fn from_plan(plan: &'p Plan) -> Option<StoredScan<'p>> {
-        ObjectScan::of(plan).map(StoredScan)
+        ObjectScan::from_plan(plan).map(StoredScan)
     }
 
     /// Returns the metadata of the objects that the scan reads.

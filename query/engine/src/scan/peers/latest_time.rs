@@ -32,7 +32,7 @@ fn latest_of_scan(scan: &TableScan, state: &dyn Session) -> Result<i64> {
         return Ok(if name == super::SENDERS || Table::from_name(name).is_some() { i64::MAX } else { i64::MIN });
     }
     let filters = unnormalize_cols(scan.filters.iter().cloned());
-    let range = Times::of(TIME, &filters).range();
+    let range = Times::from_filters(TIME, &filters).range();
     let latest = range.map_or(i64::MAX, |(_, last)| last);
     let is_partition = |name: &str| PARTITION_COLUMNS.iter().any(|(column, _)| *column == name);
     if range.is_some() && !filters.iter().flat_map(Expr::column_refs).any(|column| is_partition(&column.name)) {

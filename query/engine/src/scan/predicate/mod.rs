@@ -106,16 +106,16 @@ pub(crate) enum Op {
 impl Predicate {
     /// Returns one predicate for each filter of a scan.
     pub(crate) fn of_filters(filters: &[Expr]) -> Vec<Predicate> {
-        filters.iter().map(Predicate::of).collect()
+        filters.iter().map(Predicate::from_expr).collect()
     }
 
-    pub(crate) fn of(filter: &Expr) -> Predicate {
-        let both = |left: &Expr, right: &Expr| Box::new([Predicate::of(left), Predicate::of(right)]);
+    pub(crate) fn from_expr(filter: &Expr) -> Predicate {
+        let both = |left: &Expr, right: &Expr| Box::new([Predicate::from_expr(left), Predicate::from_expr(right)]);
         match filter {
             Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => Predicate::And(both(left, right)),
             Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => Predicate::Or(both(left, right)),
-            Expr::Not(inner) => Predicate::Not(Box::new(Predicate::of(inner))),
-            Expr::IsTrue(inner) => Predicate::IsTrue(Box::new(Predicate::of(inner))),
+            Expr::Not(inner) => Predicate::Not(Box::new(Predicate::from_expr(inner))),
+            Expr::IsTrue(inner) => Predicate::IsTrue(Box::new(Predicate::from_expr(inner))),
             _ => Predicate::of_test(filter).unwrap_or(Predicate::Unknown),
         }
     }
@@ -183,16 +183,16 @@ impl Predicate {
             },
             _ => return None,
         };
-        let test = Predicate::Test(Subject::of(subject)?, op);
+        let test = Predicate::Test(Subject::from_expr(subject)?, op);
         Some(if is_negated { Predicate::Not(Box::new(test)) } else { test })
     }
 }
 
 impl Subject {
     /// Recognises a subject. Returns `None` if `expr` is not one of the known ways to take a value from a row.
-    pub(crate) fn of(expr: &Expr) -> Option<Subject> {
+    pub(crate) fn from_expr(expr: &Expr) -> Option<Subject> {
         let cast = |of: &Expr, to: &DataType, can_fail| {
-            Some(Subject::Cast { of: Box::new(Subject::of(of)?), to: to.clone(), can_fail })
+            Some(Subject::Cast { of: Box::new(Subject::from_expr(of)?), to: to.clone(), can_fail })
         };
         match expr {
             Expr::Column(column) => Some(Subject::Column(column.name.clone())),
@@ -255,7 +255,7 @@ mod tests {
             (hour().is_null(), false),
             (lit(true), false),
         ] {
-            assert_eq!(Predicate::of(&filter).only_compares(&|column| column == "hour"), expected, "{filter}");
+            assert_eq!(Predicate::from_expr(&filter).only_compares(&|column| column == "hour"), expected, "{filter}");
         }
     }
 
@@ -277,7 +277,7 @@ mod tests {
             (ident("logger").not_eq(lit("app.log")), [true, true, false]),
             (ident("logger").not_eq(lit("app.log.1")), [true, false, false]),
         ] {
-            let predicates = [Predicate::of(&filter)];
+            let predicates = [Predicate::from_expr(&filter)];
             let is_used = [
                 !hot::pushdown(&predicates, None).conditions.is_empty(),
                 !filter_text::filters(Table::Messages, predicates.iter()).is_empty(),

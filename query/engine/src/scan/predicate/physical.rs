@@ -10,11 +10,11 @@ use std::sync::Arc;
 /// Returns the predicate for a physical expression. `and`, `or` and `not` give [`Predicate::Unknown`], because the
 /// caller takes these apart.
 pub(crate) fn predicate(expr: &Arc<dyn PhysicalExpr>) -> Predicate {
-    logical(expr).map_or(Predicate::Unknown, |expr| Predicate::of(&expr))
+    logical(expr).map_or(Predicate::Unknown, |expr| Predicate::from_expr(&expr))
 }
 
 pub(crate) fn subject(expr: &Arc<dyn PhysicalExpr>) -> Option<Subject> {
-    Subject::of(&logical(expr)?)
+    Subject::from_expr(&logical(expr)?)
 }
 
 fn logical(expr: &Arc<dyn PhysicalExpr>) -> Option<Expr> {

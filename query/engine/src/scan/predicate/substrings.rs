@@ -70,7 +70,7 @@ mod tests {
             (like("%ab%").or(like("%")), None),
             (ident("payload").not_like(lit("%ab%")), None),
         ] {
-            assert_eq!(in_payload(&[Predicate::of(&filter)]).as_ref().map(Regex::as_str), expected, "{filter}");
+            assert_eq!(in_payload(&[Predicate::from_expr(&filter)]).as_ref().map(Regex::as_str), expected, "{filter}");
         }
     }
 }

@@ -132,10 +132,10 @@ async fn random_conditions_find_in_memory_what_sql_finds_in_all_rows() {
     let all = arrow::compute::concat_batches(&Table::Messages.schema(), &all).unwrap();
     // A cold segment is filtered early only if it is compact. This one is not, so SQL alone filters the rows.
     let cold = FakeHot::new(0, Vec::new());
-    cold.cold.lock().push(FakeCold::of(&[(Table::Messages, all)]));
+    cold.cold.lock().push(FakeCold::from_tables(&[(Table::Messages, all)]));
     let store = Arc::new(InMemory::new());
     let compact = FakeHot::new(0, Vec::new());
-    compact.cold.lock().extend(batches.iter().map(|rows| FakeCold::of(&[(Table::Messages, rows.clone())])));
+    compact.cold.lock().extend(batches.iter().map(|rows| FakeCold::from_tables(&[(Table::Messages, rows.clone())])));
     let compact = engine(&store, Some(compact));
     let searched = engine(&store, Some(FakeHot::new(0, batches)));
     let whole = engine(&store, Some(cold));
@@ -161,7 +161,7 @@ async fn spans_that_hold_their_resource_once_are_found_by_it() {
     let store = Arc::new(InMemory::new());
     let [plain, compact] = [expand(&compact).unwrap(), compact].map(|rows| {
         let hot = FakeHot::new(0, Vec::new());
-        hot.cold.lock().push(FakeCold::of(&[(Table::Spans, rows)]));
+        hot.cold.lock().push(FakeCold::from_tables(&[(Table::Spans, rows)]));
         engine(&store, Some(hot))
     });
     for condition in ["true", "resource_attributes['pod'] = 'b'", "array_has(map_values(resource_attributes), 'c')"] {

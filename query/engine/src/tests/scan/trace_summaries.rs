@@ -60,7 +60,7 @@ async fn agree(spans: Vec<(u64, Span)>) {
     }
     // The last segment is both stored and still hot.
     let hot = FakeHot::new(5, Vec::new());
-    hot.cold.lock().push(FakeCold::of(&[(Table::Spans, batch(&at(5)))]));
+    hot.cold.lock().push(FakeCold::from_tables(&[(Table::Spans, batch(&at(5)))]));
     let engine = engine(&store, Some(hot));
     let of_spans = "trace_calls(trace_id, span_id, parent_span_id, service, kind, status)";
     let of_summaries = "summary_calls(trace_id, shape, span_ids)";

@@ -27,7 +27,7 @@ async fn stored_hot_and_cold_rows_are_read_alike() {
     put(&*stored, &key(Table::Messages, HOUR, "a", 1), &rows).await;
     let hot = FakeHot::new(1, vec![rows.slice(0, 1), rows.slice(1, 2), no_rows(Table::Messages)]);
     let cold = FakeHot::new(1, Vec::new());
-    cold.cold.lock().push(FakeCold::of(&[(Table::Messages, rows)]));
+    cold.cold.lock().push(FakeCold::from_tables(&[(Table::Messages, rows)]));
     let empty = Arc::new(InMemory::new());
     for engine in [engine(&stored, None), engine(&empty, Some(hot)), engine(&stored, Some(cold))] {
         let paths = "select fields['headers.path'] as path, count(*) as n from messages group by 1 order by 1";
@@ -108,8 +108,10 @@ async fn one_query_sees_one_moment() {
 #[tokio::test]
 async fn several_tables_read_a_cold_segment_once() {
     let hot = FakeHot::new(1, Vec::new());
-    let segment =
-        FakeCold::of(&[(Table::Messages, messages(HOUR, &["x", "y"])), (Table::Metrics, no_rows(Table::Metrics))]);
+    let segment = FakeCold::from_tables(&[
+        (Table::Messages, messages(HOUR, &["x", "y"])),
+        (Table::Metrics, no_rows(Table::Metrics)),
+    ]);
     hot.cold.lock().push(segment.clone());
     let engine = engine(&Arc::new(InMemory::new()), Some(hot));
     let sql = "select (select count(*) from messages) as a, (select count(*) from metrics) as b, \

@@ -137,7 +137,7 @@ impl<'s> Metrics<'s> {
     }
 
     pub(super) fn add(&mut self, rows: &RecordBatch) -> Result<(), Error> {
-        let columns = Columns::of(rows)?;
+        let columns = Columns::new(rows)?;
         let first_alive = self.reading.first_alive();
         let mut tags = Vec::new();
         let mut key = Vec::new();

@@ -69,7 +69,7 @@ fn entries(maps: &MapArray, row: usize) -> Range<usize> {
 }
 
 impl<'b> Columns<'b> {
-    pub(super) fn of(rows: &'b RecordBatch) -> Result<Columns<'b>, Error> {
+    pub(super) fn new(rows: &'b RecordBatch) -> Result<Columns<'b>, Error> {
         let tags = column::<MapArray>(rows, "tags")?;
         let percentiles = column::<MapArray>(rows, "percentiles")?;
         Ok(Columns {

@@ -40,7 +40,7 @@ pub(super) struct Pairs<'k> {
 }
 
 impl<'k> Pairs<'k> {
-    pub(super) fn of(key: &'k [u8]) -> Result<Pairs<'k>, Error> {
+    pub(super) fn parse(key: &'k [u8]) -> Result<Pairs<'k>, Error> {
         let (name, labels) = key.split_at(key.iter().position(|byte| *byte == SEPARATOR).unwrap_or_default());
         let name = String::from_utf8_lossy(name);
         let invalid = |why| Error::new(ErrorKind::Storage, format!("a row of `{name}` has invalid labels: {why}"));
@@ -65,7 +65,7 @@ impl<'k> Pairs<'k> {
 /// Removes the replica label from a key. Returns the shorter key, and the label's value if the series had the label.
 pub(super) fn split_replica(key: Box<[u8]>, label: Option<&str>) -> Result<(Box<[u8]>, Option<String>), Error> {
     let Some(label) = label else { return Ok((key, None)) };
-    let Pairs { name, mut others } = Pairs::of(&key)?;
+    let Pairs { name, mut others } = Pairs::parse(&key)?;
     let replica = others.remove(label).map(|value| value.0.into_owned());
     let mut shorter = Vec::new();
     write(&name, &serde_json::to_string(&others).unwrap_or_default(), &mut shorter);

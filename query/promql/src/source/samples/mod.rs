@@ -173,7 +173,7 @@ impl<'s> Samples<'s> {
             let first = times.partition_point(|time| *time < self.selection.start);
             let inside = first..times.partition_point(|time| *time <= self.selection.end).max(first);
             if !inside.is_empty() || self.wanted != Wanted::Samples {
-                visit(Pairs::of(&copies[0].0)?.labels(), &times[inside.clone()], &values[inside])?;
+                visit(Pairs::parse(&copies[0].0)?.labels(), &times[inside.clone()], &values[inside])?;
             }
         }
         Ok(())
@@ -196,7 +196,7 @@ impl<'s> Samples<'s> {
         if self.settled.contains(key) {
             return Ok(None);
         }
-        let pairs = Pairs::of(key)?;
+        let pairs = Pairs::parse(key)?;
         let is_accepted = self.selection.matchers.iter().all(|matcher| matcher.accepts(pairs.get(&matcher.name)));
         if is_accepted && matches!(self.wanted, Wanted::Samples | Wanted::Labels) {
             self.bytes += key.len() + SERIES_BYTES;

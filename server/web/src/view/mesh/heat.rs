@@ -16,7 +16,7 @@ const GROUPS_MAX: usize = 64;
 /// Renders the form for choosing the measure and grouping.
 pub(super) fn form(request: &RequestContext) -> Markup {
     let (by, ..) = level(request);
-    let (shown, ..) = Measure::of(request.get("show").unwrap_or_default()).named();
+    let (shown, ..) = Measure::from_name(request.get("show").unwrap_or_default()).named();
     let kind = request.get("kind").unwrap_or_default();
     html! {
         form.inline method="get" action=(PATH) {
@@ -42,7 +42,7 @@ pub(super) fn form(request: &RequestContext) -> Markup {
 /// Renders the heat map, with the recognized patterns above and a legend below.
 pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
     let (by, plural, group) = level(request);
-    let measure = Measure::of(request.get("show").unwrap_or_default());
+    let measure = Measure::from_name(request.get("show").unwrap_or_default());
     let (_, title, unit) = measure.named();
     let rows = request.query(&queries::heat_map(request, group, measure)).await?;
     if rows.is_empty() {
@@ -61,7 +61,7 @@ pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> 
             interval: (row["interval"].number().unwrap_or_default() * 1e6) as i64,
         })
         .collect();
-    let matrix = Matrix::of(&measured, request.range.end);
+    let matrix = Matrix::new(&measured, request.range.end);
     let caption = format!("{title} between {plural} ({unit})");
     Ok(html! {
         (block::partial(rows.partial.as_deref()))

@@ -20,7 +20,7 @@ impl Measure {
         (Measure::P99, "p99", "p99 RTT", "ms"),
     ];
 
-    pub(super) fn of(name: &str) -> Measure {
+    pub(super) fn from_name(name: &str) -> Measure {
         Measure::ALL.into_iter().find(|(_, key, _, _)| *key == name).map_or(Measure::Loss, |(measure, ..)| measure)
     }
 
@@ -94,7 +94,7 @@ pub(super) struct Matrix {
 
 impl Matrix {
     /// Builds the cells from measurements up to `end`, µs since 1970 UTC.
-    pub(super) fn of(measured: &[Measured], end: i64) -> Matrix {
+    pub(super) fn new(measured: &[Measured], end: i64) -> Matrix {
         let names: BTreeSet<&str> =
             measured.iter().flat_map(|pair| [pair.source.as_str(), pair.target.as_str()]).collect();
         let interval = measured.iter().map(|pair| pair.interval).max().unwrap_or_default();
@@ -148,7 +148,7 @@ pub(super) mod tests {
             measured("e", "c", 1.0, 1_000),
             measured("c", "e", 1.0, 1_000 - 39),
         ];
-        let matrix = Matrix::of(&pairs, 2_000);
+        let matrix = Matrix::new(&pairs, 2_000);
         assert_eq!(matrix.names, ["a", "b", "c", "d", "e"]);
         let n = Cell::NotProbed;
         let v = Cell::Value;
@@ -156,13 +156,13 @@ pub(super) mod tests {
         assert_eq!(matrix.cells[0], [n, v(0.5), v(100.0), l, n]);
         assert_eq!(matrix.cells[3], [Cell::NoData, Cell::NoData, Cell::NoData, Cell::NoData, Cell::NoData]);
         assert_eq!(matrix.cells[4][2], v(1.0));
-        assert_eq!(Matrix::of(&[], 0), Matrix::default());
+        assert_eq!(Matrix::new(&[], 0), Matrix::default());
     }
 
     #[test]
     fn grades_are_those_of_the_measure() {
         assert_eq!([0.0, 0.1, 1.0].map(|loss| Measure::Loss.grade(loss)), [Grade::Good, Grade::Warn, Grade::Bad]);
         assert_eq!([3.9, 4.5, 5.0].map(|ms| Measure::P99.grade(ms)), [Grade::Good, Grade::Warn, Grade::Bad]);
-        assert_eq!((Measure::of("p50"), Measure::of("rubbish")), (Measure::Median, Measure::Loss));
+        assert_eq!((Measure::from_name("p50"), Measure::from_name("rubbish")), (Measure::Median, Measure::Loss));
     }
 }

@@ -44,7 +44,7 @@ struct Side {
 }
 
 impl Side {
-    fn of(request: &RequestContext, name: &'static str) -> Side {
+    fn from_request(request: &RequestContext, name: &'static str) -> Side {
         let asked = request.get(name).and_then(|count| count.parse::<usize>().ok());
         Side { name, count: asked.unwrap_or(FIRST).min(MOST), reach: if asked.is_some() { 24 * HOUR } else { HOUR } }
     }
@@ -73,8 +73,8 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
         _ if has_no_process => &["hostname", "pid", "logger"],
         _ => &["hostname", "pid"],
     };
-    let before = Side::of(request, "before");
-    let after = Side::of(request, "after");
+    let before = Side::from_request(request, "before");
+    let after = Side::from_request(request, "after");
     let at = message.timestamp;
     // Many logs have whole seconds, so messages with the same timestamp get a separate limit and cannot use up a side.
     let stretches = [

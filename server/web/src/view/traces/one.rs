@@ -65,7 +65,7 @@ async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, 
     let adjustments =
         Adjustments { shared_ids: true, duplicates: true, clock_skew: Some(delta_max), ..Adjustments::NONE };
     outline.adjust(if request.get("raw") == Some("on") { Adjustments::NONE } else { adjustments });
-    let view = View::of(request, &outline);
+    let view = View::new(request, &outline);
     Ok(Some((outline, view)))
 }
 

@@ -60,7 +60,7 @@ fn one(request: &RequestContext, mut trace: Trace) -> Markup {
     let ids = trace.spans.iter().map(|span| span.span_id).collect();
     let total = trace.spans.len() as u64;
     let outline = Outline { trace, ids, total, partial: None };
-    let mut view = View::of(request, &outline);
+    let mut view = View::new(request, &outline);
     view.is_stored = false;
     let title = outline.trace.root().map(|root| &outline.trace.spans[root]);
     html! {

@@ -48,7 +48,7 @@ pub(super) struct View {
 }
 
 impl View {
-    pub(super) fn of(request: &RequestContext, outline: &Outline) -> View {
+    pub(super) fn new(request: &RequestContext, outline: &Outline) -> View {
         let trace = &outline.trace;
         let nodes = tree::of(trace);
         let closed: HashSet<SpanId> = request

@@ -49,7 +49,7 @@ pub(super) struct Columns<'b> {
 
 impl<'b> Columns<'b> {
     /// Looks up the columns of a batch. Returns `None` if the rows are not metrics.
-    pub(super) fn of(rows: &'b RecordBatch) -> Option<Columns<'b>> {
+    pub(super) fn from_batch(rows: &'b RecordBatch) -> Option<Columns<'b>> {
         let column = |name| rows.column_by_name(name);
         let tags = column("tags")?.as_map_opt()?;
         let percentiles = column("percentiles")?.as_map_opt()?;

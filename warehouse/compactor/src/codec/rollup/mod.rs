@@ -90,7 +90,8 @@ impl SideWriter for RollupWriter {
     }
 
     fn add(&mut self, rows: &RecordBatch) -> Result<()> {
-        let columns = Columns::of(rows).ok_or_else(|| ArrowError::SchemaError("these rows are not metrics".into()))?;
+        let columns =
+            Columns::from_batch(rows).ok_or_else(|| ArrowError::SchemaError("these rows are not metrics".into()))?;
         let step = self.resolution.micros();
         let is_hourly = self.resolution == Resolution::Hour;
         let mut key = Vec::new();

@@ -130,7 +130,7 @@ impl DailyBuilder<'_> {
                 && (mode != Mode::Background || outline.hour(*hour).merged_at + GRACE_MICROS <= now)
         };
         let ready: Vec<Hour> = day.hours().filter(is_ready).collect();
-        for kind in DailyKind::of(table) {
+        for kind in DailyKind::for_table(table) {
             let stored = manifest.daily.get(&kind.name());
             let shares: Vec<_> = ready.iter().map(|hour| outline.hour(*hour).daily(table, kind)).collect();
             let parts: usize = shares.iter().map(|share| share.candidates).sum();

@@ -37,7 +37,9 @@ pub(in crate::compact) async fn heal_object(context: &Context, path: &ObjectPath
     if matches!(context.codec.check(&content), Ok(Integrity::Verified)) {
         return Ok(Health::Sound);
     }
-    let Some(remains) = Remains::of(&content).filter(|it| it.lost_rows == 0) else { return Ok(Health::Damaged) };
+    let Some(remains) = Remains::from_damaged(&content).filter(|it| it.lost_rows == 0) else {
+        return Ok(Health::Damaged);
+    };
     let mended = match remains.rebuild(path, context.settings.compression_level) {
         // This release cannot rewrite the object, perhaps because a newer release has added a column.
         Err(Error::Parquet(_)) => return Ok(Health::Damaged),

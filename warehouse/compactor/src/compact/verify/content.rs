@@ -75,7 +75,7 @@ impl Inspector<'_> {
             };
             let integrity = check(&bytes, format);
             let damage = integrity.as_ref().err().map(Fault::to_string);
-            let has_whole_rows = damage.is_some() && Remains::of(&bytes).is_some_and(|it| it.lost_rows == 0);
+            let has_whole_rows = damage.is_some() && Remains::from_damaged(&bytes).is_some_and(|it| it.lost_rows == 0);
             let mut content = Content { damage, has_whole_rows, rows: rows(&bytes), ..Content::default() };
             if let (Format::Spans(hour), Ok(_)) = (format, &integrity) {
                 // An object that matches its checksums but cannot be decoded is not an error: a newer release may have

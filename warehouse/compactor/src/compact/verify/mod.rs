@@ -425,7 +425,7 @@ impl Inspector<'_> {
         for _ in 0..ATTEMPTS_MAX {
             let manifest = self.manifest(day).await?;
             let mut files = Vec::from_iter(manifest.tallies.iter().map(|tally| (tally.key(day), Format::Parquet)));
-            for kind in DailyKind::of(self.table) {
+            for kind in DailyKind::for_table(self.table) {
                 let stored =
                     manifest.daily.get(&kind.name()).into_iter().flat_map(|it| it.files(self.table, day, kind));
                 files

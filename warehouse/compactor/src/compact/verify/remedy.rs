@@ -270,7 +270,9 @@ impl Verifier<'_> {
             self.state.contents.clear();
             return Ok(true);
         }
-        let Some(remains) = Remains::of(&content).filter(|remains| remains.whole_rows > 0) else { return Ok(false) };
+        let Some(remains) = Remains::from_damaged(&content).filter(|remains| remains.whole_rows > 0) else {
+            return Ok(false);
+        };
         tracing::warn!("warehouse: {key} keeps {} rows, and loses {}", remains.whole_rows, remains.lost_rows);
         let rest = remains.rebuild(&path, self.compactor.context.settings.compression_level)?;
         storage.put(&format!("{DAMAGED}/{key}"), content).await?;

@@ -275,7 +275,7 @@ pub(super) enum Test {
 impl Test {
     /// Splits a condition into tests on single inputs. Returns `None` if the condition needs a value that is not an
     /// [`Input`]. `labels` are the columns with few distinct values.
-    pub(super) fn of(expr: &Expression, schema: &Schema, labels: &[&str]) -> Option<Test> {
+    pub(super) fn from_expr(expr: &Expression, schema: &Schema, labels: &[&str]) -> Option<Test> {
         let predicate = physical::predicate(expr);
         if let Some(input) = Input::of_value(&predicate, schema) {
             return Some(Test::Of(Leaf::new(input, Arc::new(ColumnExpr::new("0", 0)))));
@@ -290,7 +290,7 @@ impl Test {
         if let Some(input) = only_input.or_else(|| Input::of_text(&predicate, schema)) {
             return Some(Test::Of(Leaf::new(input, relocated.ok()?)));
         }
-        let of = |expr| Test::of(expr, schema, labels);
+        let of = |expr| Test::from_expr(expr, schema, labels);
         if let Some(negation) = expr.downcast_ref::<NotExpr>() {
             return Some(Test::Not(Box::new(of(negation.arg())?)));
         }

@@ -243,7 +243,8 @@ impl Reader {
         columns: &mut Columns,
     ) -> Result<()> {
         let inputs = self.with_missing_fields(input, columns);
-        let Some(request) = pages::Request::of(&inputs).filter(|_| self.may_read_pages(row_range.is_chosen_by_time))
+        let Some(request) =
+            pages::Request::for_inputs(&inputs).filter(|_| self.may_read_pages(row_range.is_chosen_by_time))
         else {
             return Ok(());
         };

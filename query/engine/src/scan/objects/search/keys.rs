@@ -44,7 +44,7 @@ impl Key {
     }
 
     /// Returns the key that `expr` computes, or `None` if `expr` is not itself a key.
-    fn of(expr: &Expression, table: &Schema) -> Option<Key> {
+    fn from_expr(expr: &Expression, table: &Schema) -> Option<Key> {
         let whole = |input| Key { input, detail: Detail::Whole };
         if is_column(expr, PROBABILITY) {
             return Some(whole(Input::Label { column: PROBABILITY.to_owned(), is_text: false }));
@@ -93,7 +93,10 @@ pub(super) struct Keys {
 impl Keys {
     /// Collects the keys of `expressions`, which must depend on nothing but the row. Returns `None` if an expression
     /// needs more than labels, fields and the time bucket.
-    pub(super) fn of<'e>(expressions: impl IntoIterator<Item = &'e Expression>, table: &Schema) -> Option<Keys> {
+    pub(super) fn from_exprs<'e>(
+        expressions: impl IntoIterator<Item = &'e Expression>,
+        table: &Schema,
+    ) -> Option<Keys> {
         let mut keys = Keys::default();
         expressions.into_iter().try_for_each(|expr| keys.add(expr, table))?;
         Some(keys)
@@ -109,14 +112,14 @@ impl Keys {
     }
 
     fn add(&mut self, expr: &Expression, table: &Schema) -> Option<()> {
-        if let Some(key) = Key::of(expr, table) {
+        if let Some(key) = Key::from_expr(expr, table) {
             self.add_key(key);
         } else if expr.is::<Column>() {
             return None;
         } else if let Some(length) = bucket_length(expr) {
             self.grain = Some(greatest_common_divisor(length, self.grain.unwrap_or(FIRST_MONDAY)));
         } else if expr.downcast_ref::<BinaryExpr>().is_some_and(|comparison| is_time(comparison.left())) {
-            self.cuts.extend(Window::of(expr, TIME).cuts()?);
+            self.cuts.extend(Window::from_condition(expr, TIME).cuts()?);
         } else {
             return expr.children().into_iter().try_for_each(|operand| self.add(operand, table));
         }

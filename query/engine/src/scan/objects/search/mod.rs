@@ -174,7 +174,7 @@ impl Counters {
 
 impl ObjectSearch {
     /// Prepares a search for `scan`. Returns `None` if DataFusion's reader would do as well without one.
-    pub(super) fn of(scan: &ObjectScan) -> Result<Option<ObjectSearch>> {
+    pub(super) fn for_scan(scan: &ObjectScan) -> Result<Option<ObjectSearch>> {
         let source = &scan.config.file_source;
         let table = Arc::clone(source.table_schema().table_schema());
         let stored = scan.objects().first().map(|object| object.path.table);
@@ -183,10 +183,10 @@ impl ObjectSearch {
         let time = stored.filter(|table| *table == Table::Messages).map(|table| table.definition().time);
         let parquet_filters = filter.iter().flat_map(split_conjunction).map(|expr| (expr, true));
         let condition = |(expr, is_pushed_to_parquet): (&Expression, bool)| {
-            let test = depends_only_on_row(expr).then(|| Test::of(expr, &table, labels)).flatten();
+            let test = depends_only_on_row(expr).then(|| Test::from_expr(expr, &table, labels)).flatten();
             let uses_time = collect_columns(expr).iter().any(|column| Some(column.name()) == time);
             let is_settled_by_time = time.filter(|_| uses_time).is_some_and(|time| match snapshot_generation(expr) {
-                0 => times::Window::of(expr, time).is_exact,
+                0 => times::Window::from_condition(expr, time).is_exact,
                 _ => scan.reading.newest_first_by.is_some(),
             });
             Condition {
@@ -213,7 +213,8 @@ impl ObjectSearch {
         let is_by_name = stored == Some(Table::Metrics)
             && filter.iter().flat_map(collect_columns).any(|column| column.name() == "name");
         let totals = scan.reading.totals;
-        let stored_tally = totals.and_then(|totals| stored_tally::Wanted::of(totals, &projection, &conditions, &table));
+        let stored_tally =
+            totals.and_then(|totals| stored_tally::Wanted::new(totals, &projection, &conditions, &table));
         let uses_index = (is_searched && !is_by_name) || stored_tally.is_some();
         let is_needed = is_searched
             || totals.is_some()

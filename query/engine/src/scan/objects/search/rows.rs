@@ -245,7 +245,7 @@ impl Reader {
                 None if condition.is_sort_by_field => {
                     // The sort checks the rows again, so a filter that cannot be tested here can be ignored.
                     let current = snapshot_physical_expr(Arc::clone(&condition.expr))?;
-                    let passed = match Test::of(&current, &self.search.table, &[]) {
+                    let passed = match Test::from_expr(&current, &self.search.table, &[]) {
                         Some(test) => self.apply(&test, &row_range, &selection, &mut columns).await?,
                         None => None,
                     };

@@ -25,7 +25,7 @@ pub(super) struct Wanted {
 
 impl Wanted {
     /// Works out the scan's requirements. Returns `None` if no stored tally can answer the scan.
-    pub(super) fn of(
+    pub(super) fn new(
         totals: Totals,
         columns: &[Expression],
         conditions: &[Condition],
@@ -38,7 +38,7 @@ impl Wanted {
             .values
             .iter()
             .all(|key| matches!(key.input, Input::Field { .. } | Input::Label { .. }) && key.input.column() != TOKENS);
-        may_be_stored.then_some(Wanted { totals, keys, of_conditions: Keys::of(conditions(), table)? })
+        may_be_stored.then_some(Wanted { totals, keys, of_conditions: Keys::from_exprs(conditions(), table)? })
     }
 }
 
@@ -79,7 +79,7 @@ struct Decoded {
 
 impl Decoded {
     /// Decodes `tally`, or returns `None` if the tally is too coarse for the scan.
-    fn of(tally: &Tally, wanted: &Wanted, table: &Schema) -> Option<Decoded> {
+    fn from_tally(tally: &Tally, wanted: &Wanted, table: &Schema) -> Option<Decoded> {
         let count = tally.counts.len();
         let mut columns = Columns::new();
         let mut incomplete = Vec::new();
@@ -112,7 +112,8 @@ impl Reader {
     pub(super) async fn stored_tally(&self, row_range: &RowRange) -> Result<Option<Rows>> {
         let Some(wanted) = &self.search.stored_tally else { return Ok(None) };
         let Some((index, section)) = self.index.as_ref().zip(row_range.section()) else { return Ok(None) };
-        let decoded = index.tally(section).await.and_then(|tally| Decoded::of(&tally, wanted, &self.search.table));
+        let decoded =
+            index.tally(section).await.and_then(|tally| Decoded::from_tally(&tally, wanted, &self.search.table));
         let Some(Decoded { columns, known, unknown }) = decoded else { return Ok(None) };
         let conditions = Vec::from_iter(self.search.conditions.iter().map(|condition| &condition.expr));
         let tallied = Tallied::new(&self.search, wanted.totals, &conditions, columns, 0)?;

@@ -53,7 +53,7 @@ impl Totals {
     ) -> Option<Keys> {
         let totals = [Some(self.count), self.earliest, self.latest, self.duration];
         let others = columns.iter().enumerate().filter(|(at, _)| !totals.contains(&Some(*at)));
-        let mut keys = Keys::of(others.map(|(_, column)| column).chain(conditions), table)?;
+        let mut keys = Keys::from_exprs(others.map(|(_, column)| column).chain(conditions), table)?;
         // An average must not count rows without a duration. Grouping by duration bucket keeps such rows separate.
         if self.duration.is_some() {
             keys.add_key(Key::of_duration());

@@ -39,7 +39,7 @@ impl Window {
 
     /// Returns the window that `condition` currently allows, which may shrink if the filter is dynamic. The column
     /// `time` must have no nulls.
-    pub(super) fn of(condition: &Expression, time: &str) -> Window {
+    pub(super) fn from_condition(condition: &Expression, time: &str) -> Window {
         snapshot_physical_expr(Arc::clone(condition))
             .map_or(Window::UNKNOWN, |current| Window::of_fixed(&current, time))
     }
@@ -164,7 +164,7 @@ impl Reader {
     pub(super) fn window(&self) -> Window {
         let Some(time) = self.search.time else { return Window::ALL };
         let of_time = self.search.conditions.iter().filter(|condition| condition.uses_time);
-        of_time.map(|condition| Window::of(&condition.expr, time)).fold(Window::ALL, Window::and)
+        of_time.map(|condition| Window::from_condition(&condition.expr, time)).fold(Window::ALL, Window::and)
     }
 
     pub(super) async fn overlap(&self, row_range: &RowRange, window: Window) -> Result<Overlap> {

@@ -77,12 +77,12 @@ impl Directory {
         let ranges = chunks.iter().map(|chunk| dictionary_and_data(chunk)).map(|[first, data]| first.start..data.end);
         let bytes = reader.get_byte_ranges(ranges.collect()).await?;
         let rows = groups.iter().map(|group| footer.row_group(*group).num_rows().max(0) as usize);
-        Ok(Directory::of(rows, chunks.into_iter().zip(bytes), &columns, conditions))
+        Ok(Directory::from_chunks(rows, chunks.into_iter().zip(bytes), &columns, conditions))
     }
 
     /// Builds the directory. `chunks` yields the chunk of each of `columns` for the first row group, then for the
     /// second, and so on. The last column is the one whose texts are kept.
-    fn of<'f>(
+    fn from_chunks<'f>(
         group_rows: impl Iterator<Item = usize>,
         mut chunks: impl Iterator<Item = (&'f ColumnChunkMetaData, Bytes)>,
         columns: &[&str],

@@ -55,7 +55,7 @@ pub(super) enum Request<'i> {
 impl<'i> Request<'i> {
     /// Returns the request for one input, or for several fields of one map. Returns `None` if the inputs cannot be read
     /// from pages.
-    pub(super) fn of(inputs: &[&'i Input]) -> Option<Request<'i>> {
+    pub(super) fn for_inputs(inputs: &[&'i Input]) -> Option<Request<'i>> {
         let key = |input: &&'i Input| if let Input::Field { key, .. } = input { Some(key.as_str()) } else { None };
         match inputs {
             [Input::Text { needle, .. }] => needle.as_ref().map(Request::Substring),
