@@ -1,4 +1,4 @@
-//! The command line, and its help.
+//! Defines the command line of `metlog-agent`. The doc comments of the commands are the help text.
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use metlog_daemon::arguments::{
@@ -48,21 +48,22 @@ pub enum Command {
     Man(ManOptions),
 }
 
-/// The whole command line, each help with the exit codes.
+/// Returns the definition of the command line, with the exit codes appended to every help text.
 pub fn command() -> clap::Command {
     with_exit_codes(Arguments::command())
 }
 
-/// Parses a command line, which starts with the program's name.
+/// Parses a command line whose first word is the program's name. The default command is `listen`.
 ///
 /// # Errors
-/// For mistakes, and for requests for help.
+/// If the command line is invalid, or asks for the help or the version.
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<(LogOptions, Command), clap::Error> {
     let Arguments { listen, logs, command } = Arguments::from_arg_matches(&command().try_get_matches_from(words)?)?;
     match command {
         None => Ok((logs, Command::Listen(listen))),
         Some(command) if listen == ListenOptions::default() => Ok((logs, command)),
-        // They would be ignored. Clap's own check for this also refuses `-v status`.
+        // Options of the default `listen` command would be ignored before another command. Clap's own check for this
+        // mistake is not used, because it also refuses `-v status`.
         Some(_) => Err(self::command().error(ErrorKind::ArgumentConflict, "put the options after the command")),
     }
 }

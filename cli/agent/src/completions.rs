@@ -2,7 +2,7 @@
 use crate::arguments::command;
 use clap_complete::Shell;
 
-/// The script for a shell.
+/// Generates the completion script for `shell`.
 pub fn script(shell: Shell) -> String {
     // With a hyphen in the program's name, clap_complete's script for bash completes nothing after a command.
     let name = if shell == Shell::Bash { "metlog_agent" } else { "metlog-agent" };

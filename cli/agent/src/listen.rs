@@ -14,10 +14,10 @@ use std::sync::{Arc, LazyLock};
 
 static OPENAPI: LazyLock<String> = LazyLock::new(|| openapi::document(&[]));
 
-/// Runs until it is stopped.
+/// Runs the listener until a signal stops it.
 ///
 /// # Errors
-/// Exit code 2 if the configuration is invalid, 1 if it cannot start or messages remain in the journal.
+/// Exit code 2 if the configuration is invalid, and 1 if the listener cannot start or messages remain in the journal.
 pub fn run(options: &ListenOptions) -> Result<(), Failure> {
     let file = options.config.config.as_deref();
     let data = options.config.data.as_deref();
@@ -32,7 +32,7 @@ async fn bind(config: &Config, _: &Store) -> Result<Ports, Failure> {
 async fn serve(mut ports: Ports, started: Started<'_>) -> Result<Serving, Failure> {
     let Started { config, listener, warehouse, fleet, reloader } = started;
     ports::follow(&mut ports, config, reloader);
-    // A forwarding host cannot see the warehouse; its gateways say so instead.
+    // A forwarding host cannot see the warehouse, so only the gateways can warn that no compactor is running.
     let merging = match config.sinks.forward {
         Some(_) => Arc::new(Merging::unknown()),
         None => Arc::new(Merging::follow(warehouse, config.warehouse.interval)),
@@ -42,7 +42,8 @@ async fn serve(mut ports: Ports, started: Started<'_>) -> Result<Serving, Failur
     Ok(Serving { http: ports.addresses(), servers: ports.serve(&routes, None), ..Serving::default() })
 }
 
-/// Browsers are sent here, and liveness probes rely on its status.
+/// Answers in plain text in place of a login form. Browsers are redirected here, and liveness probes rely on the status
+/// being 200.
 fn login_page(form: &LoginForm<'_>) -> Response {
     let advice = "metlog-agent has no web UI: send a token, or a username and password, with each request.";
     format!("{}\n", form.fault.unwrap_or(advice)).into_response()

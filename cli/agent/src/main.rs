@@ -23,7 +23,8 @@ fn run() -> Result<(), Failure> {
         metlog_listener::inherit_sockets();
         footprint::allow_huge_pages(false);
     }
-    // Connections use a share of the file descriptors; some must always remain for the journal.
+    // Connections may use only a share of the descriptor limit, since the journal always needs descriptors too. A
+    // higher limit therefore allows more connections.
     metlog_listener::raise_descriptor_limit();
     logs::start(&log_options).map_err(Failure::usage)?;
     match command {

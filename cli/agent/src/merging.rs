@@ -1,4 +1,4 @@
-//! Notices when nobody merges the warehouse, since this program cannot.
+//! Warns when no compactor is merging the warehouse's small objects. `metlog-agent` has no compactor of its own.
 use metlog_daemon::startup::warehouse;
 use metlog_http::Process;
 use metlog_model::merge_status::MergeStatus;
@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 
-/// A compactor may be silent for this long, or for two of its intervals.
+/// How long a compactor may go without reporting before it counts as absent. The limit is two compaction intervals if
+/// that is longer.
 const SILENCE_MAX: Duration = Duration::from_secs(30 * 60);
 const NOTICE: &str = "nobody merges the warehouse, so small objects pile up and nothing expires: run `metlog serve` \
                       with `warehouse.compactor = \"serve\"` on some host, or `metlog compact` regularly";
 
-/// What other processes last did to the warehouse.
+/// The latest status that the compactors of other processes have written to the warehouse.
 pub struct Merging {
     warehouse: watch::Receiver<WarehouseStatus>,
     merging: watch::Receiver<MergeStatus>,
@@ -22,21 +23,22 @@ pub struct Merging {
 }
 
 impl Merging {
-    /// Reports nothing.
+    /// Creates an empty status that never warns, for a host that cannot see the warehouse.
     pub fn unknown() -> Merging {
         let warehouse = watch::channel(Default::default()).1;
         let merging = watch::channel(Default::default()).1;
         Merging { warehouse, merging, is_unattended: Arc::default() }
     }
 
-    /// Looks now and at every `interval`, and logs each time that merging stops. Needs a runtime.
+    /// Reads the status now and then every `interval`, and logs a warning each time that merging stops. Must be called
+    /// within a Tokio runtime.
     pub fn follow(store: Store, interval: Duration) -> Merging {
         let is_unattended = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_unattended);
         let (_, no_passes) = mpsc::channel(1);
         let started = Instant::now();
         let (warehouse, merging) = warehouse::follow(store, interval, no_passes, move |warehouse, merging| {
-            // The server of a new warehouse may have started together with this process.
+            // In a new warehouse, the compactor may have started together with this process, and needs time to report.
             let is_early = warehouse.updated_at == 0 && started.elapsed() < 2 * interval;
             let is_silent = !is_early && is_silent(warehouse, merging, interval, chrono::Utc::now().timestamp_micros());
             if !flag.swap(is_silent, Ordering::Relaxed) && is_silent {
@@ -57,7 +59,8 @@ impl Process for Merging {
     }
 }
 
-/// True if no compactor was heard of lately. During a long pass, one reports only its backlogs. `now` is in µs.
+/// Whether no compactor has reported lately. Backlog reports count too, because a compactor writes nothing else during
+/// a long pass. `now` is in microseconds since the epoch.
 fn is_silent(warehouse: &WarehouseStatus, merging: &MergeStatus, interval: Duration, now: i64) -> bool {
     let last = merging.backlogs.values().map(|backlog| backlog.updated_at).fold(warehouse.updated_at, i64::max);
     let silence = Duration::from_micros(u64::try_from(now.saturating_sub(last)).unwrap_or(0));

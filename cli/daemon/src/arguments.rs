@@ -1,9 +1,9 @@
-//! The options that `metlog` and `metlog-agent` both take, and their help.
+//! The options that both `metlog` and `metlog-agent` take. The doc comments of the options are the help text.
 use clap::{Args, ValueEnum};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Our own logs.
+/// The options for the program's own log output.
 #[derive(Debug, Args)]
 pub struct LogOptions {
     /// Log more on stderr; -vv and -vvv log even more. The variable METLOG_LOG sets an exact filter:
@@ -53,7 +53,8 @@ pub struct AddressOptions {
 }
 
 impl AddressOptions {
-    /// The addresses of a socket, by its key in `[listener]`; `None` if it has no flag, or none was given.
+    /// Returns the addresses given on the command line for the socket with this key in `[listener]`. Returns `None` if
+    /// the socket has no flag, or the flag was not given.
     pub fn of(&self, key: &str) -> Option<&[SocketAddr]> {
         let flag = match key {
             "metlog" => &self.metlog,
@@ -64,7 +65,7 @@ impl AddressOptions {
     }
 }
 
-/// `metlog listen`.
+/// The options of `metlog listen`.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub struct ListenOptions {
     /// The file and the data directory.
@@ -94,10 +95,10 @@ pub struct ServerOptions {
     pub ca_file: Option<PathBuf>,
 }
 
-/// `metlog status`.
+/// The options of `metlog status`.
 #[derive(Debug, Args)]
 pub struct StatusOptions {
-    /// Whom to ask.
+    /// The server to ask.
     #[command(flatten)]
     pub server: ServerOptions,
     /// Write one JSON object instead of text.
@@ -111,7 +112,7 @@ pub struct StatusOptions {
     pub since_start: bool,
 }
 
-/// `metlog check`.
+/// The options of `metlog check`.
 #[derive(Debug, Args)]
 pub struct CheckOptions {
     /// The configuration file.
@@ -129,10 +130,10 @@ pub struct CheckOptions {
     pub logger: Option<String>,
 }
 
-/// `metlog health`.
+/// The options of `metlog health`.
 #[derive(Debug, Args)]
 pub struct HealthOptions {
-    /// Whom to ask.
+    /// The server to ask.
     #[command(flatten)]
     pub server: ServerOptions,
     /// Succeed whenever the server responds, even while it drops messages. Use this for liveness probes.
@@ -143,7 +144,7 @@ pub struct HealthOptions {
     pub ready: bool,
 }
 
-/// `metlog man`.
+/// The options of `metlog man`.
 #[derive(Debug, Args)]
 pub struct ManOptions {
     /// Directory for the pages; it is created if necessary.
@@ -151,11 +152,11 @@ pub struct ManOptions {
     pub folder: PathBuf,
 }
 
-/// Every help text ends with this.
+/// The last paragraph of every help text.
 pub const EXIT_CODES: &str = "Exit codes: 0 success; 1 failure, or a problem was found; 2 invalid command line or \
      configuration.";
 
-/// Adds the exit codes to the help of a program and of each of its commands.
+/// Appends the exit codes to the help of the program and of each subcommand.
 pub fn with_exit_codes(program: clap::Command) -> clap::Command {
     let with_codes = |command: clap::Command| {
         let help = match command.get_after_help() {

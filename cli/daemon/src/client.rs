@@ -9,13 +9,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Connection timeout; how long a response may take is up to the server.
+/// The time limit for connecting. Responses have no limit by default, because the server enforces its own.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for status requests.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The HTTP API of a server that may be running.
+/// A client for the HTTP API of one server.
 #[derive(Debug)]
 pub struct ApiClient {
     base: Url,
@@ -35,7 +35,8 @@ impl ApiClient {
             None => {
                 let config = config::look_into(options.config.as_deref())?;
                 let scheme = if config.access.tls.is_some() { "https" } else { "http" };
-                // A client that reads the server's own configuration can trust its certificate.
+                // When the address comes from the server's own configuration, the certificate named there is trusted
+                // too.
                 ca_file = ca_file.or(config.access.tls.map(|tls| tls.certificate));
                 let first = config.query.listen.first().copied();
                 format!("{scheme}://{}", reachable(first.unwrap_or(SocketAddr::from(([127, 0, 0, 1], PORT_QUERY)))))
@@ -46,7 +47,7 @@ impl ApiClient {
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
             .ok_or_else(|| Failure::usage(format!("--server: `{address}` is not a valid host:port")))?;
-        // A proxy set in the environment is meant for the internet, not for this.
+        // Proxy variables in the environment are meant for the internet, not for requests to a metlog server.
         let mut client = Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT);
         if base.scheme() == "https" {
             for certificate in ca_file.as_deref().map(certificates).transpose()?.into_iter().flatten() {
@@ -61,7 +62,7 @@ impl ApiClient {
         Ok(ApiClient { base, client: client.build().map_err(Failure::failed)?, token })
     }
 
-    /// Its address, for messages.
+    /// The server's host and port, for use in messages.
     pub fn address(&self) -> &str {
         self.base.authority()
     }
@@ -127,13 +128,14 @@ impl ApiClient {
         self.error_at(response, TextOffset::default()).await
     }
 
-    /// Like [`ApiClient::error`], for a query that starts at `place` in its file.
+    /// Like [`ApiClient::error`], for a query that starts at `place` in a file. The error's position refers to the
+    /// file.
     #[boxed]
     pub async fn error_at(&self, response: Response, place: TextOffset) -> Failure {
         let status = response.status();
         let body = response.text().await.unwrap_or_default();
         let error = serde_json::from_str::<serde_json::Value>(&body).unwrap_or_default()["error"].take();
-        // Prometheus's API has only the message there.
+        // In the Prometheus API, `error` is the message itself rather than an object.
         let Some(message) = error["message"].as_str().or(error.as_str()) else {
             return Failure::failed(format!("{}: {status}: {}", self.address(), body.trim()));
         };
@@ -147,9 +149,9 @@ impl ApiClient {
 /// Where a substring starts in the enclosing text.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TextOffset {
-    /// Lines before it.
+    /// The number of lines before the substring.
     pub lines: u64,
-    /// Characters before it on its first line.
+    /// The number of characters before the substring on its first line.
     pub columns: u64,
 }
 
@@ -172,7 +174,7 @@ fn certificates(file: &Path) -> Result<Vec<reqwest::Certificate>, Failure> {
     reqwest::Certificate::from_pem_bundle(&pem).map_err(|error| failed(&error))
 }
 
-/// Converts a listen address to one that can be connected to.
+/// Replaces an unspecified listen address (`0.0.0.0` or `::`) with loopback, so that a client can connect to it.
 fn reachable(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
@@ -182,10 +184,10 @@ fn reachable(listen: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, listen.port())
 }
 
-/// A runtime for a command that makes one request.
+/// Creates a single-threaded runtime, which is enough for a command that makes a few requests.
 ///
 /// # Errors
-/// If the system lacks the resources for one.
+/// If the system lacks the resources for a runtime.
 pub fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::failed)
 }

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Failure {
     code: u8,
-    /// Each is a separate error.
+    /// The error messages, each of which is printed as a separate error.
     messages: Vec<String>,
 }
 
@@ -24,7 +24,7 @@ impl Failure {
         Failure { code: 2, messages: vec![message.to_string()] }
     }
 
-    /// A closed output pipe (`metlog tail | head`) is not a real failure.
+    /// Converts an error from writing to stdout. A closed pipe (`metlog tail | head`) gives a silent exit with code 0.
     pub fn output(error: &std::io::Error) -> Failure {
         match error.kind() {
             ErrorKind::BrokenPipe => Failure { code: 0, messages: Vec::new() },

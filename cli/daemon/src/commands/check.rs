@@ -13,7 +13,7 @@ use metlog_listener::{SERVERS, Tls};
 use metlog_sink::probe::probe_all;
 use metlog_store::Store;
 
-/// What can only be checked at run time.
+/// Tells the user what can only be checked when the server starts.
 const NOT_CHECKED: &str = "Not checked: whether the addresses are free, and whether the data directory is writable";
 
 /// Prints every error and exits with 2, or prints a short summary; with `--online`, exits with 1 if a sink or a
@@ -46,7 +46,7 @@ pub fn run(program: Program, options: &CheckOptions) -> Result<(), Failure> {
     ))
 }
 
-/// The certificates that can be read here.
+/// Returns the validity of the configured certificates. Those that cannot be loaded on this host are skipped.
 fn certificates(config: &Config) -> Vec<Validity> {
     let of_fleet = config.fleet.as_ref().and_then(|fleet| fleet.certificate.as_ref());
     let loaded = [
@@ -57,7 +57,7 @@ fn certificates(config: &Config) -> Vec<Validity> {
     loaded.into_iter().filter_map(|(table, tls)| Validity::new(table, &tls?.ok()?)).collect()
 }
 
-/// Tries each sink. `broken` has the problems that were found earlier.
+/// Probes each sink. Fails if a probe fails, or if `broken`, the list of problems found earlier, is not empty.
 fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let warehouse = sinks::open_warehouse_if_any(config)?;
     let mut sinks = sinks::open(config, warehouse.clone())?;
@@ -79,7 +79,7 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
                 false => print(&format!("gateway {url}: {checked}\n"))?,
             }
         }
-        // The sink's own probe passes as soon as one gateway works.
+        // The sink's own probe passes as soon as one gateway works, so do not report the sink as usable.
         if broken.len() > known {
             tried.retain(|(name, _)| *name != metlog_sink::forward::NAME);
         }
@@ -94,7 +94,7 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     if broken.is_empty() { Ok(()) } else { Err(Failure::failed(broken.join("; "))) }
 }
 
-/// The problem, if this listener and running ones would overwrite each other's points in carbon.
+/// Describes the conflict if this listener and a running one would overwrite each other's points in carbon.
 async fn overwriting(config: &Config, warehouse: &Store) -> Option<String> {
     let profile = fleet::profile(config);
     profile.carbon.as_ref()?;

@@ -5,10 +5,10 @@ use crate::arguments::HealthOptions;
 use crate::client::{ApiClient, runtime};
 use crate::failure::Failure;
 
-/// Prints the response of the check. Unlike `metlog status`, it needs no token and ignores earlier losses.
+/// Prints the server's health response. Unlike `metlog status`, this check needs no token and ignores earlier losses.
 ///
 /// # Errors
-/// If no metlog responds, or, without `--live`, if it is dropping messages or is not ready.
+/// If no server responds, or, without `--live`, if the server is dropping messages or is not ready.
 pub fn run(options: &HealthOptions) -> Result<(), Failure> {
     let (path, failure) = if options.ready { ("/health/ready", "not ready") } else { ("/health", "not healthy") };
     let health = runtime()?.block_on(async { json(&ApiClient::new(&options.server)?, path, true).await })?;

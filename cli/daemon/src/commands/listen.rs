@@ -1,4 +1,7 @@
-//! The life of a listener, from the first socket to the last batch: `metlog up`, `metlog listen` and `metlog-agent`.
+//! Starts, runs and stops the listener of `metlog up`, `metlog listen` and `metlog-agent`.
+//!
+//! At the first signal, the listener delivers what it has received so far. A second signal, or the end of
+//! `listener.stop_timeout`, leaves the remaining messages in the journal for the next start.
 use super::print;
 use crate::config::{self, Config};
 use crate::failure::Failure;
@@ -26,29 +29,29 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-/// The runtime's threads in a small memory budget.
+/// The numbers of runtime threads when the memory budget is small.
 const SMALL_WORKER_THREADS: usize = 2;
 const SMALL_BLOCKING_THREADS: usize = 5;
 const IDLE_THREAD_LIFE: Duration = Duration::from_millis(250);
 
-/// A listener that accepts messages, and is announced.
+/// What a program's `serve` function gets once the listener accepts messages and is announced to the fleet.
 pub struct Started<'s> {
     /// The configuration, with the listener's name in the warehouse.
     pub config: &'s Config,
-    /// The listener.
+    /// The running listener.
     pub listener: &'s Listener,
-    /// The listener's warehouse.
+    /// The store that the listener writes to.
     pub warehouse: Store,
-    /// The listeners of that warehouse.
+    /// Access to all listeners of the warehouse, or `None` if the fleet is turned off.
     pub fleet: Option<Fleet>,
     /// Applies changes of the configuration.
     pub reloader: &'s Arc<Reloader>,
 }
 
-/// What a program runs beside its listener.
+/// The servers and tasks that a program runs beside the listener, and the facts about them for the start-up text.
 #[derive(Default)]
 pub struct Serving {
-    /// Dropped after the last batch.
+    /// The server tasks, which are dropped after the last batch is delivered.
     pub servers: JoinSet<()>,
     /// Whatever sends to the listener from within this process; dropped at the first signal.
     pub senders: Option<Box<dyn Any>>,
@@ -64,11 +67,11 @@ pub struct Serving {
     pub hints: String,
 }
 
-/// Runs a listener until it is stopped. `bind` comes first, so that nothing is accepted if an address is in use;
-/// `serve` gets its result once the listener runs.
+/// Runs a listener until a signal stops it. `bind` is called first, so that no message is accepted if an address is in
+/// use. `serve` gets the result of `bind` once the listener runs.
 ///
 /// # Errors
-/// Exit code 2 if the configuration is invalid, 1 if it cannot start or messages remain in the journal.
+/// Exit code 2 if the configuration is invalid, and 1 if the listener cannot start or messages remain in the journal.
 pub fn run<Bound>(
     mut config: Config,
     bind: impl AsyncFnOnce(&Config, &Store) -> Result<Bound, Failure>,
@@ -90,7 +93,7 @@ pub fn run<Bound>(
     let is_delivered = runtime.block_on(async {
         let signals = Signals::new().map_err(Failure::failed)?;
         let (member, announcer) = fleet::join(peer_port, &config, &listener, &warehouse, reloader).await.unzip();
-        // A start that fails must withdraw the announcement too.
+        // Errors stay inside this block, so that a failed start also withdraws the fleet announcement below.
         let serving = async {
             let fleet = fleet::open(&config, &warehouse, member)?;
             let started = Started { config: &config, listener: &listener, warehouse, fleet, reloader };
@@ -108,12 +111,13 @@ pub fn run<Bound>(
         }
         stopped
     })?;
-    // Dropping the runtime waits for blocking tasks, so it is done while datagrams are still received.
+    // Dropping the runtime waits for blocking tasks. Drop it before closing, so that datagrams are received meanwhile.
     drop(runtime);
     close(&listener, is_delivered)
 }
 
-/// Each thread that may block keeps pages of its own for as long as it lives, and tasks go to all of them in turn.
+/// Builds the runtime, with few threads if the memory budget is small. Each blocking thread keeps its own memory pages
+/// for as long as it lives, and tasks go to all threads in turn, which keeps the threads alive.
 fn runtime(budget: &Budget) -> std::io::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
     if is_small(budget) {
@@ -143,7 +147,7 @@ async fn start_mesh(config: &Config, listener: &Listener) -> Result<Mesh, Failur
     Mesh::start(&mesh, &to, config.listener.keys.first(), &config.sinks.kafka).await
 }
 
-/// Why the listener did not start; addresses are identified by their key.
+/// Explains why the listener did not start. An address that could not be bound is named by its configuration key.
 fn not_started(config: &Config, error: &StartError) -> Failure {
     let in_full = || Failure::failed(with_causes(error));
     let StartError::Bind(bind) = error else { return in_full() };
@@ -172,8 +176,8 @@ fn not_started(config: &Config, error: &StartError) -> Failure {
     http.map_or_else(in_full, |address| not_bound("listener.http", "", Protocol::Tcp, *address, bind))
 }
 
-/// Waits for a signal, then until what came before it is delivered, a second signal, or the `limit`. Returns true
-/// in the first case.
+/// Waits for a signal, and then delivers the messages received before the signal. Returns true if all were delivered,
+/// and false if a second signal or the time `limit` came first.
 #[boxed(?Send)]
 async fn stop_when_told(
     listener: &Listener,
@@ -184,7 +188,7 @@ async fn stop_when_told(
 ) -> bool {
     signals.next().await;
     drop(senders);
-    // The agent's last results are still accepted.
+    // Stop the mesh agent first, while the listener still accepts the agent's last results.
     if let Some(mesh) = mesh {
         mesh.stop().await;
     }
@@ -214,7 +218,7 @@ async fn stop_when_told(
     is_delivered
 }
 
-/// Closes the last sockets, and says what is left.
+/// Closes the last sockets, and reports the final ledger and any undelivered messages.
 fn close(listener: &Listener, is_delivered: bool) -> Result<(), Failure> {
     let stopped = listener.close();
     logs::say(&stopped_text(&listener.ledger()));
@@ -230,7 +234,7 @@ fn close(listener: &Listener, is_delivered: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What is left for the next start, if anything.
+/// Describes what remains to be delivered after the next start, if anything.
 fn remainder(stopped: &Stopped) -> Option<String> {
     let sinks = stopped.waiting.join(" and ");
     match stopped.held {

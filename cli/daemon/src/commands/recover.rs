@@ -1,4 +1,4 @@
-//! `metlog recover`: offers what was set aside to the sinks again.
+//! `metlog recover`: offers the sinks the files that were set aside as corrupt or refused.
 use super::print;
 use crate::arguments::{AddressOptions, ConfigOptions};
 use crate::config::{self, Program};

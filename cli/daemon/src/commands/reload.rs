@@ -1,4 +1,4 @@
-//! `metlog reload`: makes a running server read its configuration file again, and reports what it did.
+//! `metlog reload`: makes a running server read its configuration file again, and reports which changes took effect.
 use super::print;
 use crate::arguments::ServerOptions;
 use crate::client::{ApiClient, runtime};
@@ -9,17 +9,18 @@ use metlog_http::reload::{NotReloaded, PATH, Reloaded};
 use reqwest::StatusCode;
 use serde_json::json;
 
-/// Asks the processes that run with `--config` on this host. The server's HTTP address is asked without that option, or
-/// if the process does not accept this user.
+/// Reloads the processes on this host that run with the file given as `--config`. Without that option, or if the
+/// process does not accept requests from this user, the request goes to the server's HTTP address.
 ///
 /// # Errors
-/// Exit code 2 if the file was refused, 1 if no server could be asked.
+/// Exit code 2 if the file was refused, and 1 if no server could be asked.
 pub fn run(options: &ServerOptions) -> Result<(), Failure> {
     let silent = |error| Failure::failed(format!("the server did not respond: {error}"));
     let responses = options.config.as_deref().map(local::reload_all).transpose().map_err(silent)?;
     let local::Responses { mut outcomes, mut refusals } = responses.unwrap_or_default();
     if outcomes.is_empty() {
-        // Over HTTP, a server would read its own file, and this one would seem to be in force.
+        // Do not fall back to HTTP if no process runs with this file. The server would reload a different file, and the
+        // user would believe that this one is in force.
         if let Some(file) = options.config.as_deref().filter(|_| refusals == 0) {
             let advice = "give the path that the server was started with, or its address as --server";
             return Err(Failure::failed(format!("no process on this host runs with {}: {advice}", file.display())));

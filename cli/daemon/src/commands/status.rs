@@ -1,4 +1,10 @@
-//! `metlog status`: a running server's ledger, with explanations.
+//! `metlog status`: shows a running server's health and ledger, with explanations.
+//!
+//! The ledger accounts for every message that arrived. It *balances* if this equation holds:
+//!
+//! ```text
+//! received = stored + held + set_aside + rejected + filtered + dropped
+//! ```
 use super::print;
 use crate::arguments::StatusOptions;
 use crate::client::{ApiClient, runtime};
@@ -27,14 +33,14 @@ const COLUMNS: [(&str, &str, &str); 7] = [
 const SAMPLE_MAX: usize = 5;
 const SAMPLE_CHARACTERS_MAX: usize = 80;
 
-/// Counts of what never arrived: each is a loss.
+/// The ledger keys that count data lost before it arrived, each with its meaning.
 const LOSSES: [(&str, &str); 3] = [
     ("lost", "numbered datagrams that never arrived"),
     ("dropped_by_clients", "messages that clients dropped before sending, as reported by them"),
     ("dropped_by_kernel", "datagrams that overflowed a receive buffer since the server started"),
 ];
 
-/// Counts of what arrived and is gone: each is a loss too.
+/// The ledger keys that count messages lost after they arrived.
 const OWN_LOSSES: [&str; 2] = ["dropped", "missing"];
 
 const NO_LEDGER: &str =
@@ -73,7 +79,7 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
             print(&if options.json { format!("{status}\n") } else { in_warehouse })?;
             return loss.map_or(Ok(()), |loss| Err(Failure::failed(loss)));
         };
-        // An older server has no sample.
+        // An older server lacks these routes, so errors are ignored.
         let rejected: Value = json(&server, "/api/rejected", false).await.unwrap_or_default();
         let files: Value = json(&server, "/api/files", false).await.unwrap_or_default();
         let excused = if options.since_start { &health["losses_before_start"] } else { &Value::Null };
@@ -98,8 +104,8 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
     })
 }
 
-/// Adds a problem if listeners overwrite each other in carbon. `/health` lacks it, because finding out takes
-/// requests to the store. A server outside a fleet lacks the route.
+/// Adds a problem to `health` if listeners overwrite each other's points in carbon. `/health` omits this check, which
+/// needs requests to the store. Errors are ignored, because a server outside a fleet lacks the route.
 async fn add_overwriting(server: &ApiClient, health: &mut Value) {
     let overwriting = json(server, "/api/fleet/overwriting", false).await.unwrap_or_default();
     let Some(problems) = health.get_mut("problems").and_then(Value::as_array_mut) else { return };
@@ -116,7 +122,7 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
         true => wrong(&json!({"ok": true}), &value["total"], &Value::Null),
         false => Some("some listeners need attention".to_owned()),
     };
-    // A process without SQL, or an older one, lacks the route.
+    // A process that does not serve SQL, or an older release, lacks this route.
     let servers = optional(server, "/api/fleet/servers").await?.unwrap_or_else(|| json!({}));
     let servers: ServersStatus = serde_json::from_value(servers).map_err(Failure::failed)?;
     let wrong = wrong.or_else(|| (!servers.warnings().is_empty()).then(|| "some servers need attention".to_owned()));
@@ -133,7 +139,7 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     wrong.map_or(Ok(()), |wrong| Err(Failure::failed(wrong)))
 }
 
-/// What is wrong, worst first; `None` if all is well. `excused` has the losses that do not count.
+/// Describes the worst problem, or returns `None` if all is well. `excused` has the counts of losses to ignore.
 fn wrong(health: &Value, ledger: &Value, excused: &Value) -> Option<String> {
     let problems = health["problems"].as_array().is_some_and(|problems| !problems.is_empty());
     if !balances(ledger) {
@@ -147,7 +153,7 @@ fn wrong(health: &Value, ledger: &Value, excused: &Value) -> Option<String> {
     }
 }
 
-/// Where and how much was lost beyond the `excused` counts, if anything.
+/// Describes where data was lost and how much, ignoring the `excused` counts. Returns `None` if nothing was lost.
 fn losses(ledger: &Value, excused: &Value) -> Option<String> {
     let described = |key: &&str| {
         let count = ledger[*key].as_u64()?.saturating_sub(excused[*key].as_u64().unwrap_or(0));
@@ -168,12 +174,13 @@ fn in_json(address: &str, health: &Value, ledger: &Value, wrong: Option<&str>) -
         "balances": balances(ledger)})
 }
 
-/// `health` responds with an error status if something is wrong, with details in the body.
+/// Fetches `path` as JSON. With `even_if_failed`, the body of an error response is returned too: `/health` responds
+/// with an error status if something is wrong, and has the details in the body.
 pub(super) async fn json(server: &ApiClient, path: &str, even_if_failed: bool) -> Result<Value, Failure> {
     decode(server, path, server.get_with_timeout(path, &[]).await?, even_if_failed).await
 }
 
-/// `None` if the server lacks this route.
+/// Fetches `path` as JSON, or returns `None` if the server lacks the route.
 async fn optional(server: &ApiClient, path: &str) -> Result<Option<Value>, Failure> {
     let response = server.get_with_timeout(path, &[]).await?;
     if response.status() == StatusCode::NOT_FOUND {

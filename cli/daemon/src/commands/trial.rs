@@ -1,4 +1,4 @@
-//! `metlog check --lines`: what the rules make of sample lines.
+//! `metlog check --lines`: runs sample log lines through the configured parser and rules, and prints the outcome.
 use super::print;
 use crate::config::Config;
 use crate::failure::Failure;

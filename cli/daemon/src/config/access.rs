@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use toml::de::DeValue;
 
-/// Reads the section.
+/// Reads `[access]`, including the users, tokens and groups.
 pub fn read(root: &mut Section<'_>) -> (AccessConfig, Groups) {
     let mut section = root.section("access");
     let trusted_proxies = section.read("trusted_proxies", networks).unwrap_or_default();
@@ -41,7 +41,7 @@ pub fn read(root: &mut Section<'_>) -> (AccessConfig, Groups) {
     (config, groups)
 }
 
-/// Reports addresses that anyone could read from.
+/// Reports an error if a query address is reachable beyond loopback without authentication, unless `insecure` is set.
 pub fn check(document: &Document<'_>, access: &AccessConfig, groups: &Groups, query: &QueryConfig) {
     if access.is_required() || !groups.is_empty() || access.insecure {
         return;
@@ -57,7 +57,7 @@ pub fn check(document: &Document<'_>, access: &AccessConfig, groups: &Groups, qu
     }
 }
 
-/// Reads a `tls` table; `more` reads its other keys.
+/// Reads the certificate and key of a `tls` table. The closure `more` reads any other keys of the table.
 pub(super) fn tls<T>(section: &mut Section<'_>, more: impl FnOnce(&mut Section<'_>) -> T) -> (Option<TlsFiles>, T) {
     let mut tls = section.section("tls");
     let files = (tls.read("certificate", values::path), tls.read("key", values::path));
@@ -191,7 +191,8 @@ pub(super) fn sha256(value: &DeValue<'_>) -> Result<[u8; 32], ValueError> {
         .ok_or(ValueError::Malformed { expected: "64 hexadecimal digits, as printed by `metlog token`" })
 }
 
-/// `"2027-01-31"`, the end of that day, or `"2027-01-31T12:00:00Z"`; with or without quotes.
+/// Parses a date such as `"2027-01-31"`, which means the end of that day, or a time such as `"2027-01-31T12:00:00Z"`.
+/// The quotes are optional.
 pub(super) fn time(value: &DeValue<'_>) -> Result<i64, ValueError> {
     let refused = || ValueError::Malformed {
         expected: "a date such as \"2027-01-31\" or a time such as \"2027-01-31T12:00:00Z\"",

@@ -12,15 +12,15 @@ const IMPLICIT_TLS_PORT: u16 = 465;
 /// Where alert notifications go.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct AlertConfig {
-    /// The webhook, or an Alertmanager's `/api/v2/alerts`.
+    /// The URL of the default receiver: a webhook, or an Alertmanager's `/api/v2/alerts`.
     pub webhook: Option<String>,
-    /// Sent with each request.
+    /// The HTTP headers that are sent with each request to `webhook`.
     pub headers: Vec<(String, String)>,
     /// The receivers that rules can name.
     pub receivers: Vec<ReceiverConfig>,
     /// This server's URL, for links; no trailing slash.
     pub url: String,
-    /// True if the default receiver is told of incidents.
+    /// Whether the default receiver is also notified of incidents.
     pub incidents: bool,
 }
 
@@ -36,7 +36,7 @@ impl std::fmt::Debug for AlertConfig {
     }
 }
 
-/// Where others find the web UI that is served at the first address in `listen`.
+/// Returns the URL of the web UI at the first address in `listen`. `hostname` replaces an unspecified address.
 pub fn own_url(listen: &[SocketAddr], hostname: &str, is_tls: bool) -> String {
     let scheme = if is_tls { "https" } else { "http" };
     match listen.first() {
@@ -46,7 +46,7 @@ pub fn own_url(listen: &[SocketAddr], hostname: &str, is_tls: bool) -> String {
     }
 }
 
-/// Reads the section. Links lead to `own_url`, unless it names another.
+/// Reads `[alert]`. Links in notifications lead to `own_url`, unless the section sets `url`.
 pub fn read(root: &mut Section<'_>, own_url: String) -> AlertConfig {
     let mut section = root.section("alert");
     let webhook = section.read("webhook", http_url);
@@ -123,7 +123,7 @@ fn mail(section: &mut Section<'_>) -> Option<MailConfig> {
     Some(MailConfig { host, port, tls, login: username.zip(password), from: from?, to: to? })
 }
 
-/// A wrong value is not repeated, because it may be a URL with a password.
+/// Parses `host:port`. The error does not quote the value, which may be a URL with a password.
 fn mail_server(value: &DeValue<'_>) -> Result<(String, u16), ValueError> {
     let split = |text: String| {
         let (host, port) = text.rsplit_once(':').filter(|_| !text.contains(['/', '@']))?;
@@ -137,7 +137,8 @@ fn password(value: &DeValue<'_>) -> Result<String, ValueError> {
     values::text(value).map_err(|_| ValueError::Malformed { expected: "a string that is not empty" })
 }
 
-/// Catches the common mistakes. The server, which has the mail library, checks the rest when it starts or reloads.
+/// Catches common mistakes in a mail address. Only the server links the mail library, and does the full check when it
+/// starts or reloads.
 fn mailbox(value: &DeValue<'_>) -> Result<String, ValueError> {
     let text = values::text(value)?;
     if text.trim_matches('@').matches('@').count() != 1 || text.contains(char::is_control) {
@@ -154,7 +155,7 @@ fn mailboxes(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
     }
 }
 
-/// Readers see it, so it must not be a URL that was put in the wrong place.
+/// Parses a receiver's name. Users with the reader role see the name, so a secret URL pasted here must be refused.
 fn receiver_name(value: &DeValue<'_>) -> Result<String, ValueError> {
     let name = values::text(value)?;
     let is_name = name.trim() == name && name.chars().all(|c| c.is_alphanumeric() || " ._-#".contains(c));
@@ -176,7 +177,7 @@ fn http_url(value: &DeValue<'_>) -> Result<String, ValueError> {
     if is_url && !url.contains(char::is_whitespace) && reqwest::Url::parse(&url).is_ok() {
         return Ok(url);
     }
-    // Any part of it may be the secret.
+    // The error does not quote the URL, because any part of the URL may be secret.
     Err(ValueError::Malformed { expected: "http://host/path or https://host/path" })
 }
 

@@ -1,4 +1,4 @@
-//! The configuration's file as a document: `${env:NAME}` is expanded, and no problem shows a secret.
+//! Parses the configuration file as TOML, expands `${env:NAME}` and `${file:PATH}`, and removes secrets from errors.
 mod error;
 mod secrets;
 mod settings;
@@ -19,7 +19,7 @@ use std::fmt;
 pub struct ConfigError {
     /// The file name as given.
     pub file: String,
-    /// At least one.
+    /// The problems; never empty.
     pub problems: Vec<Problem>,
 }
 
@@ -57,10 +57,10 @@ pub fn parse<'t>(file: &str, text: &'t str) -> Result<Document<'t>, ConfigError>
     Ok(document)
 }
 
-/// Finishes reading.
+/// Ends the reading of a document, and turns the recorded problems into an error with secrets redacted.
 ///
 /// # Errors
-/// All recorded problems.
+/// If any problem was recorded.
 pub fn finish(file: &str, document: &Document<'_>) -> Result<(), ConfigError> {
     let mut problems = document.take_problems();
     for problem in &mut problems {

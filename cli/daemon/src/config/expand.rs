@@ -1,13 +1,15 @@
-//! `${env:NAME}` and `${file:PATH}` in strings of the configuration, which keep secrets and per-host values out of the file.
+//! Expands `${env:NAME}` and `${file:PATH}` in the configuration's strings, so that secrets and per-host values can
+//! stay out of the file.
 //!
-//! They are replaced after parsing, so a value needs no quoting and cannot add keys.
+//! References are replaced after parsing, so a substituted value needs no quoting and cannot add keys. A doubled dollar
+//! sign escapes a reference: `$${env:NAME}` becomes the literal text `${env:NAME}`.
 use toml::Spanned;
 use toml::de::DeValue;
 
 /// Why a reference cannot be replaced.
 #[derive(Debug, thiserror::Error)]
 pub enum ExpandError {
-    /// `kind` is `env` or `file`.
+    /// The reference has no closing brace. `kind` is `env` or `file`.
     #[error("`${{{kind}:` has no closing brace")]
     Unclosed { kind: String },
     #[error("the environment variable `{name}` is not set, or is not UTF-8")]

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use toml::de::DeValue;
 
-/// Reads them, with their services and constant fields, from `[listener]`.
+/// Reads each `[[listener.files]]` entry into `options`, including the entry's service and constant fields.
 pub fn read(listener: &mut Section<'_>, options: &mut Options) {
     for mut section in listener.sections("files") {
         options.files.push(input(&mut section));
@@ -48,7 +48,7 @@ fn input(section: &mut Section<'_>) -> Input {
     }
 }
 
-/// Reads `[listener.journald]`, which may be empty.
+/// Reads `[listener.journald]`. Even an empty table turns the input on.
 pub fn journald(listener: &mut Section<'_>) -> Option<JournaldConfig> {
     let is_on = listener.has("journald");
     let mut section = listener.section("journald");
@@ -62,7 +62,7 @@ pub fn journald(listener: &mut Section<'_>) -> Option<JournaldConfig> {
     is_on.then_some(config)
 }
 
-/// Reads `[listener.kubernetes]`.
+/// Reads `[listener.kubernetes]`, or returns `None` if the table is absent.
 pub fn kubernetes(listener: &mut Section<'_>) -> Option<KubernetesConfig> {
     let is_on = listener.has("kubernetes");
     let mut section = listener.section("kubernetes");
@@ -101,7 +101,7 @@ fn api_url(value: &DeValue<'_>) -> Result<String, ValueError> {
     }
 }
 
-/// A list of names, or of patterns with `*`, `?` and `[…]`.
+/// Parses a list of names or glob patterns (`*`, `?` and `[…]`).
 pub fn patterns(value: &DeValue<'_>) -> Result<Vec<Pattern>, ValueError> {
     let pattern = |text: &String| {
         Pattern::new(text)

@@ -10,10 +10,10 @@ use toml::de::DeValue;
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// A host's part in the fleet.
+/// The settings with which this host takes part in the fleet.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FleetConfig {
-    /// Addresses, credentials and times.
+    /// The addresses, credentials and timeouts for talking to peers.
     pub peers: Config,
     /// The certificate that a listener shows its peers.
     pub certificate: Option<TlsFiles>,

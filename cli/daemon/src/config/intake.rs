@@ -1,11 +1,12 @@
-//! The keys of `[listener]` about sources: web origins, the permissions of Unix sockets, the zone of syslog, logs.
+//! The keys of `[listener]` that configure the sources of messages, such as allowed web origins, the permissions of
+//! Unix sockets, the time zone of syslog, and log files.
 use super::document::{Section, ValueError};
 use super::{submit, values};
 use metlog_formats::Arrival;
 use metlog_listener::config::{Options, UnixPermissions};
 use toml::de::DeValue;
 
-/// Reads them from that section.
+/// Reads the options for the sources from the `[listener]` section.
 pub fn read(listener: &mut Section<'_>) -> Options {
     let mut options = Options::default();
     options.cors_origins = listener.read("cors_origins", submit::origins).unwrap_or_default();
@@ -34,14 +35,15 @@ fn zone(value: &DeValue<'_>) -> Result<String, ValueError> {
     }
 }
 
-/// The zone that programs on this host write their times in; its current offset if it has no name.
+/// Returns the name of this host's time zone, in which local programs write times. Falls back to the current UTC
+/// offset.
 fn host_zone() -> String {
     let name = std::env::var("TZ").ok().or_else(|| iana_time_zone::get_timezone().ok());
     let name = name.map(|name| name.trim_start_matches(':').to_owned()).filter(|name| Arrival::is_zone(name));
     name.unwrap_or_else(|| chrono::Local::now().format("%:z").to_string())
 }
 
-/// A string, since TOML would read 660 as a decimal number.
+/// Parses octal file permissions. The value must be a string, since TOML would read 660 as a decimal number.
 fn mode(value: &DeValue<'_>) -> Result<u32, ValueError> {
     let digits = value.as_str().filter(|text| text.len() >= 3 && !text.starts_with('+'));
     let mode = digits.and_then(|digits| u32::from_str_radix(digits, 8).ok()).filter(|mode| *mode <= 0o777);

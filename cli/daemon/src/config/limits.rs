@@ -1,4 +1,12 @@
-//! The `[limits]` section: the total memory budget, and what a small one rules out.
+//! The `[limits]` section: the total memory budget, and the features that a small budget turns off.
+//!
+//! The default budget depends on the memory of the cgroup or the machine. `metlog` leaves room for a compactor:
+//!
+//! | available MiB | budget of `metlog-agent` | budget of `metlog` |
+//! |---|---|---|
+//! | 2,048 | 1,535 | 1,280 |
+//! | 512 | 383 | 256 |
+//! | 192 | 128 | 96 |
 use super::document::{Document, Section};
 use super::{CompactorHost, Config, Program, program, values};
 use metlog_listener::config::scale::{MEMORY_BYTES_FULL, MEMORY_BYTES_MIN, is_small};
@@ -8,17 +16,18 @@ use std::path::Path;
 const MEMORY_MAX: u64 = 16 << 40;
 /// The largest default budget, as a percentage of the machine's or cgroup's memory.
 const DEFAULT_PERCENT: u64 = 75;
-/// In a small budget, rows that wait for the store keep this fraction of it.
+/// In a small budget, rows that wait for the store may use the budget divided by this number.
 const WAITING_FRACTION: u64 = 8;
 
-/// The compactor's limit where memory is plentiful, the least that it works with, and its share in between.
+/// The compactor's default memory limit is the available memory divided by `COMPACTOR_FRACTION`, but at most
+/// `COMPACTOR_BYTES`, and at least the `COMPACTOR_BYTES_MIN` that merging needs.
 const COMPACTOR_BYTES: u64 = 512 << 20;
 const COMPACTOR_BYTES_MIN: u64 = 224 << 20;
 const COMPACTOR_FRACTION: u64 = 4;
-/// What is left for the server's code, stacks and buffers, if the budget can spare it.
+/// The memory that the default budget leaves for the server's code, stacks and buffers, if there is enough.
 const PROGRAM_BYTES: u64 = 256 << 20;
 
-/// Reads the section.
+/// Reads `[limits]`, and returns the memory budget. The default depends on the available memory.
 pub fn read(root: &mut Section<'_>, program: Program) -> Budget {
     let mut section = root.section("limits");
     let memory = section.read("memory", values::size(MEMORY_BYTES_MIN..=MEMORY_MAX));
@@ -26,19 +35,19 @@ pub fn read(root: &mut Section<'_>, program: Program) -> Budget {
     Budget::new(memory.unwrap_or_else(|| default_bytes(available_bytes(Path::new("/")), program)))
 }
 
-/// The memory of the cgroup or the machine whose file system is at `root`.
+/// Returns the lower of the cgroup's limit and the machine's memory. `root` is the directory with `proc` and `sys`.
 fn available_bytes(root: &Path) -> u64 {
     [cgroup_bytes(root), memory_bytes(root)].into_iter().flatten().min().unwrap_or(MEMORY_MAX)
 }
 
-/// The default budget with this much memory.
+/// Returns the default budget for a process that may use `available` bytes.
 fn default_bytes(available: u64, program: Program) -> u64 {
     let most = available / 100 * DEFAULT_PERCENT;
     let bytes = match program {
-        // The program itself takes a larger share of so little.
+        // With so little memory, the program's own code and stacks take a larger share.
         Program::Agent if available < MEMORY_BYTES_FULL => available / 3 * 2,
         Program::Agent => most.max(MEMORY_BYTES_FULL),
-        // A full budget and a compactor do not fit, and a small budget has no compactor.
+        // A full budget and a compactor do not both fit, so choose a small budget, which runs no compactor.
         Program::Metlog if available < 2 * MEMORY_BYTES_FULL => available / 2,
         Program::Metlog => (available - compactor_share(available) - PROGRAM_BYTES).min(most).max(MEMORY_BYTES_FULL),
     };
@@ -49,7 +58,8 @@ fn compactor_share(available: u64) -> u64 {
     (available / COMPACTOR_FRACTION).clamp(COMPACTOR_BYTES_MIN, COMPACTOR_BYTES)
 }
 
-/// Keeps a listener and its compactor small where the file leaves room for that.
+/// Reduces the memory use of the listener and the compactor wherever the file does not set the values itself. Reports
+/// settings that a small budget cannot support.
 pub fn apply(document: &Document<'_>, program: Program, config: &mut Config) {
     let rolls = ["parquet.roll_after", "parquet.roll_bytes", "forward.roll_after", "forward.roll_bytes"];
     config.intake.saves_memory = !rolls.iter().any(|key| document.sets(&format!("sink.{key}")));
@@ -64,7 +74,7 @@ pub fn apply(document: &Document<'_>, program: Program, config: &mut Config) {
     if !config.intake.gateway_tokens.is_empty() {
         document.conflict(&["listener.gateway.tokens"], "a gateway needs at least 256MiB of `limits.memory`");
     }
-    // Merging takes several times such a limit.
+    // Merging needs several times the memory of a small budget.
     if program == Program::Metlog && config.warehouse.compactor == Some(CompactorHost::Listener) {
         let advice = "a listener with less than 256MiB of `limits.memory` has none: raise that";
         program::refuse_compacting(document, advice);
@@ -73,7 +83,7 @@ pub fn apply(document: &Document<'_>, program: Program, config: &mut Config) {
     }
 }
 
-/// The machine's memory.
+/// Reads the machine's total memory from `/proc/meminfo`.
 fn memory_bytes(root: &Path) -> Option<u64> {
     let text = std::fs::read_to_string(root.join("proc/meminfo")).ok()?;
     let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;

@@ -76,7 +76,8 @@ pub fn read(
     (config, options)
 }
 
-/// A service manager sets the variable, since it knows its grace period but does not own the file.
+/// Reads `stop_timeout`, which defaults to `METLOG_STOP_TIMEOUT`. The variable is meant for a service manager, which
+/// knows its own grace period but does not control the configuration file.
 fn stop_timeout(section: &mut Section<'_>, context: &Context) -> Option<Duration> {
     section.read("stop_timeout", values::duration(Duration::ZERO..=DAY)).or_else(|| {
         let mut variables = context.environment.iter().flatten();
@@ -89,13 +90,13 @@ fn stop_timeout(section: &mut Section<'_>, context: &Context) -> Option<Duration
     })
 }
 
-/// The certificate for the TCP addresses.
+/// Reads `[listener.tls]`: the certificate for the TCP addresses, and the addresses that stay unencrypted.
 fn tls(section: &mut Section<'_>) -> Option<TlsConfig> {
     let (tls, plain) = super::access::tls(section, |tls| tls.read("plain", tcp_keys).unwrap_or_default());
     tls.map(|TlsFiles { certificate, key }| TlsConfig { certificate, key, plain })
 }
 
-/// Names of keys that have TCP addresses.
+/// Parses a list of keys of `[listener]`. Each key must be one that sets a TCP address.
 fn tcp_keys(value: &toml::de::DeValue<'_>) -> Result<Vec<String>, ValueError> {
     let is_tcp = |socket: &metlog_formats::Socket| socket.transport == Transport::TcpLines;
     let lines = metlog_formats::sockets().into_iter().filter(is_tcp).map(|socket| socket.key);
@@ -194,7 +195,7 @@ fn journal(document: &Document<'_>, root: &mut Section<'_>, parquet: &ParquetCon
     config
 }
 
-/// What `[statsd]` says.
+/// The settings of the `[statsd]` section.
 struct Statsd {
     windows: WindowConfig,
     gauge_deltas: GaugeDeltas,

@@ -18,52 +18,52 @@ const TIMEOUT: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration:
 /// How other nodes are found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Discovery {
-    /// They are listed in `peers`.
+    /// The nodes are listed in `peers`.
     Static,
-    /// By resolving the names in `peers`.
+    /// The nodes are found by resolving the names in `peers`.
     Dns,
-    /// They find each other.
+    /// The nodes find each other by gossip, with `peers` as seeds.
     Gossip,
-    /// They are registered in ZooKeeper.
+    /// The nodes register themselves in ZooKeeper.
     Zookeeper,
 }
 
 /// The agent's configuration.
 #[derive(Debug, Clone)]
 pub struct MeshConfig {
-    /// The section is present, so `metlog up` also runs an agent.
+    /// Whether the file has a `[mesh]` section, in which case `metlog up` also runs an agent.
     pub is_there: bool,
-    /// Its name; unique in the mesh.
+    /// The node's name, which must be unique in the mesh.
     pub name: String,
-    /// False if `name` is only the default.
+    /// Whether the file sets `name`. Otherwise `name` is the default, the host name.
     pub is_named: bool,
-    /// Its zone.
+    /// The node's zone; empty if not set.
     pub zone: String,
-    /// Its rack.
+    /// The node's rack; empty if not set.
     pub rack: String,
-    /// Any other labels.
+    /// The node's labels other than zone and rack.
     pub labels: BTreeMap<String, String>,
-    /// Where it responds, UDP and TCP.
+    /// The address at which the agent answers probes, over UDP and TCP.
     pub listen: SocketAddr,
-    /// Where others reach it; `None` means the local address used to reach them.
+    /// The address at which other nodes reach this one. `None` means the local address of the route to the first peer.
     pub advertise: Option<String>,
-    /// How others are found.
+    /// How other nodes are found.
     pub discovery: Discovery,
     /// Other nodes, or seeds for discovering them.
     pub peers: Vec<String>,
     /// Where gossip is received.
     pub gossip: SocketAddr,
-    /// Only agents in the same mesh hear each other.
+    /// The name of the mesh. Agents only hear gossip from agents with the same mesh name.
     pub mesh: String,
     /// The listener that receives results; `None` means the one in this process or on this host.
     pub to: Option<String>,
-    /// How it probes.
+    /// The interval, kinds and sizes of probes.
     pub probing: Probing,
-    /// ZooKeeper.
+    /// The settings for discovery through ZooKeeper.
     pub zookeeper: metlog_mesh::discovery::zookeeper::Config,
 }
 
-/// Reads the section. Default ports are shifted by `offset`.
+/// Reads `[mesh]`. Default ports are shifted by `offset`.
 pub fn read(root: &mut Section<'_>, hostname: &str, offset: u16) -> MeshConfig {
     let is_there = root.has("mesh");
     let mut section = root.section("mesh");
@@ -128,7 +128,8 @@ fn zookeeper(section: &mut Section<'_>, config: &mut MeshConfig) {
     section.finish();
 }
 
-/// Applies the older agent's environment variables, if set, to settings that the file omits.
+/// Applies the environment variables of Distributed-trace's agent, which this agent can replace. A variable that is set
+/// overrides the value in `config`.
 ///
 /// # Errors
 /// The first variable that is invalid.
@@ -173,7 +174,7 @@ pub fn with_environment(
         let port = port.unwrap_or(config.listen.port());
         let host = host.unwrap_or_else(|| "localhost".to_owned());
         config.advertise = Some(format!("{host}:{port}"));
-        // Consumers of Distributed-trace's topic know a node by this name.
+        // Consumers of Distributed-trace's Kafka topic identify a node as `host:port`.
         if !config.is_named {
             config.name = format!("{host}:{port}");
         }
@@ -207,7 +208,7 @@ fn kinds(value: &DeValue<'_>) -> Result<Vec<ProbeKind>, ValueError> {
     }
 }
 
-/// A value that fits the wire format.
+/// Parses a name that fits the wire format's limit of 255 bytes.
 fn place(value: &DeValue<'_>) -> Result<String, ValueError> {
     let text = values::any_text(value)?;
     if text.len() <= 255 { Ok(text) } else { Err(ValueError::Malformed { expected: "at most 255 bytes long" }) }

@@ -1,8 +1,8 @@
-//! Configuration: resolves the file and command line into effective settings. Afterwards no required value is optional,
-//! and nothing is left to parse.
+//! Resolves the configuration file and the command line into the effective settings. In the resulting `Config`, all
+//! defaults are filled in and all values are parsed.
 //!
-//! `document` is the file as written, `values` parses its values, and one file per section defines its keys and their
-//! defaults. `docker/metlog.toml` documents them all; a test keeps it in sync.
+//! `document` parses the file, `values` parses single values, and one module per section defines that section's keys
+//! and defaults. `docker/metlog.toml` documents every key, and a test keeps that file in sync with the code.
 mod access;
 mod alert;
 mod document;
@@ -52,19 +52,19 @@ use std::time::Duration;
 pub struct Config {
     /// Intake, journal, aggregation, privacy.
     pub listener: metlog_listener::config::Config,
-    /// Who may send to the listener.
+    /// The listener's further options, such as followed files, scrape jobs, rules and gateway tokens.
     pub intake: metlog_listener::config::Options,
     /// Where batches go.
     pub sinks: SinksConfig,
     /// Merging and retention.
     pub warehouse: WarehouseConfig,
-    /// Queries.
+    /// The query addresses and the limits of queries.
     pub query: QueryConfig,
     /// Who has access.
     pub access: AccessConfig,
     /// The groups that have access through a trusted proxy.
     pub groups: Groups,
-    /// The other listeners of the warehouse; `None` if they are ignored.
+    /// How to reach the other listeners of the warehouse; `None` if the fleet is turned off.
     pub fleet: Option<fleet::FleetConfig>,
     /// The web UI.
     pub web: WebConfig,
@@ -72,13 +72,13 @@ pub struct Config {
     pub alert: AlertConfig,
     /// The mesh agent.
     pub mesh: MeshConfig,
-    /// The services of loggers and metrics.
+    /// The rules that assign loggers and metrics to services.
     pub services: metlog_read::service::Rules,
-    /// The keys in the file that only another program acts on.
+    /// The configured features that this process does not provide, and leaves to a server elsewhere.
     unused: Vec<&'static str>,
     /// The file, if there is one.
     pub source: Option<Source>,
-    /// What the file says, to tell what a reload changes.
+    /// The file's keys and values, from which a reload tells what has changed.
     pub settings: Settings,
 }
 
@@ -109,12 +109,12 @@ impl Source {
         Ok(Config { source: Some(self.clone()), ..config })
     }
 
-    /// What the file says now, with the same command line.
+    /// Reads the file again, with the command-line overrides of the first reading.
     ///
     /// # Errors
     /// All problems in the file at once.
     pub fn read_again(&self) -> Result<Config, LoadError> {
-        // A pipe would now be empty, which is a valid file without users or privacy rules.
+        // A pipe would be empty on the second reading, and an empty file is valid but has no users or privacy rules.
         if self.file.metadata().is_ok_and(|metadata| !metadata.is_file()) {
             let source = std::io::Error::other("only a regular file can be read again");
             return Err(LoadError::Unreadable { file: self.file.clone(), source });
@@ -129,7 +129,7 @@ impl Config {
         self.access.is_required() || !self.groups.is_empty()
     }
 
-    /// What the rules and the scrape jobs do that is probably not meant.
+    /// Returns warnings about rules and scrape jobs that are valid, but probably do not do what was intended.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.intake.rules.rules.iter().flat_map(rules::warnings));
         if !self.intake.scrape.is_empty() && self.intake.rules.fields.iter().any(|(key, _)| key == "instance") {
@@ -140,7 +140,7 @@ impl Config {
         warnings
     }
 
-    /// Why the files that scrape jobs name cannot be used.
+    /// Returns an error message for each scrape job whose token or certificate files cannot be used.
     pub fn scrape_file_problems(&self) -> Vec<String> {
         scrape::file_problems(&self.intake.scrape)
     }
@@ -162,7 +162,7 @@ impl Config {
 /// Settings from the machine and the command line.
 #[derive(Debug, Clone)]
 pub struct Context {
-    /// Who reads the file.
+    /// The program that reads the file.
     pub program: Program,
     /// Name of this host.
     pub hostname: String,
@@ -172,12 +172,12 @@ pub struct Context {
     pub addresses: AddressOptions,
     /// The base folder for relative paths.
     pub folder: PathBuf,
-    /// The environment variables, if the store should be checked: it takes options from them.
+    /// The environment variables, from which the store takes options. With `None`, the store is not checked.
     pub environment: Option<Vec<(String, String)>>,
 }
 
 impl Context {
-    /// The context on this machine.
+    /// Returns the context of this process. `data` is the value of `--data`.
     ///
     /// # Errors
     /// If the current folder no longer exists.
@@ -207,9 +207,9 @@ pub enum LoadError {
     /// The file cannot be read at all.
     #[error("{}: cannot be read: {source}", file.display())]
     Unreadable {
-        /// The file.
+        /// The path of the file.
         file: PathBuf,
-        /// The cause.
+        /// The error from reading the file.
         source: std::io::Error,
     },
     /// The file was read but is invalid.
@@ -228,7 +228,7 @@ pub fn load(file: Option<&Path>, data: Option<&Path>, addresses: &AddressOptions
 /// Like [`load`], for either program.
 ///
 /// # Errors
-/// Also the settings that `program` cannot honour.
+/// As for [`load`], and if the file has settings that `program` cannot honour.
 pub fn load_for(
     program: Program,
     file: Option<&Path>,
@@ -240,8 +240,8 @@ pub fn load_for(
     read_file(file, &Context { program, environment, addresses: addresses.clone(), ..context })
 }
 
-/// Loads the configuration only to look something up: the environment that the store needs may be set only for the
-/// server.
+/// Loads the configuration only to look up a value. The store's options are not checked, because the environment
+/// variables that the store needs may be set only for the server.
 ///
 /// # Errors
 /// All problems in the file at once.
@@ -249,7 +249,7 @@ pub fn look_into(file: Option<&Path>) -> Result<Config, LoadError> {
     read_file(file, &Context::of_this_process(None)?)
 }
 
-/// Also makes the file's rules for services those of this process.
+/// Reads the file, or the defaults if there is none. Installs the file's `[[services]]` rules for the whole process.
 fn read_file(file: Option<&Path>, context: &Context) -> Result<Config, LoadError> {
     let Some(file) = file else { return Ok(from_text("(defaults)", "", context)?) };
     let config = Source { file: file.to_owned(), context: context.clone() }.read()?;
@@ -257,9 +257,8 @@ fn read_file(file: Option<&Path>, context: &Context) -> Result<Config, LoadError
     Ok(config)
 }
 
-/// Makes the configuration of a file's text. Reads only what `${env:…}` and `${file:…}` refer to, and files
-/// with credentials that the options of a
-/// remote store name: whether they can be used is tried.
+/// Builds the configuration from a file's text. The only other things read are the targets of `${env:…}` and
+/// `${file:…}`, and the credential files of a remote store, which are checked for validity.
 ///
 /// # Errors
 /// All problems in the text at once.
@@ -281,7 +280,8 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
     sink.finish();
     let (mut listener, mut intake) = listener::read(document, &mut root, data, &sinks.parquet, context);
-    // A request with counters waits for their window. But carbon needs windows as long as its own steps.
+    // With `acknowledge = "stored"`, a request that has counters waits until their window is stored, so default to
+    // short windows. Graphite is the exception: carbon needs windows as long as its own steps.
     if intake.acknowledges_stored && !document.sets("statsd.flush_interval") && !document.sets("sink.graphite.address")
     {
         listener.statsd_windows.flush_interval = Duration::from_secs(1);
@@ -323,7 +323,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     }
 }
 
-/// No two sockets may use the same port.
+/// Reports sockets that are configured with the same port or path.
 fn check_addresses(
     document: &Document<'_>,
     listener: &metlog_listener::config::Config,

@@ -16,13 +16,13 @@ const MIB: u64 = 1 << 20;
 pub struct QueryConfig {
     /// HTTP addresses, at least one.
     pub listen: Vec<SocketAddr>,
-    /// Flight SQL addresses; empty if it is not served.
+    /// Flight SQL addresses; empty if Flight SQL is not served.
     pub flight: Vec<SocketAddr>,
-    /// Bytes that one query may use for sorting, joining and grouping; `None` if that follows the budget.
+    /// Bytes that one query may use for sorting, joining and grouping. With `None`, the memory budget decides.
     pub memory_bytes: Option<usize>,
     /// Bytes that one query may write to disk when its memory is full.
     pub spill_bytes: u64,
-    /// Where it writes them, if the file says.
+    /// The directory for spilled data, if the file sets one.
     pub spill_directory: Option<PathBuf>,
     /// Maximum concurrent queries; others wait.
     pub concurrency: usize,
@@ -40,7 +40,7 @@ pub struct QueryConfig {
     pub disk_cache_bytes: u64,
     /// Whether `metlog serve` shares large queries with the other servers of the warehouse.
     pub is_distributed: bool,
-    /// The size of the smallest scan that it shares, if that is configured.
+    /// The size of the smallest scan that is shared with other servers, if the file sets it.
     pub distribute_from_bytes: Option<u64>,
     /// The label that tells the replicas of a Prometheus apart.
     pub replica_label: Option<String>,
@@ -60,7 +60,7 @@ fn replica_label(value: &DeValue<'_>) -> Result<String, ValueError> {
     }
 }
 
-/// Reads the section.
+/// Reads `[query]`. The `--http` flag overrides `listen`.
 pub fn read(root: &mut Section<'_>, flags: &AddressOptions) -> QueryConfig {
     let mut section = root.section("query");
     let on_loopback = || vec![SocketAddr::from((Ipv4Addr::LOCALHOST, PORT_QUERY + flags.listen_offset))];

@@ -25,32 +25,33 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The bounds of `roll_after` and `roll_bytes`, for the Parquet sink and for forwarding.
 const ROLL_AFTER_BOUNDS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(86_400);
 const ROLL_BYTES_BOUNDS: RangeInclusive<u64> = 64 * KIB..=GIB;
-/// Smaller than the Parquet sink's, since a segment must cross the network in one request and fit into a gateway.
+/// The default segment size when forwarding. It is smaller than the Parquet sink's, since a segment must cross the
+/// network in one request and fit into a gateway's memory.
 const FORWARD_ROLL_BYTES: u64 = 16 << 20;
 /// All characters that must be escaped in a URL path, and some that need not be.
 const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'_').remove(b'-').remove(b'~');
 
-/// All sinks.
+/// The settings of all sinks.
 #[derive(Debug, Clone)]
 pub struct SinksConfig {
     /// The Graphite sink.
     pub graphite: graphite::Settings,
     /// How series are named in Graphite, whether or not that sink is enabled.
     pub naming: Naming,
-    /// The warehouse.
+    /// The Parquet sink, which writes to the warehouse.
     pub parquet: ParquetConfig,
-    /// The gateways, if they are the store instead.
+    /// The settings for forwarding, if this host sends to gateways instead of writing to the store.
     pub forward: Option<forward::Config>,
     /// The HTTP document sink.
     pub http: http::Settings,
-    /// Kafka; the sink is enabled if it has brokers.
+    /// The Kafka sink, which is enabled if it has brokers.
     pub kafka: metlog_sink::kafka::Config,
 }
 
 impl SinksConfig {
     /// The enabled sinks other than the store, with their names.
     pub fn optional(&self) -> impl Iterator<Item = (&'static str, &dyn OptionalSink)> {
-        // Every field is named, so that a new one does not compile until it is listed here.
+        // The pattern names every field, so that a new sink causes a compile error until it is listed here.
         let SinksConfig { graphite, http, kafka, naming: _, parquet: _, forward: _ } = self;
         let all: [(_, &dyn OptionalSink); _] = [("graphite", graphite), ("http", http), ("kafka", kafka)];
         all.into_iter().filter(|(_, sink)| sink.is_enabled())
@@ -64,9 +65,9 @@ pub struct ParquetConfig {
     pub url: Option<String>,
     /// Store options, named as in the object_store crate.
     pub options: Vec<(String, String)>,
-    /// A segment is stored when it is this old …
+    /// The age at which a segment is stored.
     pub roll_after: Duration,
-    /// … or this large in bytes.
+    /// The size in bytes at which a segment is stored, even before `roll_after`.
     pub roll_bytes: u64,
     /// How objects are written.
     pub objects: parquet::Config,
@@ -88,7 +89,7 @@ impl ParquetConfig {
         self.url.as_deref().ok_or(NoWarehouse)
     }
 
-    /// Where the warehouse is, for people.
+    /// Describes the warehouse's location, for use in messages.
     pub fn place(&self) -> &str {
         self.url.as_deref().unwrap_or("behind the gateways")
     }
@@ -104,7 +105,7 @@ impl std::fmt::Debug for ParquetConfig {
 }
 
 /// Reads all sinks. The warehouse is in `data` unless a URL is set. `environment` holds the variables for opening a
-/// remote store; without it the store is not checked.
+/// remote store; with `None`, the store is not checked.
 pub fn read(sink: &mut Section<'_>, data: &Path, environment: Option<&[(String, String)]>) -> SinksConfig {
     let graphite: graphite::Settings = optional::read(sink, "graphite", data);
     let mut parquet = parquet(sink.section("parquet"), data, environment);
@@ -124,7 +125,8 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
     let zstd = level.map_or(objects.compression_level, |level| level as i32);
     let snappy = parquet::Config::SNAPPY;
     let lz4 = parquet::Config::LZ4;
-    // Merged objects are kept for long and searched by their indexes, so LZ4 would only make them larger.
+    // Merged objects use zstd even if LZ4 is chosen. They are kept for long and searched through their indexes, so LZ4
+    // would only make them larger.
     let codecs = [("zstd", (zstd, zstd)), ("snappy", (snappy, snappy)), ("lz4", (lz4, zstd))];
     let (level, merged_compression_level) =
         section.read("compression", values::choice(&codecs)).unwrap_or((zstd, zstd));
@@ -135,7 +137,7 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
             let meant = nearest(&key.to_ascii_lowercase(), &usual_options(&url)).map(str::to_owned);
             ValueError::refused(InvalidSetting::UnknownStoreOption { cause: Box::new(error), meant })
         })?;
-        // These go into headers, and the store's client panics on what a header cannot hold.
+        // These options go into HTTP headers, and the store's client panics on characters that a header cannot hold.
         let is_header = ["token", "key_id", "region"].iter().any(|end| key.to_ascii_lowercase().ends_with(end));
         if is_header && text.contains(char::is_control) {
             return Err(ValueError::Constraint { rule: "must not have a line break or another control character" });
@@ -183,7 +185,8 @@ fn store_url(value: &DeValue<'_>) -> Result<String, ValueError> {
     }
 }
 
-/// Reads `[sink.forward]`. If it has gateways, its roll settings replace those given.
+/// Reads `[sink.forward]`. If forwarding is on, also overwrites `roll_after` and `roll_bytes` with the section's
+/// values.
 fn forward(mut section: Section<'_>, roll_after: &mut Duration, roll_bytes: &mut u64) -> Option<forward::Config> {
     let gateways = section.read("gateways", gateways);
     let token = section.read("token", values::bearer_token);

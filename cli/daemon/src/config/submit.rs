@@ -17,7 +17,8 @@ pub fn read(listener: &mut Section<'_>) -> SubmitConfig {
     config
 }
 
-/// The `tokens` of a section. `key` says what each is valid for, and `hint` how to fill it in.
+/// Reads the `tokens` of a section. Each token needs the key `key`, which lists what the token is valid for, and which
+/// `patterns` parses. `hint` is the advice in the error about a missing key.
 pub fn tokens(
     section: &mut Section<'_>,
     key: &'static str,
@@ -50,7 +51,7 @@ fn loggers(value: &DeValue<'_>) -> Result<Vec<LoggerPattern>, ValueError> {
     values::texts(value)?.iter().map(|text| LoggerPattern::parse(text).map_err(ValueError::refused)).collect()
 }
 
-/// Origins as browsers write them: lower case, with no path or default port.
+/// Parses a list of origins, each `*` or as browsers write it: in lower case, with no path or default port.
 pub fn origins(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
     let origins = values::texts(value)?;
     let is_written = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-:[]_".contains(&byte);

@@ -30,7 +30,7 @@ fn check(text: &str, message: &str) {
     assert_eq!(problems(text), format!("metlog.toml:{message}"), "for {text:?}");
 }
 
-/// The documented file, including the keys that have no default.
+/// Returns the documented file with every commented-out key enabled. Those are the keys that have no default.
 fn all_keys() -> String {
     let uncommented = |line: &str| match line.strip_prefix('#') {
         Some(rest) if !rest.is_empty() && !rest.starts_with(' ') => rest.to_owned(),
@@ -58,7 +58,7 @@ fn the_documented_file_has_every_key() {
     assert!(known.len() > 40, "{known:?}");
 }
 
-/// The keys of a file whose tables all have headers.
+/// Returns the full paths of the keys in a TOML text. Every table must have a header line.
 fn typed_keys(text: &str) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
     let mut prefix = String::new();

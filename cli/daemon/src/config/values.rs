@@ -1,6 +1,6 @@
-//! Configuration value types: their syntax and error messages.
+//! Parsers for the types of configuration values, such as durations, sizes and addresses.
 //!
-//! Every function here reads one value; its error completes the sentence "`<key>`: …".
+//! Each parser reads one value. Its error message is written to follow the key's name, as in "`<key>`: must be …".
 use super::document::{InvalidSetting, ValueError};
 pub use metlog_document::value::{any_text, boolean, choice, text};
 use metlog_model::wire::Severity;
@@ -28,7 +28,7 @@ const SIZE_UNITS: [(&str, u64); 9] = [
 /// The path of a file or folder.
 pub fn path(value: &DeValue<'_>) -> Result<PathBuf, ValueError> {
     match text(value)? {
-        // Errors name the file, so a private key in its place would be printed.
+        // Later errors quote the path, so a private key pasted here by mistake would be printed.
         text if text.contains("-----BEGIN") || text.contains('\n') => {
             Err(ValueError::Malformed { expected: "the path of a file, not its contents" })
         }
@@ -148,7 +148,7 @@ fn parse_address(text: &str) -> Option<SocketAddr> {
     (host == "localhost").then(|| text.to_socket_addrs().ok()?.find(SocketAddr::is_ipv4)).flatten()
 }
 
-/// Another program's `host:port`; the name is resolved on use.
+/// Another program's `host:port`. The host name is not resolved until the program connects.
 pub fn destination(value: &DeValue<'_>) -> Result<String, ValueError> {
     let refused = || ValueError::unexpected("a host and a port such as \"graphite.example:2003\"", value);
     let text = value.as_str().ok_or_else(refused)?;

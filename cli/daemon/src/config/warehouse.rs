@@ -14,28 +14,28 @@ const CENTURY: Duration = Duration::from_secs(36_500 * 86_400);
 /// The commands that can merge in the background.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CompactorHost {
-    /// `up` and `listen`.
+    /// `metlog up` and `metlog listen`.
     Listener,
-    /// `serve`.
+    /// `metlog serve`.
     Serve,
 }
 
-/// The maintenance of the warehouse.
+/// The settings for merging and expiring the warehouse's objects.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct WarehouseConfig {
     /// Which command merges in the background, if any.
     pub compactor: Option<CompactorHost>,
     /// The time between passes.
     pub interval: Duration,
-    /// The memory limit of the process that merges. It also decides which originals are too large to copy.
+    /// The memory limit of the compactor process. The limit also decides which original objects are too large to copy.
     pub memory_bytes: u64,
-    /// The memory limit of the process that merges, if it shares its cgroup with a server.
+    /// The memory limit of a compactor process that shares its cgroup with a server.
     pub shared_memory_bytes: u64,
     /// The number of threads that merge.
     pub workers: usize,
-    /// True if `replace_after` is not set, so that the warehouse's age decides.
+    /// Whether `replace_after` is unset. The default then depends on whether the warehouse is marked as new.
     pub follows_default: bool,
-    /// What a pass does.
+    /// The rules for merging, replacing and retention that each pass applies.
     pub settings: Settings,
 }
 
@@ -48,7 +48,7 @@ impl WarehouseConfig {
         WarehouseConfig { memory_bytes, workers: self.workers.min(workers_max), ..self.clone() }
     }
 
-    /// A compactor for `store`, whose URL is `url`.
+    /// Builds a compactor with these settings for `store`, whose URL is `url`.
     pub fn compactor_for(&self, store: Store, url: &str) -> Compactor {
         let compactor = Compactor::new(store, self.settings.clone()).with_export(url);
         let compactor = compactor.with_memory(self.memory_bytes).with_workers(self.workers);
@@ -60,7 +60,7 @@ impl WarehouseConfig {
     }
 }
 
-/// Reads the section.
+/// Reads `[warehouse]`. `compression_level` applies to merged objects.
 pub fn read(root: &mut Section<'_>, compression_level: i32) -> WarehouseConfig {
     const HOSTS: &[(&str, Option<CompactorHost>)] =
         &[("listener", Some(CompactorHost::Listener)), ("serve", Some(CompactorHost::Serve)), ("none", None)];
@@ -105,7 +105,7 @@ pub fn read(root: &mut Section<'_>, compression_level: i32) -> WarehouseConfig {
 }
 
 fn retention(name: &str, text: &str) -> Result<(String, Duration), ValueError> {
-    // The lower bound also catches "6m" for six months.
+    // The lower bound also refuses "6m" written for six months, which would mean six minutes.
     let keep = values::parse_duration(text).filter(|keep| (HOUR..=CENTURY).contains(keep));
     let keep =
         keep.ok_or_else(|| ValueError::unexpected_text("a duration from 1h to 36500d, such as \"30d\"", text))?;

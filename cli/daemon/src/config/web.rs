@@ -1,12 +1,12 @@
-//! The `[web]` section: the owner's customisations of the page.
+//! The `[web]` section: the operator's customisations of the web UI.
 use super::document::Section;
 use super::values;
 use std::path::{Path, PathBuf};
 
-/// The owner's customisations of the page.
+/// The settings of the `[web]` section.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WebConfig {
-    /// The folder containing the owner's reports.
+    /// The folder with the operator's own report files.
     pub reports: Option<PathBuf>,
 }
 

@@ -1,4 +1,4 @@
-//! The log files that a listener follows, in words.
+//! Formats the status of the log files that a listener follows, for `metlog status`.
 use super::plural::{counted, grouped};
 use metlog_listener::FilesStatus;
 use metlog_read::harmless;
@@ -7,10 +7,11 @@ use std::fmt::Write;
 
 /// How many files, and how many problems, are listed.
 const LISTED_MAX: usize = 20;
-/// An interval between checks that delays lines noticeably, in ms.
+/// The interval between checks of the files, in milliseconds, from which the user is warned that lines are delayed.
 const SLOW_CHECKS_MS: u64 = 1_000;
 
-/// Lists the files that are furthest behind, the problems, and where lines have no time; empty if there is none of that.
+/// Lists the files that are furthest behind, the problems, and the files whose lines have no readable time. Returns an
+/// empty string if there is nothing to list.
 pub fn describe(mut status: FilesStatus) -> String {
     let mut text = String::new();
     if !status.files.is_empty() || !status.problems.is_empty() {

@@ -1,4 +1,4 @@
-//! The listeners and servers of a warehouse, as text.
+//! Formats the tables of listeners and servers that `metlog status --fleet` prints.
 use super::plural::grouped;
 use metlog_model::fleet::{FleetStatus, ServersStatus, counts};
 use metlog_model::status::Ledger;
@@ -8,11 +8,11 @@ use metlog_read::harmless;
 const HEADS: [&str; 5] = ["listener", "state", "version", "last_contact", "lag"];
 const SERVER_HEADS: [&str; 9] =
     ["server", "address", "state", "version", "coordinated", "assisted", "objects", "bytes", "share"];
-/// The first columns of each table, which are aligned left.
+/// How many columns at the start of each table are aligned left. The others are aligned right.
 const TEXT_COLUMNS: usize = 3;
 const SERVER_TEXT_COLUMNS: usize = 4;
 
-/// A table with the sum in its last line, and what needs attention. `now` is in µs.
+/// Formats the table of listeners, with a row of totals, followed by warnings. `now` is in microseconds.
 pub fn describe(status: &FleetStatus, now: i64) -> String {
     let mut lines =
         vec![HEADS.into_iter().chain(counts().map(|(name, _)| name)).map(str::to_owned).collect::<Vec<_>>()];
@@ -26,7 +26,7 @@ pub fn describe(status: &FleetStatus, now: i64) -> String {
     table(&lines, TEXT_COLUMNS, &status.warnings())
 }
 
-/// An empty line and a table, with what needs attention; nothing unless queries are distributed.
+/// Formats a blank line, the table of servers, and warnings. Returns an empty string unless queries are distributed.
 pub fn describe_servers(status: &ServersStatus) -> String {
     if status.servers.is_empty() {
         return String::new();

@@ -1,7 +1,8 @@
-//! Our own logs: on stderr, quiet by default, as text or JSON.
+//! Writes the program's own logs to stderr, as text or JSON. By default, only warnings and errors are logged.
 //!
-//! A command's messages to the user are not logs: they are always printed. In text mode each is a plain line, and
-//! failures start with `error:`; if logs are JSON, so are they, so that a program can parse all of stderr the same way.
+//! A command's messages to the user are not logs, and are always printed. In text mode, each message is a plain line,
+//! and failures start with `error:`. In JSON mode, the messages are JSON too, so that a program can parse all of
+//! stderr.
 use crate::arguments::{LogFormat, LogOptions};
 use crate::output::terminal::escape_lines;
 use metlog_store::secret::{redact, register_option};
@@ -19,7 +20,8 @@ const SAID: &str = "metlog::said";
 /// True if stderr is JSON lines.
 static IS_JSON: AtomicBool = AtomicBool::new(false);
 
-/// Libraries log what they like, so every line loses its credentials here. The subscriber writes each in one piece.
+/// Writes to stderr with credentials redacted, because libraries may log anything. The subscriber writes each line in
+/// one call, so a secret is never split between two writes.
 struct RedactedStderr;
 
 impl Write for RedactedStderr {
@@ -43,7 +45,7 @@ pub struct InvalidFilter {
 /// Starts logging for this process.
 ///
 /// # Errors
-/// If the filter cannot be parsed. Reporting it still works.
+/// If the filter cannot be parsed. Messages to the user still work then, so the error can be reported.
 pub fn start(options: &LogOptions) -> Result<(), InvalidFilter> {
     let is_credential = |name: &str| name == "METLOG_TOKEN" || name.to_ascii_lowercase().ends_with("_proxy");
     for (name, value) in std::env::vars_os() {
@@ -90,7 +92,7 @@ pub fn say_failure(text: &str) {
     }
 }
 
-/// Lets a filter that names a facade, such as `metlog_query=debug`, reach the crates behind it.
+/// Extends each directive that names a facade crate, such as `metlog_query=debug`, to the crates behind the facade.
 fn with_inner_crates(directives: &str) -> String {
     let facades: [(&str, &[&str]); 3] = [
         ("metlog_query", &["metlog_engine", "metlog_graphite", "metlog_traces"]),
@@ -106,7 +108,7 @@ fn with_inner_crates(directives: &str) -> String {
     all.join(",")
 }
 
-/// Library logs are of no interest to a metlog user before the third `-v`.
+/// Returns the log filter for a number of `-v` flags. Libraries log only warnings until the third `-v`.
 fn default_directives(verbose: u8) -> &'static str {
     match verbose {
         0 => "warn",

@@ -1,6 +1,6 @@
 //! Counts in words: "1 message", "1,234 messages".
 
-/// 1234567 as 1,234,567.
+/// Formats a number with thousands separators: `1,234,567`.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);

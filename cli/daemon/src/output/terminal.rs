@@ -7,7 +7,7 @@ pub fn escape_lines(text: &str) -> String {
     text.split('\n').map(harmless).collect::<Vec<_>>().join("\n")
 }
 
-/// Applies [`escape_lines`] to the UTF-8 written through it.
+/// A writer that applies [`escape_lines`] to UTF-8 text before passing the text on.
 pub struct Escaping<W> {
     out: W,
     /// The start of a character that was split between two writes.

@@ -1,4 +1,7 @@
-//! How many heaps a listener has, and when it returns their free memory to the kernel.
+//! Decides how many heaps a listener has, and when free memory is returned to the kernel.
+//!
+//! Returning memory takes a heap's lock and so holds up intake. A background thread therefore returns memory at the end
+//! of each interval in which the listener was not busy, and earlier only if resident memory is above a *high mark*.
 use super::{footprint, heaps};
 use metlog_listener::config::scale::is_small;
 use metlog_runtime::budget::Budget;
@@ -9,31 +12,32 @@ use std::time::Duration;
 
 /// Free memory is returned this often, unless the listener is busy.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
-/// A listener is busy if it uses more CPU time than this in an interval. Its free memory is then about to be reused,
-/// and intake would wait for the heap's lock.
+/// A listener that uses more CPU time than this in an interval is busy. A busy listener is about to reuse its free
+/// memory, and intake would have to wait for the heap's lock during a release.
 const BUSY_CPU_TIME: Duration = Duration::from_secs(1);
 /// How often resident memory is checked in an interval.
 const CHECKS: u32 = 50;
-/// Above this much resident memory, even a busy listener returns free memory. It is about what a flood needs with the
-/// default configuration.
+/// The high mark, unless the budget calls for a lower one. Above this much resident memory, even a busy listener
+/// returns free memory. The value is about what a flood needs with the default configuration.
 const HIGH_BYTES: u64 = 384 << 20;
-/// Below this fraction of the high mark, a check counts for several: each costs an idle listener more than all its
-/// other work.
+/// While resident memory is below the high mark divided by `CALM_FRACTION`, only one in `CALM_CHECKS` checks is made.
+/// The checks would otherwise cost an idle listener more CPU time than all its other work.
 const CALM_FRACTION: u64 = 5;
 const CALM_CHECKS: u32 = 10;
-/// The memory may really be in use, so an early release waits until the process has grown by this fraction.
+/// An early release waits until resident memory has grown by one part in this many, since the memory may be in use.
 const GROWTH_FRACTION: u64 = 16;
-/// The free memory that the end of the only heap may keep between releases: about a segment's rows.
+/// How much free memory a single heap may keep at its end between releases: about the rows of one segment.
 const ONE_HEAP_KEPT_BYTES: i32 = 64 << 20;
-/// The same for each of several heaps. A release shrinks only the first, so the others must shrink by themselves.
+/// How much free memory each of several heaps may keep. A release shrinks only the first heap, so the others must
+/// shrink by themselves.
 const KEPT_BYTES: i32 = 8 << 20;
-/// A small budget has no room for free memory.
+/// How much free memory the heap may keep in a small budget, which has little room to spare.
 const SMALL_KEPT_BYTES: i32 = 1 << 20;
-/// Two running threads seldom wait for one lock, so that many cores share a heap.
+/// The number of cores per heap. Two running threads seldom contend for one lock.
 const CORES_PER_HEAP: usize = 2;
 
-/// Sets up a listener's heaps, and starts a thread that returns their free memory. Call it before starting any other
-/// thread.
+/// Sets up a listener's heaps, and starts a thread that returns free memory to the kernel. Must be called before any
+/// other thread starts.
 ///
 /// # Errors
 /// If the thread cannot be started.
@@ -83,15 +87,15 @@ fn watch_one_interval(budget: &Budget) {
 
 /// When free memory is returned before an interval ends.
 enum EarlyRelease {
-    /// Whenever more than this is resident. A small budget cannot afford to grow, and its heap is quick to trim.
+    /// Whenever more bytes than this are resident. A small budget cannot afford growth, and a small heap trims quickly.
     AlwaysAbove(u64),
-    /// The first time that more than this is resident. Trimming a large heap holds up intake.
+    /// Only the first time that more bytes than this are resident, because trimming a large heap holds up intake.
     OnceAbove(u64),
     Done,
 }
 
 impl EarlyRelease {
-    /// For an interval at whose start `resident` bytes are resident.
+    /// Chooses the policy for an interval that starts with `resident` bytes resident. `high` is the high mark.
     fn new(resident: u64, high: u64, is_small: bool) -> EarlyRelease {
         if is_small {
             EarlyRelease::AlwaysAbove(high)
@@ -113,7 +117,7 @@ impl EarlyRelease {
     }
 }
 
-/// The resident memory without the pages of files, which the kernel can take back. 0 if the kernel does not tell.
+/// Returns the resident memory without file-backed pages, which the kernel can reclaim. Returns 0 if unknown.
 fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let value = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next());

@@ -1,4 +1,4 @@
-//! Joins the fleet of the warehouse, as far as the configuration has one.
+//! Connects this process to the fleet (the listeners and servers of one warehouse), unless the fleet is turned off.
 use super::reload::{self, Reloader};
 use crate::config::Config;
 use crate::failure::Failure;
@@ -10,7 +10,7 @@ use metlog_store::Store;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Binds `fleet.listen`.
+/// Binds `fleet.listen`. Returns `None` if the fleet is turned off.
 ///
 /// # Errors
 /// If the address or the certificate is unusable.
@@ -25,13 +25,13 @@ pub fn follow_certificate(port: &PeerPort, reloader: &Reloader) {
     reload::certificate(reloader, "fleet.tls", port.tls(), |config| config.fleet.as_ref()?.certificate.clone());
 }
 
-/// What the configuration's listener announces about its metrics.
+/// Returns the profile that this listener announces to the fleet, including where it writes in carbon.
 pub fn profile(config: &Config) -> Profile {
     let listener = &config.listener;
     Profile::new(&listener.hostname, &listener.data, config.sinks.graphite.target(&listener.hostname))
 }
 
-/// Serves and announces a listener.
+/// Serves the listener to its peers on `port`, and announces it in the warehouse. Returns `None` if there is no port.
 #[boxed(?Send)]
 pub async fn join(
     port: Option<PeerPort>,
@@ -53,7 +53,7 @@ pub async fn join(
     Some(port.join_following(listener, name, warehouse.clone(), is_protected, budget).await)
 }
 
-/// This process's view of the listeners. Needs a runtime.
+/// Opens this process's view of all listeners. `own` is this process's listener, if any. Needs a Tokio runtime.
 ///
 /// # Errors
 /// If TLS cannot be set up.

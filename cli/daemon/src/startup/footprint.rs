@@ -5,8 +5,11 @@ use std::ops::Range;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Executes this program again with transparent huge pages off; returns if they are off or that fails. The allocator takes 8 MB of
-/// them for a heap of 2 MB, and has begun to before the arguments are parsed.
+/// Executes this program again with transparent huge pages off. Returns only if huge pages are already off, or if the
+/// restart fails.
+///
+/// A restart is needed because the allocator starts using huge pages before the arguments are parsed, and then keeps 8
+/// MB resident for a heap of 2 MB.
 pub fn restart_without_huge_pages() {
     if prctl::get_thp_disable() == Ok(false)
         && prctl::set_thp_disable(true).is_ok()
@@ -18,12 +21,12 @@ pub fn restart_without_huge_pages() {
     }
 }
 
-/// Unmaps the unmodified pages of the binary and its libraries. Most were needed only to start, such as the relocation table; the
-/// others come back from the page cache when they are used.
+/// Drops the unmodified pages of the binary and its libraries from resident memory. Most of these pages, such as the
+/// relocation table, were needed only to start. The others come back from the page cache on the next use.
 pub fn release_startup_pages() {
     for range in unmodified_files(&std::fs::read_to_string("/proc/self/smaps").unwrap_or_default()) {
-        // SAFETY: the range is a read-only mapping of a file without any private copy of a page, and this program never unloads a
-        // library. The next access therefore reads the same bytes from the file again.
+        // SAFETY: the range is a read-only mapping of a file without any private copy of a page, and this program never
+        // unloads a library. The next access therefore reads the same bytes from the file again.
         #[allow(unsafe_code)]
         unsafe {
             libc::madvise(range.start as *mut libc::c_void, range.len(), libc::MADV_DONTNEED);
@@ -31,7 +34,8 @@ pub fn release_startup_pages() {
     }
 }
 
-/// The code mappings of files, and their read-only first segments. Relocated data is read-only too, but never starts a file.
+/// Finds the address ranges in `smaps` that are safe to drop: each file's code and its read-only first segment,
+/// provided no page has a private copy. Relocated data is read-only too, but is never at the start of a file.
 fn unmodified_files(smaps: &str) -> Vec<Range<usize>> {
     let address = |hex| usize::from_str_radix(hex, 16).ok();
     let mut found = Vec::new();
@@ -49,8 +53,8 @@ fn unmodified_files(smaps: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// Allows or forbids transparent huge pages from now on, also for child processes. With them, a listener's short-lived
-/// buffers keep half as much memory again resident; a query's hash tables gain from them.
+/// Allows or forbids transparent huge pages from now on, also for child processes. Huge pages speed up a query's hash
+/// tables, but make a listener's short-lived buffers keep 50% more memory resident.
 pub fn allow_huge_pages(are_allowed: bool) {
     // Only an optimisation, so a failure is ignored.
     let _ = prctl::set_thp_disable(!are_allowed);

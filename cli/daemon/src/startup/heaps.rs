@@ -1,8 +1,8 @@
-//! The global allocator: which of two allocators a process uses, and the settings of the C library's.
+//! The global allocator, which chooses between mimalloc and glibc's allocator, and the settings of the latter.
 //!
-//! A process uses one allocator for its whole life. Queries, merges and imports use mimalloc, which is the faster. A
-//! host's listener uses glibc's, because mimalloc keeps pages of every size for each thread, which no other thread can
-//! use or release.
+//! A process uses one allocator for its whole life. Queries, merges and imports use mimalloc, which is faster. A
+//! listener uses glibc's allocator to save memory: mimalloc keeps pages of every size class for each thread, and no
+//! other thread can use or release those pages.
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::fs::File;
@@ -12,7 +12,8 @@ use std::sync::LazyLock;
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
-/// The first allocation comes before the arguments are parsed, so it reads them itself.
+/// Whether this process allocates from glibc. The first allocation happens before clap parses the arguments, so the
+/// initialiser reads the command line itself.
 static USES_GLIBC: LazyLock<bool> = LazyLock::new(|| c::IS_GLIBC && was_started_as_listener());
 
 /// The subcommands that run a listener until it is stopped.
@@ -53,7 +54,7 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
-/// Reads the command line without allocating. Without `/proc` the answer is no, which only costs memory.
+/// Reads the command line without allocating. Returns false if `/proc` is missing, which only costs memory.
 fn was_started_as_listener() -> bool {
     let mut command_line = [0; COMMAND_LINE_BYTES];
     let read = File::open("/proc/self/cmdline").and_then(|mut file| file.read(&mut command_line));
@@ -86,22 +87,23 @@ pub fn release() {
     }
     // A thread that has never allocated has no heap, and collects nothing.
     drop(std::hint::black_box(Box::new(0)));
-    // SAFETY: any thread may call it at any time, and it touches only free memory.
+    // SAFETY: any thread may call `mi_collect` at any time, and the function touches only free memory.
     #[allow(unsafe_code)]
     unsafe {
         libmimalloc_sys::mi_collect(true);
     }
 }
 
-/// Makes glibc keep up to `bytes` of free memory at the end of a heap. By default it keeps returning the pages of row
-/// buffers and zstd contexts and faulting them in again, which takes a quarter of the time of merging small objects.
-/// False if glibc refuses the setting.
+/// Makes glibc keep up to `bytes` of free memory at the end of a heap. Returns false if glibc refuses the setting.
+///
+/// By default, glibc keeps returning the pages of row buffers and zstd contexts and faulting them in again, which takes
+/// a quarter of the time of merging small objects.
 pub fn keep_free(bytes: i32) -> bool {
     c::keep_free(bytes)
 }
 
-/// Limits glibc to this many heaps. Threads that share a heap reuse each other's free memory, but also share a lock.
-/// Call it before starting any other thread. False if glibc refuses the setting.
+/// Limits glibc to `count` heaps. Threads that share a heap reuse each other's free memory, but also share a lock. Must
+/// be called before any other thread starts. Returns false if glibc refuses the setting.
 pub fn limit_heaps(count: usize) -> bool {
     c::limit_heaps(i32::try_from(count).unwrap_or(i32::MAX))
 }
@@ -112,11 +114,11 @@ mod c {
     use nix::libc::{M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, c_int, malloc_trim, mallopt};
 
     pub const IS_GLIBC: bool = true;
-    /// Blocks of this size are mapped on their own, so only the pages of a receive buffer that are used are resident.
+    /// Blocks from this size up get their own mapping, so that only the used pages of a receive buffer are resident.
     const MAPPED_BYTES: c_int = 4 << 20;
 
     fn set(option: c_int, value: c_int) -> bool {
-        // SAFETY: it stores an integer under the allocator's lock.
+        // SAFETY: `mallopt` only stores an integer, under the allocator's lock.
         unsafe { mallopt(option, value) == 1 }
     }
 
@@ -129,12 +131,12 @@ mod c {
     }
 
     pub fn trim() {
-        // SAFETY: any thread may call it at any time, and it touches only free memory.
+        // SAFETY: any thread may call `malloc_trim` at any time, and the function touches only free memory.
         unsafe { malloc_trim(0) };
     }
 }
 
-/// Other C libraries have no such settings, and slower allocators.
+/// Stubs for other C libraries, which have no such settings. Their allocators are slower, so mimalloc is always used.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 mod c {
     pub const IS_GLIBC: bool = false;
@@ -180,7 +182,7 @@ mod tests {
     fn a_process_that_is_no_listener_uses_mimalloc() {
         let mut block = vec![0_u8; 100];
         block.resize(300 << 10, 7);
-        // SAFETY: it looks any address up in a table, and does not read from it.
+        // SAFETY: the function only looks the address up in a table, and does not dereference it.
         assert!(unsafe { libmimalloc_sys::mi_is_in_heap_region(block.as_ptr().cast()) });
         assert_eq!((block[99], block[100]), (0, 7));
     }

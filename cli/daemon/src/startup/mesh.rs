@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// Why there is no client to send the agent's results.
+/// Why the client that sends the agent's results could not be created.
 #[derive(Debug, thiserror::Error)]
 enum ClientError {
     #[error(transparent)]
@@ -34,12 +34,13 @@ pub struct Mesh {
     stop: Option<oneshot::Sender<()>>,
     task: JoinHandle<()>,
     publisher: Option<Publisher>,
-    /// Where it responds.
+    /// The address at which the agent answers probes.
     pub address: SocketAddr,
 }
 
 impl Mesh {
-    /// Starts it. Results go to `to`, signed with `key`, and to Kafka if the environment asks for it. Needs a runtime.
+    /// Starts the agent. Results go to the listener at `to`, signed with `key`, and also to Kafka if a `KAFKA_…`
+    /// variable is set. Needs a Tokio runtime.
     ///
     /// # Errors
     /// A message naming the configuration key at fault.
@@ -75,7 +76,7 @@ impl Mesh {
         Ok(Mesh { stop: Some(stop), task, publisher, address })
     }
 
-    /// Tells the other agents that it is leaving, and waits for work in progress.
+    /// Tells the other agents that this one is leaving, and waits for work in progress.
     pub async fn stop(mut self) {
         drop(self.stop.take());
         let _ = self.task.await;
@@ -117,7 +118,8 @@ fn advertised(config: &MeshConfig, port: u16) -> Result<SocketAddr, Unresolved> 
         .iter()
         .filter_map(|peer| peer.rsplit('=').next())
         .find_map(|peer| peer.to_socket_addrs().ok()?.next());
-    // An unassigned address: nothing is sent, the kernel only picks the source address it would use.
+    // Without a peer, use an address reserved for documentation. Connecting a UDP socket sends nothing, and only makes
+    // the kernel choose a source address.
     let peer = peer.unwrap_or(SocketAddr::from(([192, 0, 2, 1], 9)));
     let any: SocketAddr = if peer.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0u16; 8], 0).into() };
     let own = UdpSocket::bind(any).and_then(|socket| socket.connect(peer).and_then(|()| socket.local_addr()));

@@ -1,6 +1,7 @@
 //! Publishes a mesh agent's results straight to Kafka, as Distributed-trace's agent does. No listener is needed.
 //!
-//! An agent has no journal: results wait in a bounded queue in memory, and those that do not fit are counted in the log.
+//! An agent has no journal, so results wait in a bounded queue in memory. Results that do not fit are dropped, and
+//! their number is logged.
 use crate::config::{kafka_of_agent, variables};
 use crate::failure::Failure;
 use crate::output::logs;
@@ -14,12 +15,12 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Results that wait behind the batch that is being sent.
+/// The most results that may wait behind the batch that is being sent.
 const WAITING_MAX: usize = 10_000;
 /// How long a stopping agent waits for the broker.
 const STOP_TIME: Duration = Duration::from_secs(5);
 
-/// A running publisher.
+/// A background task that publishes the agent's results to Kafka.
 #[derive(Debug)]
 pub struct Publisher {
     /// Where the agent's client sends a copy of its results.
@@ -29,7 +30,8 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// Starts one for the node `name` if a `KAFKA_…` variable is set. Needs a runtime.
+    /// Starts a publisher for the node `name`, or returns `None` if no `KAFKA_…` variable is set. Needs a Tokio
+    /// runtime.
     ///
     /// # Errors
     /// If a variable is invalid, or this build has no Kafka client.
@@ -44,7 +46,7 @@ impl Publisher {
         Ok(Some(Publisher { destination, stop, task }))
     }
 
-    /// Publishes what is left, or logs how much that is.
+    /// Publishes the remaining results for up to `STOP_TIME`, and logs how many could not be published.
     pub async fn stop(self) {
         drop(self.stop);
         let _ = self.task.await;
@@ -56,7 +58,7 @@ struct Queue {
     name: Arc<str>,
     waiting: pings::Rows,
     sending: Option<Batch>,
-    /// Number of the last batch. It starts at the time in milliseconds, so that record IDs differ after a restart.
+    /// The number of the last batch. Numbers start at the time in milliseconds, so record IDs differ after a restart.
     number: u64,
     dropped: u64,
 }
@@ -85,7 +87,7 @@ impl Queue {
         }
     }
 
-    /// Sends the batch that failed before, or a new one; true if one was delivered.
+    /// Sends the batch that failed before, or else a new one. Returns true if a batch was delivered.
     async fn send(&mut self, sink: &mut dyn Sink) -> bool {
         self.collect();
         self.sending = self.sending.take().or_else(|| self.next_batch());

@@ -1,30 +1,30 @@
-//! Finds the process that holds a port we need, and a local client's account, as far as /proc shows them.
+//! Looks up sockets in `/proc`, to name the process that holds a port, or the user behind a local client's connection.
 use crate::failure::Failure;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
-/// Which of the kernel's tables a port is in.
+/// The protocol of a port, which selects the socket tables in `/proc/net` to search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// Datagrams.
+    /// A bound UDP socket.
     Udp,
-    /// Listening streams.
+    /// A listening TCP socket.
     Tcp,
 }
 
 /// The state of a listening socket in /proc/net/tcp.
 const TCP_LISTEN: &str = "0A";
 
-/// A table that changes while it is read can leave out a line.
+/// How often the socket tables are searched. A table that changes during the read can omit a line.
 const READ_ATTEMPTS: usize = 3;
 
-/// The user ID of whoever on this host has connected from `client` to `server`.
+/// Returns the ID of the local user who has connected from `client` to `server`, if `/proc` shows the connection.
 pub fn account_of_client(client: SocketAddr, server: SocketAddr) -> Option<u32> {
     let plain = |address: SocketAddr| (address.ip().to_canonical(), address.port());
     let account = |line: &str| {
         let columns: Vec<&str> = line.split_whitespace().collect();
         let ends = [address(columns.get(1)?)?, address(columns.get(2)?)?];
-        // A socket that its process has closed has no inode, and is shown as root's.
+        // Skip sockets that were closed. The kernel lists a closed socket with inode 0, and with root as the owner.
         let is_open = *columns.get(9)? != "0";
         columns.get(7).filter(|_| is_open && ends.map(plain) == [client, server].map(plain))?.parse().ok()
     };
@@ -32,7 +32,8 @@ pub fn account_of_client(client: SocketAddr, server: SocketAddr) -> Option<u32> 
     tables.find_map(|table| std::fs::read_to_string(table).ok()?.lines().find_map(account))
 }
 
-/// The error for an address in use: its key, which process holds it, and how to choose another.
+/// Builds the error for an address that cannot be bound. If the address is in use, the message names the process that
+/// holds it, and advises changing the configuration's `key` or the command line's `flag`.
 pub fn not_bound(key: &str, flag: &str, protocol: Protocol, address: SocketAddr, error: &std::io::Error) -> Failure {
     let refused = format!("{key}: cannot listen on {address}");
     if error.kind() != std::io::ErrorKind::AddrInUse {
@@ -88,7 +89,8 @@ fn sockets(table: &str, protocol: Protocol, wanted: SocketAddr) -> Vec<String> {
     table.lines().skip(1).filter_map(inode).collect()
 }
 
-/// `0100007F:15BD` is 127.0.0.1:5565: 32-bit words in native byte order, then the port in big-endian order.
+/// Parses an address of a `/proc/net` table, such as `0100007F:15BD` for 127.0.0.1:5565. The IP address consists of
+/// 32-bit words in native byte order, and the port is big-endian.
 fn address(text: &str) -> Option<SocketAddr> {
     let (ip, port) = text.split_once(':')?;
     let words: Option<Vec<u32>> =
@@ -113,7 +115,7 @@ mod tests {
 
     #[test]
     fn this_process_is_found_by_its_sockets() {
-        // On 127.0.0.1, another test may listen on the TCP port of the same number.
+        // Avoid 127.0.0.1, where another test may be listening on the TCP port with the same number.
         let udp = std::net::UdpSocket::bind("127.0.0.77:0").unwrap();
         // Some machines have no IPv6.
         let tcp =

@@ -1,4 +1,4 @@
-//! The addresses that expose data, from the configuration, and why one cannot be bound.
+//! Connects the HTTP and Flight SQL addresses to the configuration and to reloads, and explains failures to bind.
 use super::port_owner::{Protocol, not_bound};
 use super::reload::{self, Reloader};
 use crate::config::Config;
@@ -7,7 +7,7 @@ use metlog_http::reload::Reload;
 use metlog_http::{BindError, Ports};
 use std::sync::Arc;
 
-/// What it takes to bind `query.listen` and `query.flight`.
+/// Returns the settings for binding `query.listen` and `query.flight`.
 pub fn config(config: &Config) -> metlog_http::Config {
     metlog_http::Config {
         listen: config.query.listen.clone(),
@@ -18,7 +18,8 @@ pub fn config(config: &Config) -> metlog_http::Config {
     }
 }
 
-/// Gives bound addresses the groups of the configuration, and makes them follow its changes. Call it before they are served.
+/// Applies the configured groups to the bound ports, and makes reloads update the access rules and the certificate.
+/// Must be called before the ports are served.
 pub fn follow(ports: &mut Ports, config: &Config, reloader: &Arc<Reloader>) {
     let access = Arc::clone(ports.access());
     access.replace(&config.access, &config.groups);
@@ -34,7 +35,7 @@ pub fn follow(ports: &mut Ports, config: &Config, reloader: &Arc<Reloader>) {
     }
 }
 
-/// Why an address is not served, with a hint if it is in use.
+/// Converts a bind error into a failure. If the address is in use, the message says by which process.
 pub fn not_started(error: BindError) -> Failure {
     match error {
         BindError::Address { key, address, source } => {

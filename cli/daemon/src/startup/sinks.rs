@@ -9,18 +9,18 @@ use metlog_sink::forward::{self, Forward};
 use metlog_sink::parquet::{Owner, Parquet};
 use metlog_store::{Store, open_store, warnings};
 
-/// In a small memory budget, the objects of one merge of the trace index may take this fraction of it.
+/// In a small memory budget, the objects of one merge of the trace index may take the budget divided by this number.
 const INDEX_FRACTION: u64 = 16;
 
 /// Opens the warehouse's store, with options from the environment. Sends no requests to a remote store.
 ///
 /// # Errors
-/// If there is none, the URL or an option is invalid, or a folder cannot be created.
+/// If no warehouse is configured, the URL or an option is invalid, or a folder cannot be created.
 pub fn open_warehouse(config: &ParquetConfig) -> Result<Store, Failure> {
     open_url(config.require_url()?, &config.options)
 }
 
-/// The warehouse of a process that only writes. For a forwarding host it is an empty one.
+/// Opens the warehouse's store for a process that only writes. A forwarding host gets an empty store.
 ///
 /// # Errors
 /// Same as [`open_warehouse`].
@@ -44,8 +44,8 @@ pub fn report_ignored_credentials(url: &str, options: &[(String, String)]) {
     }
 }
 
-/// All configured sinks, the store first, ready to write the data directory's segments. Replaces `listener.name` by the
-/// name that the directory has in the warehouse.
+/// Opens all configured sinks, the store first, ready to write the data directory's segments. Replaces `listener.name`
+/// with the name under which this data directory is known in the warehouse.
 ///
 /// # Errors
 /// If the data directory cannot be used, or a sink refuses its configuration.
@@ -72,7 +72,7 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     Ok(with_others(if config.warehouse.follows_default { store.marking_new_warehouse() } else { store }, others))
 }
 
-/// All configured sinks, only to be checked.
+/// Opens all configured sinks, the store first, for probing only. The data directory is not touched.
 ///
 /// # Errors
 /// If a sink refuses its configuration.

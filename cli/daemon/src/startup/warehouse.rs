@@ -6,11 +6,13 @@ use metlog_store::secret::redact;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// A directory costs nothing to read, and a command may have found a loss since the last pass.
+/// The longest interval between reads of a local warehouse's status. Such reads are cheap, and another command may have
+/// recorded a loss since the last compaction pass.
 const LOCAL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// Reads the status at every `interval`, and after each of this process's own `passes`, which send their error.
-/// `on_read` is called whenever the store has responded. Needs a runtime.
+/// Starts a task that reads the status at every `interval`, and after each compaction pass of this process. `passes`
+/// delivers one item per pass, with the error of a failed pass. `on_read` is called after each successful read. Needs a
+/// Tokio runtime.
 pub fn follow(
     store: Store,
     interval: Duration,
@@ -24,7 +26,7 @@ pub fn follow(
         let mut stored = WarehouseStatus::default();
         let mut own_error = None;
         loop {
-            // Whichever process ran the last pass has left it in the warehouse.
+            // The process that ran the last pass, whichever it was, has written the status to the warehouse.
             let found = metlog_compactor::status(&store).await;
             let is_read = found.is_ok();
             if let Ok(Some(status)) = found {
@@ -33,7 +35,8 @@ pub fn follow(
                     tracing::warn!(
                         "catalog/status.json in the warehouse has shown a credential; replace that credential"
                     );
-                    // A server need not have permission to write, and the next pass replaces the status anyway.
+                    // Ignore a failure: a server may lack write permission, and the next pass replaces the status
+                    // anyway.
                     let _ = metlog_store::redact_stored_status(&store).await;
                 }
                 stored = WarehouseStatus { error, ..status };

@@ -4,7 +4,7 @@ use metlog_model::object_path::LISTENER_BYTES_MAX;
 use metlog_model::table::Table;
 use metlog_store::StoreError;
 
-/// What is wrong with a value of a kind that only the configuration has.
+/// An invalid value of a type that only the configuration uses. `ValueError` covers the general types.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidSetting {
     #[error("is not a valid regular expression: {}", last_line(.0))]
@@ -36,7 +36,7 @@ pub struct VariableError {
     pub(in crate::config) cause: ValueError,
 }
 
-/// The cause alone: the lines before it repeat the expression and point into it.
+/// Returns only the cause of a regex error. The earlier lines of the message repeat the expression and mark a position.
 fn last_line(error: &regex::Error) -> String {
     error.to_string().lines().last().unwrap_or_default().trim().trim_start_matches("error: ").to_owned()
 }

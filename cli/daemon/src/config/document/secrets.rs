@@ -1,10 +1,12 @@
-//! Which keys of the configuration hold credentials. They are registered before any key is checked, so that not even the
-//! message about an invalid value shows one. A sink other than the store names its own, in `OptionalSink`.
+//! Finds the credentials in the configuration, and registers them for redaction.
+//!
+//! Registration happens before any key is validated, so that not even the error about an invalid value shows a secret.
+//! Sinks other than the store register their own credentials, through `OptionalSink`.
 use metlog_document::Section;
 use metlog_store::secret::{register, register_header, register_option, register_url};
 use toml::de::DeValue;
 
-/// Calls `visit` with each text in a section, valid or not, and the path of keys from that section.
+/// Calls `visit` with each string or integer below `section`, valid or not, and with the path of keys that leads there.
 pub fn for_each_text(section: &Section<'_>, visit: fn(&[&str], &str)) {
     for (key, value) in section.entries() {
         visit_texts(&mut vec![key], value, visit);
@@ -22,13 +24,13 @@ fn visit_texts<'k>(path: &mut Vec<&'k str>, value: &'k DeValue<'_>, visit: fn(&[
         }
         DeValue::Array(items) => items.iter().for_each(|item| visit_texts(path, item.get_ref(), visit)),
         DeValue::String(text) => visit(path, text),
-        // A secret of digits that lacks its quotes.
+        // An integer may be a secret that consists of digits and was written without quotes.
         DeValue::Integer(number) => visit(path, number.as_str()),
         _ => (),
     }
 }
 
-/// Registers the text at a path of keys if it holds a credential.
+/// Registers `text` for redaction if the key at `path` holds a credential.
 pub fn register_one(path: &[&str], text: &str) {
     match path {
         [.., "headers", name] => {

@@ -1,4 +1,4 @@
-//! A file's keys and values, only to tell which of them differ from those of another.
+//! Remembers a configuration file's keys and values, so that a reload can tell which keys have changed.
 use metlog_http::access::token;
 use std::collections::{BTreeMap, BTreeSet};
 use toml::de::{DeTable, DeValue};
@@ -6,11 +6,11 @@ use toml::de::{DeTable, DeValue};
 /// The tables that turn something on even if they are empty.
 const SWITCHES: [&str; 2] = ["listener.journald", "mesh"];
 
-/// A hash of each value, by the full path of its key. A list is one value, also if it has tables.
+/// A hash of each value, by the full path of its key. A list counts as one value, even a list of tables.
 #[derive(Clone, Default)]
 pub struct Settings(BTreeMap<String, [u8; 32]>);
 
-/// Omits the hashes, since some are of secrets.
+/// Omits the hashes, since some are hashes of secrets.
 impl std::fmt::Debug for Settings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Settings")
@@ -45,12 +45,12 @@ impl Settings {
         self.0.contains_key(key)
     }
 
-    /// The keys that only one of them has, or that have different values.
+    /// Returns the keys that only one of the two files sets, or that have different values.
     pub fn differences(&self, other: &Settings) -> BTreeSet<String> {
         self.0.keys().chain(other.0.keys()).filter(|key| self.0.get(*key) != other.0.get(*key)).cloned().collect()
     }
 
-    /// Takes over a key's value, or its absence.
+    /// Copies the value of `key` from `from`, or removes the key if `from` lacks it.
     pub fn copy(&mut self, key: &str, from: &Settings) {
         match from.0.get(key) {
             Some(value) => self.0.insert(key.to_owned(), *value),
@@ -59,7 +59,7 @@ impl Settings {
     }
 }
 
-/// A text for comparing values. It does not depend on how a value is spelt, or on where it is in the file.
+/// Formats a value for comparison. The result does not depend on the value's quoting, layout or position in the file.
 fn text_of(value: &DeValue<'_>) -> String {
     match value {
         DeValue::String(text) => format!("{text:?}"),

@@ -1,13 +1,14 @@
-//! A gateway's `[listener.gateway]`, and what being a gateway or a forwarding host means for the other sections.
+//! Reads `[listener.gateway]`, and adjusts the other sections for a gateway or a forwarding host.
 //!
-//! `sinks` reads the host's `[sink.forward]`.
+//! A *forwarding host* has no access to the store, and sends its journal to a *gateway*, which stores the messages. The
+//! module `sinks` reads the forwarding host's `[sink.forward]`.
 use super::document::{Document, Section, ValueError};
 use super::{CompactorHost, Config, program, submit, values};
 use metlog_listener::{LoggerPattern, SubmitToken};
 use metlog_model::object_path::is_listener_name;
 use toml::de::DeValue;
 
-/// Reads `[listener.gateway]`.
+/// Reads `[listener.gateway]`, and returns the tokens that forwarding hosts authenticate with.
 pub fn gateway_tokens(listener: &mut Section<'_>) -> Vec<SubmitToken> {
     let mut section = listener.section("gateway");
     let tokens = submit::tokens(&mut section, "hosts", "the `listener.name` of the host that has the token", hosts);
@@ -26,7 +27,8 @@ fn hosts(value: &DeValue<'_>) -> Result<Vec<LoggerPattern>, ValueError> {
     values::texts(value)?.iter().map(pattern).collect()
 }
 
-/// The warning for a gateway whose address takes messages from anyone, which its tokens suggest that it does not.
+/// Returns a warning if a gateway's HTTP address accepts messages from anyone. The gateway's tokens protect only
+/// forwarding, but an operator may assume that they protect every input.
 pub fn open_inputs(config: &Config) -> Option<String> {
     let addresses: Vec<_> = config.listener.http.iter().map(ToString::to_string).collect();
     (!config.intake.gateway_tokens.is_empty() && config.listener.submit.is_open_to_all()).then(|| {
@@ -39,7 +41,7 @@ pub fn open_inputs(config: &Config) -> Option<String> {
     })
 }
 
-/// Checks what concerns several sections, and takes the warehouse away from a forwarding host.
+/// Checks the constraints between sections, and turns off the warehouse, compactor and fleet of a forwarding host.
 pub fn apply(document: &Document<'_>, config: &mut Config) {
     let is_gateway = !config.intake.gateway_tokens.is_empty();
     if is_gateway && config.listener.http.is_empty() {
@@ -54,7 +56,7 @@ pub fn apply(document: &Document<'_>, config: &mut Config) {
         (["sink.parquet.roll_after", "sink.parquet.roll_bytes"], "move it there"),
         (["fleet.listen", "fleet.advertise"], "nobody connects to this host"),
     ] {
-        // The documented file spells out the default address.
+        // The documented example file sets `fleet.listen` to the default, so a loopback address is no conflict.
         let is_default =
             |key| key == "fleet.listen" && config.fleet.as_ref().is_none_or(|it| it.peers.listen.ip().is_loopback());
         for key in keys.into_iter().filter(|key| document.sets(key) && !is_default(*key)) {
@@ -64,7 +66,7 @@ pub fn apply(document: &Document<'_>, config: &mut Config) {
     if config.warehouse.compactor.take_if(|host| *host == CompactorHost::Listener).is_some() {
         program::refuse_compacting(document, "a host with [sink.forward] has none: move this to a gateway");
     }
-    // Its gateways announce it, and nobody connects to it.
+    // A forwarding host does not join the fleet itself: the gateways announce the host, and no peer connects to it.
     match config.fleet.take() {
         Some(fleet) => forward.report_interval = fleet.peers.announce_interval.or(forward.report_interval),
         None => forward.report_interval = None,

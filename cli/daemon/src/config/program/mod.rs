@@ -1,27 +1,28 @@
-//! What each program makes of a configuration file.
+//! Checks a configuration against the abilities of the program that reads it.
 //!
-//! A file that `metlog listen` accepts is meant to work for `metlog-agent`, so the settings of queries and alerts,
-//! which neither acts on, are no error. What `metlog listen` would do and the agent cannot is one.
+//! One file should work for both `metlog listen` and `metlog-agent`. Settings for queries and alerts, which neither
+//! program acts on, are therefore no error. A setting that `metlog listen` would act on but the agent cannot is an
+//! error.
 use super::document::Document;
 use super::sinks::kafka;
 use super::{CompactorHost, Context, MeshConfig, SinksConfig, WarehouseConfig};
 
-/// Settings that promise something which only a program with SQL does.
+/// The keys that take effect only in a program that serves SQL.
 const OF_SERVERS: [&str; 4] = ["alert.webhook", "alert.receivers", "web.reports", "query.flight"];
-/// Settings that promise the deletion of data, which is the compactor's job.
+/// The keys that ask for data to be deleted, which only a compactor does.
 const OF_DELETION: [&str; 4] =
     ["warehouse.retention", "warehouse.logger_retention", "warehouse.service_retention", "warehouse.max_bytes"];
 
 /// A binary that runs a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
-    /// `metlog`.
+    /// `metlog`, which has every feature.
     Metlog,
     /// `metlog-agent`, which has no SQL, compactor or Kafka client.
     Agent,
 }
 
-/// Reports the settings that the program cannot honour, and returns those that it leaves to a server.
+/// Reports the settings that the program cannot honour as errors. Returns the keys that are left to a server elsewhere.
 pub fn check(
     document: &Document<'_>,
     context: &Context,
@@ -47,8 +48,9 @@ pub fn check(
     OF_SERVERS.into_iter().filter(|key| document.sets(key)).collect()
 }
 
-/// Reports the settings that rely on this listener's compactor; `advice` says why it has none. That it runs one is also
-/// the default, which alone promises too little to refuse the file.
+/// Reports each setting that relies on a compactor in this listener. `advice` says why the listener has none.
+///
+/// Running a compactor is also the default, but only keys that the file sets explicitly are reason to refuse the file.
 pub fn refuse_compacting(document: &Document<'_>, advice: &str) {
     let message = format!(
         "needs a compactor, and {advice}, or set `warehouse.compactor = \"serve\"` and run `metlog serve` on some host"

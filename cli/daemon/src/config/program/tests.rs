@@ -1,4 +1,4 @@
-//! The settings that `metlog-agent` refuses, and those that it leaves to a server.
+//! Tests which settings `metlog-agent` refuses, and which settings are left to a server.
 use crate::config::tests::{DOCUMENTED, context};
 use crate::config::{Config, Context, Program, from_text};
 

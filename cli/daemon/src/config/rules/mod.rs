@@ -13,7 +13,8 @@ use toml::de::DeValue;
 /// The keys that change a row.
 const ACTIONS: [&str; 10] =
     ["extract", "rename", "set", "payload_from", "time_from", "logger_from", "logger", "remove", "severity", "service"];
-/// Each journal record has the constant fields, and each series must stay within the limit on its tags.
+/// The longest key or value of a constant field. Lengths are limited because every journal record repeats the constant
+/// fields, and each series must stay within the limit on its tags.
 const FIELD_BYTES_MAX: usize = 255;
 
 /// Reads the constant fields from `[listener]`.
@@ -44,7 +45,7 @@ pub fn constants(listener: &mut Section<'_>) -> Settings {
     settings
 }
 
-/// Reads a section's `fields`.
+/// Reads the constant fields in a section's `fields` table.
 pub fn fields(section: &mut Section<'_>) -> Fields {
     section.texts("fields", |key, value| match (key, value) {
         ("", _) | (_, "") => Err(ValueError::Constraint { rule: "needs a key and a value that are not empty" }),
@@ -105,7 +106,7 @@ fn time_field(section: &mut Section<'_>) -> Option<TimeField> {
     Some(TimeField::new(key?, format.as_deref(), zone.unwrap_or_default()))
 }
 
-/// What a valid rule does that is probably not meant.
+/// Returns warnings if a rule is valid, but probably does not do what was intended.
 pub fn warnings(rule: &Rule) -> Vec<String> {
     let mut warnings = Vec::new();
     let filter = rule.filter.to_string();

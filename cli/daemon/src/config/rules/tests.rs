@@ -1,4 +1,4 @@
-//! Rules and constant fields that make no sense are named.
+//! Tests the reading of rules and constant fields, and the errors about invalid ones.
 use crate::config::tests::{config, problems};
 
 #[test]

@@ -14,19 +14,19 @@ use toml::de::DeValue;
 
 type Labels = BTreeMap<String, String>;
 
-/// The label that keeps apart the series of listeners which scrape the same address, each on its own host. Exporters
-/// use `host` and `hostname` themselves.
+/// The label with the listener's name, which keeps series apart when several listeners each scrape the same local
+/// address on their own host. `host` and `hostname` are unsuitable, because exporters use those labels themselves.
 const SCRAPED_BY: &str = "scraped_by";
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(86_400);
 
-/// Reads them from `[listener]`, for the listener with this name.
+/// Reads all scrape jobs from `[listener]`. `name` is the listener's name.
 pub fn read(listener: &mut Section<'_>, name: &str) -> Vec<ScrapeJob> {
     let mut known = BTreeSet::new();
     listener.sections("scrape").into_iter().map(|section| job(section, name, &mut known)).collect()
 }
 
-/// `known` has the labels of the targets so far.
+/// Reads one job. `known` has the label sets of earlier targets, to detect targets that would produce the same series.
 fn job(mut section: Section<'_>, listener: &str, known: &mut BTreeSet<Labels>) -> ScrapeJob {
     let mut job = ScrapeJob::default();
     job.targets = targets(&mut section, listener, known);
@@ -57,14 +57,14 @@ fn patterns(section: &mut Section<'_>, key: &'static str) -> Vec<Pattern> {
     patterns
 }
 
-/// Why the files of jobs cannot be used.
+/// Returns an error message for each job whose token or certificate files cannot be used.
 pub fn file_problems(jobs: &[ScrapeJob]) -> Vec<String> {
     let problem =
         |(at, job)| Some(format!("listener.scrape[{at}]: {}", metlog_listener::check_scrape_files(job).err()?));
     jobs.iter().enumerate().filter_map(problem).collect()
 }
 
-/// True for an address that means another machine on each host.
+/// Whether the URL refers to the local machine, and therefore to a different machine on each host.
 fn is_local(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']', '.']);
     match host.parse::<IpAddr>() {
@@ -113,7 +113,7 @@ fn urls(value: &DeValue<'_>) -> Result<Vec<Url>, ValueError> {
     let url = |text: &String| {
         let (scheme, rest) = text.split_once("://").filter(|(it, _)| !it.contains('/')).unwrap_or(("http", text));
         let mut url = Url::parse(&format!("{scheme}://{rest}")).ok()?;
-        // A `/` that is written out stays.
+        // Only a target without any path defaults to `/metrics`. An explicit `/` is kept.
         if !rest.split('?').next()?.contains('/') {
             url.set_path("/metrics");
         }

@@ -1,9 +1,9 @@
-//! The `[[services]]` tables: the services of loggers and metrics whose senders name none.
+//! The `[[services]]` tables, which assign loggers and metrics to a service when the sender names no service.
 use super::document::Section;
 use super::values;
 use metlog_read::service::Rules;
 
-/// Reads all of the tables.
+/// Reads all `[[services]]` tables into one set of rules.
 pub fn read(root: &mut Section<'_>) -> Rules {
     let mut rules = Rules::default();
     for mut section in root.sections("services") {

@@ -1,4 +1,4 @@
-//! Invalid rules for services.
+//! Tests the errors about invalid `[[services]]` tables.
 use crate::config::{Context, from_text};
 
 #[test]

@@ -1,4 +1,4 @@
-//! The section `[sink.graphite]`.
+//! Reads `[sink.graphite]`, and builds the Graphite sink from those settings.
 use super::optional::{Opened, OptionalSink};
 use crate::config::document::{Section, ValueError};
 use crate::config::values;
@@ -11,7 +11,7 @@ use toml::de::DeValue;
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("plaintext", Protocol::Plaintext), ("pickle", Protocol::Pickle)];
 
-/// The sink is enabled if it has an address.
+/// The settings of the Graphite sink, which is enabled if an address is set.
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub config: Config,
@@ -37,7 +37,7 @@ impl Settings {
     }
 
     /// Sets the arguments with which `metlog resend` finds this listener's rows from any directory. `file` is the
-    /// configuration's absolute path, and `data` the data directory if the warehouse is in it.
+    /// configuration's absolute path. `data` is the data directory, and is given only if the warehouse is inside it.
     pub fn set_resend_arguments(&mut self, hostname: &str, file: &Path, data: Option<&Path>) {
         let path = |path: &Path| shell_word(&path.to_string_lossy());
         let data = data.map(|data| format!(" --data {}", path(data))).unwrap_or_default();
@@ -49,7 +49,7 @@ impl Settings {
         !self.has_running_totals
     }
 
-    /// Where the sink of a listener with this host name writes; `None` if the sink is off.
+    /// Describes where a listener with this host name writes in carbon. Returns `None` if the sink is off.
     pub fn target(&self, hostname: &str) -> Option<CarbonTarget> {
         let address = &self.config.address;
         self.is_enabled().then(|| CarbonTarget::new(address, &self.naming(), hostname, self.is_aggregator()))
@@ -89,7 +89,7 @@ impl OptionalSink for Settings {
     }
 }
 
-/// Quotes text as one word of a shell command, unless no shell would change it.
+/// Quotes text as one word of a shell command. Text without special characters stays unquoted.
 fn shell_word(text: &str) -> String {
     let is_plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }

@@ -1,4 +1,4 @@
-//! The section `[sink.http]`.
+//! Reads `[sink.http]`, and builds the HTTP document sink from those settings.
 use super::optional::{Opened, OptionalSink};
 use crate::config::document::{Section, ValueError};
 use crate::config::values;
@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The folder under `data` for documents that a server refused permanently.
 const SET_ASIDE: &str = "set_aside/http";
 
-/// The sink is enabled if it has a URL.
+/// The settings of the HTTP sink, or `None` if no URL is set.
 pub type Settings = Option<Config>;
 
 impl OptionalSink for Settings {
@@ -52,7 +52,7 @@ impl OptionalSink for Settings {
 
     fn open(&self, listener: &metlog_listener::config::Config) -> Opened {
         let mut config = self.clone().ok_or("it has no URL")?;
-        // A receiver's routes know the configured name.
+        // The URL gets the listener's configured name, which the receiver's routes know, not the name in the warehouse.
         config.url = config.url.with_listener(&listener.name);
         Ok(Box::new(Http::new(config)?))
     }

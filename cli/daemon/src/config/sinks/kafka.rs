@@ -24,7 +24,7 @@ impl OptionalSink for Config {
         config.brokers = section.read("brokers", brokers).unwrap_or_default();
         config.group = section.read("group", name).unwrap_or(config.group);
         config.transactions = section.read("transactions", values::boolean).unwrap_or(config.transactions);
-        // A transaction may last twice as long, and brokers allow 15 minutes by default.
+        // A transaction may last twice this timeout, and brokers allow transactions of 15 minutes by default.
         let timeout = values::duration(Duration::from_secs(1)..=Duration::from_secs(300));
         config.timeout = section.read("timeout", timeout).unwrap_or(config.timeout);
         let record_bytes = section.read("record_bytes", values::size(32 << 10..=64 << 20));
@@ -101,7 +101,7 @@ fn name(value: &DeValue<'_>) -> Result<String, ValueError> {
     check_name(values::text(value)?).map_err(ValueError::refused)
 }
 
-/// A list, or one string with commas as Kafka's own tools take it.
+/// Parses a list of brokers, or one comma-separated string as used by Kafka's own tools.
 fn brokers(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
     let list = if value.as_array().is_some() { values::texts(value)?.join(",") } else { values::text(value)? };
     broker_list(&list)
@@ -119,8 +119,8 @@ fn broker_list(list: &str) -> Result<Vec<String>, ValueError> {
     list.split(',').map(str::trim).map(broker).collect()
 }
 
-/// The producer of a mesh agent, if one of Distributed-trace's variables is set. It has that program's defaults, and the
-/// properties and timeout of `sink`.
+/// Returns the producer settings of a mesh agent, or `None` if none of Distributed-trace's `KAFKA_…` variables is set.
+/// The defaults are Distributed-trace's. The properties and the timeout come from `sink`.
 ///
 /// # Errors
 /// The variable that is invalid, and why.

@@ -1,39 +1,39 @@
-//! What the rest of the program must know about a sink other than the store.
+//! The interface through which the program configures and opens every sink other than the store.
 use crate::config::document::{Section, for_each_text};
 use metlog_sink::Sink;
 use std::error::Error;
 use std::path::Path;
 
-/// A sink, or why it refuses its configuration.
+/// An opened sink, or the reason why the sink refuses its configuration.
 pub type Opened = Result<Box<dyn Sink>, Box<dyn Error>>;
 
-/// The settings of such a sink. No method has a default, so that a new sink cannot overlook one.
+/// The settings of a sink other than the store. No method has a default, so that a new sink cannot overlook one.
 pub trait OptionalSink {
-    /// Registers a value with `metlog_store::secret` if it holds a credential, which hides that from all output. `path`
-    /// is its key within the section. `headers`, `token`, `bearer_token` and `password` are registered anyway.
+    /// Registers `text` with `metlog_store::secret` if it is a credential, which hides the text from all output. `path`
+    /// is the key within the section. `headers`, `token`, `bearer_token` and `password` are always registered.
     fn register_secret(path: &[&str], text: &str)
     where
         Self: Sized;
 
-    /// Reads its section, which may be absent. `data` is the data directory.
+    /// Reads the sink's section, which may be absent. `data` is the data directory.
     fn read(section: Section<'_>, data: &Path) -> Self
     where
         Self: Sized;
 
-    /// True if the settings turn it on.
+    /// Whether the settings turn the sink on.
     fn is_enabled(&self) -> bool;
 
-    /// True if it passes rows on to another system. The demo then invents no history.
+    /// Whether the sink passes rows on to another system. If so, the demo generates no made-up history.
     fn copies_rows(&self) -> bool;
 
-    /// Its lines in the summary of `metlog check`.
+    /// Returns the sink's lines for the summary of `metlog check`.
     fn summary(&self) -> Vec<String>;
 
-    /// Builds it, without connecting. The listener has its configured name, not the one in the warehouse.
+    /// Builds the sink, without connecting. `listener.name` is the configured name, not the name in the warehouse.
     fn open(&self, listener: &metlog_listener::config::Config) -> Opened;
 }
 
-/// Reads `[sink.NAME]`. Its secrets are registered first, so that not even the message about an invalid one shows it.
+/// Reads `[sink.NAME]`. Secrets are registered first, so that not even the error about an invalid secret shows it.
 pub fn read<S: OptionalSink>(sinks: &mut Section<'_>, name: &'static str, data: &Path) -> S {
     let section = sinks.section(name);
     for_each_text(&section, S::register_secret);

@@ -1,19 +1,19 @@
-//! Which changed keys a running process applies. Any key that is not named here needs a restart.
+//! Decides which changed keys a running process can apply. Such keys are *live*, and every other key needs a restart.
 use super::credentials;
 use crate::config::Config;
 use crate::failure::Failure;
 use std::collections::BTreeSet;
 
-/// What decides when stored data is deleted.
+/// The keys that decide when stored data is deleted.
 pub const RETENTION: [&str; 4] =
     ["warehouse.retention", "warehouse.logger_retention", "warehouse.service_retention", "warehouse.max_bytes"];
 const READERS: [&str; 3] = ["access.users", "access.tokens", "access.groups"];
-/// Those that depend on no other key.
+/// The sections that are live no matter which other keys have changed. `access.tls` is an exception: see `is_live`.
 const ALWAYS: &[&str] = &["access", "alert", "listener.submit", "listener.gateway", "listener.scrape"];
-/// What is done to input before it is journaled.
+/// The keys that transform or filter input before it is journaled.
 pub const RULES: [&str; 4] = ["rules", "privacy", "listener.fields", "listener.input_fields"];
 
-/// True for the key at this path, and for those in the table there.
+/// Whether `key` is `path` itself, or a key in the table at `path`.
 fn is_within(key: &str, path: &str) -> bool {
     key.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
@@ -22,29 +22,33 @@ pub fn has(keys: &BTreeSet<String>, path: &str) -> bool {
     keys.iter().any(|key| is_within(key, path))
 }
 
-/// True if one of the `changed` keys can be applied to the process that `started` with another configuration.
+/// Whether `key` can be applied without a restart. `changed` has all changed keys, `started` is the configuration that
+/// the process started with, and `new` is the reloaded one.
 pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Config) -> bool {
     let is_in = |paths: &[&str]| paths.iter().any(|path| is_within(key, path));
     let keeps = |paths: &[&str]| !paths.iter().any(|path| has(changed, path));
     let both = |has: fn(&Config) -> bool| has(started) && has(new);
     let is_same_store = credentials::is_same_store(&started.sinks.parquet, &new.sinks.parquet);
     match key {
-        // An address cannot change its protocol under its clients.
+        // A certificate can be replaced, but turning TLS on or off would break the address's existing clients.
         _ if is_in(&["access.tls"]) => both(|config| config.access.tls.is_some()),
         "listener.tls.certificate" | "listener.tls.key" => both(|config| config.listener.tls.is_some()),
         "fleet.tls.certificate" | "fleet.tls.key" => {
             keeps(&["fleet.tls.ca", "fleet.tls.name"])
                 && both(|config| config.fleet.as_ref().is_some_and(|fleet| fleet.certificate.is_some()))
         }
-        // A segment says at its start whether signatures are required, and the prober keeps the key that it signs with.
+        // Signatures cannot be turned on or off, because a segment records at its start whether they are required. The
+        // mesh agent keeps signing with its first key, so that key must stay valid too.
         _ if is_in(&["listener.keys"]) => {
             let of_prober = started.listener.keys.first().filter(|_| started.mesh.is_there);
             both(|config| !config.listener.keys.is_empty())
                 && of_prober.is_none_or(|key| new.listener.keys.contains(key))
         }
-        // Without the API's annotations, the logs of excluded pods would be stored.
+        // New files must wait if `listener.kubernetes` changes too. Without the annotations from the Kubernetes API,
+        // the logs of excluded pods would be stored.
         _ if is_in(&["listener.files"]) => keeps(&["listener.kubernetes"]),
-        // What is meant for other gateways or another warehouse must not reach the present ones.
+        // A token, credential or retention meant for other gateways or another warehouse must not reach the current
+        // ones.
         "sink.forward.token" => keeps(&["sink.forward.gateways"]),
         _ if credentials::is_key(key) => is_same_store,
         _ if is_in(&RETENTION) => is_same_store && started.warehouse.compactor == new.warehouse.compactor,
@@ -52,10 +56,10 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
     }
 }
 
-/// Returns a warning for each kind of address whose last credential is removed.
+/// Returns a warning for each kind of address (sending or reading) that the reload leaves without any credential.
 ///
 /// # Errors
-/// If the file also moves those addresses: the present ones would stay open until a restart.
+/// If the file also changes those addresses. The current addresses would stay open to anyone until a restart.
 pub fn check_openings(
     applied: &BTreeSet<String>,
     needs_restart: &BTreeSet<String>,
@@ -76,10 +80,10 @@ pub fn check_openings(
     Ok(warnings)
 }
 
-/// Returns a warning if there are fewer privacy rules than the number `in_force`.
+/// Returns a warning if the new file has fewer privacy rules than the number `in_force`.
 ///
 /// # Errors
-/// If the file has also lost settings that need a restart: it was probably read while it was being written.
+/// If the file has also lost a key that needs a restart. Such a file was probably read while it was being written.
 pub fn check_privacy(
     in_force: usize,
     needs_restart: &BTreeSet<String>,

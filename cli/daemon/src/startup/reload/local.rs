@@ -1,7 +1,12 @@
-//! How `metlog reload --config FILE` reaches the processes that were started with that file, without a token.
+//! Lets `metlog reload --config FILE` reach the processes that were started with that file, without a token.
 //!
-//! Each has an abstract Unix socket that is named after the file, so nothing in the file is needed to find it: the file may
-//! be invalid, or name another address by now. A connection is the request, and the response is the outcome as JSON.
+//! Each process listens on an abstract Unix socket that is named after the file's path. Finding the socket needs
+//! nothing from inside the file, which may be invalid by now, or name another address. Connecting is the whole request,
+//! and the response is the outcome as JSON.
+//!
+//! ```text
+//! metlog-reload-<hash of the path>-<random id of the process>
+//! ```
 use metlog_http::access::token;
 use metlog_http::reload::{NotReloaded, Reload, Reloaded};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,17 +21,17 @@ use tokio::net::{UnixListener, UnixStream};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
-/// The pause after a connection could not be accepted, as when no descriptor is free.
+/// The pause after `accept` has failed, for example because no file descriptor is free.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 const ROOT: u32 = 0;
 
-/// What the names of the sockets for this path begin with.
+/// Returns the common prefix of the socket names of all processes that run with `file`.
 fn prefix(file: &Path) -> String {
     format!("metlog-reload-{}-", short_hash(&file.to_string_lossy()))
 }
 
-/// A file's absolute path as it is written, and with the links to its directory followed. A link in the file's own
-/// place is not followed: it is how Kubernetes replaces a file.
+/// Returns the file's absolute path in two forms: as written, and with symbolic links in the directory resolved. A link
+/// in the last component is not resolved, because Kubernetes updates a file by changing such links.
 fn paths(file: &Path) -> io::Result<BTreeSet<PathBuf>> {
     let written = std::path::absolute(file)?;
     let directory = written.parent().and_then(|directory| directory.canonicalize().ok());
@@ -38,7 +43,7 @@ fn short_hash(text: &str) -> String {
     token::hash(text)[..12].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The sockets of a process, one for each of the [`paths`] that its file had at the start.
+/// A process's reload sockets, one for each of the [`paths`] that the configuration file had at start-up.
 pub(super) struct Sockets {
     file: PathBuf,
     listeners: Vec<(PathBuf, UnixListener)>,
@@ -46,7 +51,7 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
-    /// Connections wait until [`Sockets::serve`]. Needs a runtime.
+    /// Binds the sockets. Connections queue until [`Sockets::serve`] is called. Needs a Tokio runtime.
     pub(super) fn bind(file: &Path) -> io::Result<Sockets> {
         let process = short_hash(&token::generate());
         let mut listeners = Vec::new();
@@ -58,7 +63,7 @@ impl Sockets {
         Ok(Sockets { file: file.to_owned(), listeners, own_user: UnixStream::pair()?.0.peer_cred()?.uid() })
     }
 
-    /// Reloads for root and for this process's own user, as long as the runtime lives.
+    /// Accepts reload requests from root and from this process's own user, for as long as the runtime lives.
     pub(super) fn serve(self, process: Arc<dyn Reload>) {
         let users = [ROOT, self.own_user];
         for (path, listener) in self.listeners {
@@ -68,7 +73,7 @@ impl Sockets {
                 loop {
                     match listener.accept().await {
                         Ok((stream, _)) if stream.peer_cred().is_ok_and(|peer| users.contains(&peer.uid())) => {
-                            // The outcome is logged, whether or not the caller still waits.
+                            // Errors can be ignored: the reload logs its outcome, even if the caller has gone.
                             let _ = tokio::time::timeout(TIMEOUT, respond(stream, &path, &file, Arc::clone(&process)))
                                 .await;
                         }
@@ -81,8 +86,8 @@ impl Sockets {
     }
 }
 
-/// `asked_for` is the path that the socket is named after. If a link has moved since, the process's `file` is another
-/// one.
+/// Reloads, and writes the outcome to `stream`. `asked_for` is the path that the socket is named after. The request is
+/// refused if a symbolic link has changed since start-up, so that `file` no longer leads to that path.
 async fn respond(mut stream: UnixStream, asked_for: &Path, file: &Path, process: Arc<dyn Reload>) -> io::Result<()> {
     let outcome = match paths(file)?.contains(asked_for) {
         true => tokio::task::spawn_blocking(move || process.reload()).await?,
@@ -91,26 +96,26 @@ async fn respond(mut stream: UnixStream, asked_for: &Path, file: &Path, process:
     stream.write_all(&serde_json::to_vec(&outcome)?).await
 }
 
-/// What the processes on this host that run with a file have said.
+/// The responses of all processes on this host that run with one file.
 #[derive(Debug, Default)]
 pub struct Responses {
-    /// Of those that let this user reload them.
+    /// The outcome from each process that accepted this user's request.
     pub outcomes: Vec<Result<Reloaded, NotReloaded>>,
-    /// How many others there are.
+    /// The number of processes that refused this user.
     pub refusals: usize,
 }
 
 /// Reloads each process on this host that runs with the file.
 ///
 /// # Errors
-/// If one of them does not respond.
+/// If one of the processes does not respond.
 pub fn reload_all(file: &Path) -> io::Result<Responses> {
     let table = std::fs::read("/proc/net/unix")?;
     let table = String::from_utf8_lossy(&table);
     let written = std::path::absolute(file)?;
     let mut paths = Vec::from_iter(paths(file)?);
-    // Of a process's two sockets, the one for the path as it is written stays right when a link moves. So it comes
-    // last.
+    // A process may have two sockets. Prefer the one for the path as written, which stays valid when a symbolic link
+    // changes. That socket is sorted last, so that it overwrites the other in `by_process`.
     paths.sort_by_key(|path| *path == written);
     let mut by_process = BTreeMap::new();
     for prefix in paths.iter().map(|path| prefix(path)) {
@@ -119,7 +124,7 @@ pub fn reload_all(file: &Path) -> io::Result<Responses> {
     }
     let mut responses = Responses::default();
     for name in by_process.into_values() {
-        // It may have ended since.
+        // The process may have exited since the table was read.
         let Ok(stream) = net::UnixStream::connect_addr(&SocketAddr::from_abstract_name(name)?) else { continue };
         stream.set_read_timeout(Some(TIMEOUT))?;
         let mut response = Vec::new();

@@ -1,7 +1,12 @@
 //! Applies a changed configuration file to the running process, on SIGHUP or on request.
 //!
-//! Each part of the process first prepares its change, which may fail, and only then do all apply theirs, which cannot. So
-//! a file is either refused whole, or in force except for the keys that `live` leaves to a restart.
+//! Each reloadable *part* of the process, such as a certificate or the rules, takes a change in two phases:
+//!
+//! 1. Every part prepares its change, which may fail.
+//! 2. If all succeeded, every part applies its change, which cannot fail.
+//!
+//! A file is therefore either refused as a whole, or fully in force except for the keys that need a restart. The module
+//! `live` decides which keys those are.
 mod credentials;
 mod live;
 pub mod local;
@@ -24,17 +29,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// How often the log is told of a certificate that has expired or is about to, if that is new.
+/// How often certificates are checked for past or approaching expiry. Only new findings are logged.
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A prepared change.
+/// A prepared change, which takes effect when called.
 pub type Apply = Box<dyn FnOnce()>;
 
 type Part = Box<dyn Fn(&Change<'_>) -> Result<Option<Apply>, Failure> + Send>;
 
 /// A valid file, and how it differs from what is in force.
 pub struct Change<'c> {
-    /// All that the file says.
+    /// The whole new configuration.
     pub config: &'c Config,
     /// The options to open the store with from now on, if its credentials have changed.
     pub store_options: Option<Vec<(String, String)>>,
@@ -43,17 +48,17 @@ pub struct Change<'c> {
 }
 
 impl Change<'_> {
-    /// True if this key, or one in this table, has a new value that is to be applied.
+    /// Whether the key `path`, or a key in the table `path`, has a new value that is to be applied.
     pub fn has(&self, path: &str) -> bool {
         live::has(&self.applied, path)
     }
 
-    /// True if it has a new value that must wait for a restart.
+    /// Whether the key `path`, or a key in the table `path`, has a new value that must wait for a restart.
     pub fn defers(&self, path: &str) -> bool {
         live::has(&self.needs_restart, path)
     }
 
-    /// True if the warehouse is to keep its data for another time, or within another size.
+    /// Whether a retention time or the warehouse's size limit has a new value that is to be applied.
     pub fn has_retention(&self) -> bool {
         live::RETENTION.iter().any(|path| self.has(path))
     }
@@ -62,10 +67,10 @@ impl Change<'_> {
 /// Compares the configuration file with what is in force, and has each part of the process apply its changes.
 pub struct Reloader {
     started: Config,
-    /// Locked for a whole reload.
+    /// The state in force. The lock is held for a whole reload, so reloads never overlap.
     running: Mutex<Running>,
     pending: Mutex<Pending>,
-    /// Those that the process serves, each with the section that names it.
+    /// The certificates that the process serves, each with the name of its configuration table.
     certificates: Mutex<Vec<(&'static str, Tls)>>,
     /// The handler of SIGHUP, which is kept here until reloading starts.
     hang_ups: Mutex<Option<Signal>>,
@@ -82,8 +87,8 @@ struct Running {
 }
 
 impl Reloader {
-    /// From now on SIGHUP does not end a process that has a file, but waits for [`Reloader::start`], as
-    /// `metlog reload` does. Needs a runtime.
+    /// Creates the reloader. If the process has a configuration file, SIGHUP no longer ends the process. Both SIGHUP
+    /// and `metlog reload` wait until [`Reloader::start`] is called. Needs a Tokio runtime.
     ///
     /// # Errors
     /// If the signal cannot be handled.
@@ -109,12 +114,13 @@ impl Reloader {
         }))
     }
 
-    /// Adds a part, which prepares its change if it has one. Changes are applied in this order.
+    /// Adds a part: a function that prepares a change, or returns `None` if the part is unaffected. Changes are applied
+    /// in the order in which the parts were added.
     pub fn add(&self, part: impl Fn(&Change<'_>) -> Result<Option<Apply>, Failure> + Send + 'static) {
         self.running.lock().parts.push(Box::new(part));
     }
 
-    /// Begins to follow signals and `metlog reload`, once all parts are added. Needs a runtime.
+    /// Starts handling SIGHUP and `metlog reload`. Call this once all parts are added. Needs a Tokio runtime.
     pub fn start(self: &Arc<Reloader>) {
         let Some(mut hang_ups) = self.hang_ups.lock().take() else { return };
         if let Some(sockets) = self.sockets.lock().take() {
@@ -125,7 +131,7 @@ impl Reloader {
         tokio::spawn(async move {
             while hang_ups.recv().await.is_some() {
                 let reloader = Arc::clone(&reloader);
-                // The outcome is logged.
+                // `reload` logs the outcome itself.
                 let _ = tokio::task::spawn_blocking(move || reloader.reload()).await;
             }
         });
@@ -144,7 +150,8 @@ impl Reloader {
     fn apply(&self, running: &mut Running) -> Result<Reloaded, Failure> {
         let source: &Source = self.started.source.as_ref().ok_or_else(|| Failure::usage("there is no file"))?;
         let config = source.read_again()?;
-        // As after `render > metlog.toml` has failed. It would remove all users and privacy rules.
+        // Refuse an empty file, such as a failed `render > metlog.toml` leaves. Applying it would remove all users and
+        // privacy rules.
         if config.settings.is_empty() && !running.settings.is_empty() {
             return Err(Failure::usage(format!(
                 "{}: has no settings: to use the defaults, restart",
@@ -171,7 +178,7 @@ impl Reloader {
         running.privacy_rules = config.listener.privacy.len();
         if let Some(rotated) = rotated {
             running.credentials = rotated;
-            // Only the content of a file has changed.
+            // If only the content of a credential file has changed, no key differs, so report the table as applied.
             if !change.has(credentials::TABLE) {
                 change.applied.insert(credentials::TABLE.to_owned());
             }
@@ -210,7 +217,7 @@ impl Reload for Reloader {
     }
 }
 
-/// Names the keys that were applied.
+/// Returns the message that lists the applied keys.
 pub fn applied_text(reloaded: &Reloaded) -> String {
     match reloaded.applied.is_empty() {
         true => "reloaded: no setting was changed".to_owned(),
@@ -218,7 +225,7 @@ pub fn applied_text(reloaded: &Reloaded) -> String {
     }
 }
 
-/// Names the keys that were not, if there are any.
+/// Returns the message that lists the keys that need a restart, if there are any.
 pub fn restart_text(reloaded: &Reloaded) -> Option<String> {
     let keys = reloaded.needs_restart.join(", ");
     (!keys.is_empty()).then(|| format!("changed, but not in force until a restart: {keys}"))

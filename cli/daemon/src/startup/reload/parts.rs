@@ -1,4 +1,4 @@
-//! How a listener and a certificate take a new configuration.
+//! Registers the listener and the TLS certificates with the reloader, and prepares their changes.
 use super::{Apply, Change, Reloader, live};
 use crate::config::Config;
 use crate::failure::Failure;
@@ -8,8 +8,8 @@ use metlog_sink::forward::Token;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// Reads a certificate again at every reload, since its files can change while the configuration does not. `table` is the
-/// section that names them, and `files` finds them in a configuration.
+/// Makes every reload read a certificate again, since the files can change while the configuration stays the same.
+/// `table` is the certificate's configuration table, and `files` finds the file names in a configuration.
 pub fn certificate(reloader: &Reloader, table: &'static str, tls: Option<Tls>, files: fn(&Config) -> Option<TlsFiles>) {
     let Some(tls) = tls else { return };
     reloader.certificates.lock().push((table, tls.clone()));
@@ -23,16 +23,16 @@ pub fn certificate(reloader: &Reloader, table: &'static str, tls: Option<Tls>, f
     });
 }
 
-/// Makes a listener follow the file. `token` is the one that it sends to its gateways.
+/// Makes reloads update the listener. `token` is the token that a forwarding host sends to its gateways.
 pub fn follow_listener(reloader: &Reloader, listener: &Listener, token: Option<Token>) {
     certificate(reloader, "listener.tls", listener.tls(), |config| {
         config.listener.tls.clone().map(|tls| TlsFiles { certificate: tls.certificate, key: tls.key })
     });
-    // First, so that a new input is never without the privacy rules that came with it.
+    // Rules are applied first, so that a new input never runs without the privacy rules from the same reload.
     follow_rules(reloader, listener.clone());
     let listener = listener.clone();
     reloader.add(move |change| {
-        // Like the listener's own certificate, they can change while the configuration does not.
+        // Check the scrape jobs' files at every reload, since the files can change while the configuration does not.
         let problems = change.config.scrape_file_problems();
         match problems.is_empty() {
             true => Ok(Some(inputs(listener.clone(), change))),

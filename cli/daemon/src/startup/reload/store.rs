@@ -1,4 +1,4 @@
-//! How the store's credentials are replaced while it is in use.
+//! Opens the warehouse's store so that a reload can replace the credentials while the store is in use.
 use super::Reloader;
 use crate::config::{Config, ParquetConfig, variables};
 use crate::failure::Failure;
@@ -6,7 +6,7 @@ use crate::startup::sinks::report_ignored_credentials;
 use metlog_store::{Store, open_renewable};
 use std::sync::Arc;
 
-/// Opens the warehouse's store, which takes new credentials at a reload. For a forwarding host it is an empty one.
+/// Like `open_warehouse`, but returns an empty store for a forwarding host, which has no warehouse.
 ///
 /// # Errors
 /// If the URL or an option is invalid, or a directory cannot be created.
@@ -17,10 +17,10 @@ pub fn open_warehouse_if_any(config: &Config, reloader: &Reloader) -> Result<Sto
     }
 }
 
-/// Opens the warehouse's store, which takes new credentials at a reload.
+/// Opens the warehouse's store, and makes reloads replace the credentials of a remote store.
 ///
 /// # Errors
-/// If there is none, the URL or an option is invalid, or a directory cannot be created.
+/// If no warehouse is configured, the URL or an option is invalid, or a directory cannot be created.
 pub fn open_warehouse(config: &ParquetConfig, reloader: &Reloader) -> Result<Store, Failure> {
     let url = config.require_url()?.to_owned();
     let open = move |options: &[(String, String)]| {
