@@ -2,13 +2,13 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// `git archive` fills this in, as `.gitattributes` tells it to.
+/// `git archive` replaces this placeholder with the commit's hash and date, as `.gitattributes` requests.
 const ARCHIVED: &str = "$Format:%H %cs$";
-/// Git's own abbreviations differ between clones.
+/// The length is fixed, because the length of Git's own abbreviations differs between clones.
 const HASH_DIGITS: usize = 8;
 
 fn main() {
-    // Without any such line, Cargo would run this again for every change in the package.
+    // Without a `rerun-if` line, Cargo would run this script again after every change in the package.
     println!("cargo::rerun-if-env-changed=METLOG_COMMIT");
     let given = std::env::var("METLOG_COMMIT").ok().filter(|commit| !commit.is_empty());
     let known = given.or_else(|| (!ARCHIVED.starts_with('$')).then(|| ARCHIVED.to_owned()));
@@ -22,17 +22,19 @@ fn main() {
     println!("cargo::rustc-env=METLOG_COMMIT={commit}");
 }
 
-/// The builds that developers repeat name no commit, or every commit would relink them.
+/// Whether this build is meant for users. Development builds name no commit, or every commit would relink the binary.
 fn is_for_users() -> bool {
-    // `PROFILE` is `release` for every profile that inherits from it. `OUT_DIR` is `PROFILE/build/PACKAGE/out`.
+    // The variable `PROFILE` says `release` for every profile that inherits from `release`, so take the real name from
+    // `OUT_DIR`, which ends in `<profile>/build/<package>/out`.
     let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
     let profile = out.ancestors().nth(3).and_then(Path::file_name).unwrap_or_default();
     profile != "debug" && profile != "checks"
 }
 
-/// The hash and date of `HEAD`. Cargo is told to watch the files that change with it.
+/// Returns the hash and date of `HEAD`, and tells Cargo to watch the files that change when `HEAD` moves.
 fn checked_out() -> Option<String> {
-    // Otherwise a copy of the source inside another repository would get that one's commit.
+    // Require `.git` in the project's root. Otherwise a copy of the source inside another repository would report that
+    // repository's commit.
     let package = std::env::current_dir().ok()?;
     let root = package.ancestors().find(|directory| directory.join("cli/build.rs").exists())?;
     if !root.join(".git").exists() {
@@ -40,7 +42,7 @@ fn checked_out() -> Option<String> {
     }
     let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
     for name in ["HEAD", "logs/HEAD", "reftable"].into_iter().chain(branch.as_deref()) {
-        // Cargo takes a missing file for a changed one, and would compile in every build.
+        // Cargo treats a missing file as changed, and would recompile in every build.
         if let Some(path) = git(&["rev-parse", "--git-path", name]).filter(|path| Path::new(path).exists()) {
             println!("cargo::rerun-if-changed={path}");
         }

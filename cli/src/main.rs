@@ -16,7 +16,8 @@ use output::logs;
 use startup::{footprint, heaps};
 use std::process::ExitCode;
 
-/// zstd allocates from the C library, and Parquet creates two zstd contexts for each column that it reads.
+/// How much free memory the C library's allocator keeps for reuse. zstd allocates from the C library, and Parquet
+/// creates two zstd contexts for each column that it reads.
 const C_FREE_BYTES: i32 = 8 << 20;
 
 fn main() -> ExitCode {
@@ -31,11 +32,13 @@ fn main() -> ExitCode {
     heaps::keep_free(C_FREE_BYTES);
     if let Command::QueryWorker = arguments.command {
         footprint::allow_huge_pages(true);
-        // Its server has checked the filter, and logs the end of this output if a query fails unexpectedly.
+        // The parent server has already validated the log filter. If a query fails unexpectedly, the server logs the
+        // last lines of this worker's stderr.
         let _ = logs::start(&arguments.logs);
         return commands::query_worker::run();
     }
-    // Connections use a share of the file descriptors; some must always remain for the journal.
+    // Connections may use only a share of the descriptor limit, since the journal always needs descriptors too. A
+    // higher limit therefore allows more connections.
     metlog_listener::raise_descriptor_limit();
     match logs::start(&arguments.logs).map_err(Failure::usage).and_then(|()| run(arguments.command)) {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,6 +1,6 @@
-//! GitHub's brubeck, a statsd server in C without a journal, under the same load.
+//! Runs GitHub's brubeck under the same load, for comparison. Brubeck is a statsd server in C that has no journal.
 //!
-//! It gets one worker and `recvfrom`: with `multimsg` it parses stale buffers again, and so overcounts.
+//! Brubeck runs with one worker and `recvfrom`. With `multimsg` above 1, it parses stale buffers again and overcounts.
 use crate::process::{cpu_seconds, free_port, peak_kib};
 use crate::shapes::Shape;
 use crate::{RunResult, SECONDS, connected};
@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Sends for less than a window, and measures until that window is flushed.
+/// Sends for less than one flush interval, and measures until brubeck has flushed that interval.
 pub fn run(program: &Path, shape: &Shape) -> RunResult {
     let folder = tempfile::tempdir().unwrap();
     let carbon = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,4 +1,5 @@
-//! Jaeger's `emitBatch` in Thrift's compact protocol: 20 spans per datagram, each with four tags, like a web server's.
+//! Generates Jaeger traffic: `emitBatch` calls in Thrift's compact protocol. Each datagram has 20 spans, and each span
+//! has four tags that are typical of a web server.
 use std::net::UdpSocket;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -6,7 +7,7 @@ const SPANS: u64 = 20;
 /// Number of distinct datagrams before they repeat.
 const DATAGRAMS: u64 = 5_000;
 
-/// Appends compact Thrift.
+/// A buffer with methods that append values in Thrift's compact encoding.
 #[derive(Default)]
 struct Compact(Vec<u8>);
 
@@ -55,7 +56,7 @@ fn datagram(nth: u64) -> Vec<u8> {
     out.varint(SPANS);
     let now = UNIX_EPOCH.elapsed().unwrap().as_micros() as i64;
     for span in 0..SPANS {
-        // Random-looking ids.
+        // Multiplying by a large odd constant makes the ids look random.
         let id = (nth * SPANS + span + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         out.number(1, 6, id.cast_signed()).number(1, 6, 0).number(1, 6, id.rotate_left(7).cast_signed());
         out.number(1, 6, 0).text(1, ["GET /cart", "POST /order", "GET /item"][span as usize % 3]);

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 /// How long each run sends for.
 const SECONDS: u64 = 8;
-/// statsd's default, and ours.
+/// The flush interval, which is the default of both statsd and metlog.
 const WINDOW: &str = "10s";
 
 /// The result of one run.
@@ -95,7 +95,7 @@ fn asked() -> Result<Asked, String> {
     while let Some(argument) = arguments.next() {
         let mut value = || arguments.next().ok_or_else(|| format!("{argument} needs a value"));
         match argument.as_str() {
-            // Passed by Cargo.
+            // Cargo passes this flag to every benchmark.
             "--bench" => (),
             "--binary" => asked.binary = value()?.into(),
             "--against" => asked.against = Some(value()?.into()),

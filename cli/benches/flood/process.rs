@@ -1,4 +1,4 @@
-//! A fresh `metlog up` for each run, and its statistics from Linux and the ledger.
+//! Starts a fresh `metlog up` for each run, and reads the process's statistics from `/proc` and from the ledger.
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -22,7 +22,7 @@ pub fn free_port() -> u16 {
 }
 
 impl Process {
-    /// Starts `binary` with the journal on, an empty folder, and windows of `window`.
+    /// Starts `binary` with the journal on, the data in the empty `folder`, and `window` as the statsd flush interval.
     pub fn start(binary: &Path, folder: &Path, window: &str) -> Process {
         let [metlog, statsd, jaeger, http] = [(); 4].map(|()| free_port());
         let config = folder.join("metlog.toml");
@@ -40,12 +40,12 @@ impl Process {
         while TcpStream::connect(("127.0.0.1", http)).is_err() {
             std::thread::sleep(Duration::from_millis(20));
         }
-        // The port is bound before the journal is open; a response means that the start is over.
+        // The port is bound before the journal is open, so only a response proves that start-up has finished.
         process.ledger();
         process
     }
 
-    /// The body of the response to a request such as `GET /metrics`. HTTP/1.0, so that it is not chunked.
+    /// Sends a request such as `GET /metrics`, and returns the response's body. HTTP/1.0 avoids chunked encoding.
     pub fn request(&self, method_and_path: &str, body: &str) -> String {
         let mut stream = TcpStream::connect(("127.0.0.1", self.http)).unwrap();
         let headers = format!("host: localhost\r\ncontent-type: application/json\r\ncontent-length: {}", body.len());
@@ -55,18 +55,18 @@ impl Process {
         response.split_once("\r\n\r\n").unwrap().1.to_owned()
     }
 
-    /// The rows of a query.
+    /// Runs a SQL query, and returns each row as a JSON object.
     pub fn sql(&self, query: &str) -> Vec<serde_json::Value> {
         let response = self.request("POST /api/sql", &serde_json::json!({ "query": query }).to_string());
         serde_json::from_str(&response).unwrap_or_else(|_| panic!("{response}"))
     }
 
-    /// The server's ledger.
+    /// Fetches the server's ledger, which counts what became of the received messages.
     pub fn ledger(&self) -> serde_json::Value {
         serde_json::from_str(&self.request("GET /api/ledger", "")).unwrap()
     }
 
-    /// The ledger, once nothing is held any more.
+    /// Waits until no message is held in the journal, and returns the ledger.
     pub fn drained(&self) -> serde_json::Value {
         loop {
             std::thread::sleep(Duration::from_millis(200));

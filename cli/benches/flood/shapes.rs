@@ -1,4 +1,4 @@
-//! The load: realistic traffic shapes, each with its own rate.
+//! Generates the load. A *shape* is one realistic kind of traffic, with its own format and rate.
 use metlog_model::time::civil_from_days;
 use metlog_model::wire::v1::{Draft, Encoder};
 use std::net::UdpSocket;
@@ -10,7 +10,7 @@ pub const STEADY_MESSAGES_PER_SECOND: u64 = 300_000;
 const JAEGER_SPANS_PER_SECOND: u64 = 100_000;
 const STATSD_LINES_PER_SECOND: u64 = 2_500_000;
 
-/// A port of the process.
+/// The port of the server that a shape sends to.
 #[derive(Clone, Copy)]
 pub enum To {
     Metlog,
@@ -20,9 +20,9 @@ pub enum To {
 
 /// One kind of traffic.
 pub struct Shape {
-    /// Its name on the command line.
+    /// The name that selects the shape on the command line.
     pub name: &'static str,
-    /// Its description in the table.
+    /// The description in the table of results.
     pub what: &'static str,
     /// The destination port.
     pub to: To,
@@ -30,7 +30,7 @@ pub struct Shape {
     pub send: fn(&UdpSocket, Instant) -> u64,
 }
 
-/// All shapes.
+/// The shapes, in the order of the table of results.
 pub const SHAPES: [Shape; 8] = [
     Shape {
         name: "statsd",

@@ -9,20 +9,20 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Three windows.
+/// The length of a run, which covers three statsd windows.
 const DURATION: Duration = Duration::from_secs(30);
 const SERIES: usize = 100_000;
 const LINES_PER_DATAGRAM: usize = 40;
-/// Each series gets two values in each window.
+/// At this rate, each series gets two values in each window.
 const LINES_PER_SECOND: u64 = 20_000;
 const SCRAPE_INTERVAL: Duration = Duration::from_millis(50);
 const DELAYS: &str = "select cast(received_at as bigint) - cast(timestamp as bigint) as micros from messages";
-/// Messages of one append that have the same time are received a microsecond apart, so adjacent tenths of a millisecond
-/// count as one append.
+/// Selects the pauses between appends. Messages of one append that would have the same `received_at` are stamped a
+/// microsecond apart, so adjacent tenths of a millisecond count as one append.
 const PAUSES: &str = "select micros from (select t - lag(t) over (order by t) as micros \
                       from (select distinct cast(received_at as bigint) / 100 * 100 as t from messages)) where micros > 100";
 
-/// The head of the table that [`run`] prints rows of.
+/// The header for the rows that [`run`] prints.
 pub const HEAD: &str = "| binary | pause p99.9 ms | delay p50 ms | p99 | p99.9 | max | dropped | `/metrics` p99 ms | peak MiB |\n|---|---|---|---|---|---|---|---|---|";
 
 /// Measures one run and prints its row.
@@ -48,7 +48,8 @@ pub fn run(name: &str, binary: &Path) {
     );
 }
 
-/// The column `micros` of a query in ms, rounded up to tenths and sorted, with counts.
+/// Counts the values of the query's column `micros` in buckets of 0.1 ms. Returns each bucket's upper bound in
+/// milliseconds and its count, in ascending order.
 fn histogram(process: &Process, query: &str) -> Vec<(f64, u64)> {
     let counted = format!(
         "select micros / 100 + 1 as tenths, count(*) as n from ({query}) where micros is not null group by 1 order by 1"
@@ -70,7 +71,7 @@ fn send_series(socket: &UdpSocket, until: Instant) {
     }
 }
 
-/// Response times in ms, sorted, each with a count of 1.
+/// Scrapes `/metrics` until the deadline. Returns the sorted response times in milliseconds, each with a count of 1.
 fn scrape(process: &Process, until: Instant) -> Vec<(f64, u64)> {
     let mut times = Vec::new();
     while Instant::now() < until {
@@ -83,7 +84,7 @@ fn scrape(process: &Process, until: Instant) -> Vec<(f64, u64)> {
     times
 }
 
-/// A quantile of sorted values with their counts.
+/// Returns the quantile `share` (0 to 1) of a sorted list of values and counts.
 fn quantile(histogram: &[(f64, u64)], share: f64) -> f64 {
     let mut left = (histogram.iter().map(|(_, count)| count).sum::<u64>() as f64 * share).ceil() as u64;
     let reaches = |(_, count): &&(f64, u64)| {

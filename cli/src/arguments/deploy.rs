@@ -1,4 +1,4 @@
-//! Options that Kubernetes needs.
+//! The options with which `metlog mesh` takes its zone and rack from the labels of a Kubernetes node.
 use clap::Args;
 
 /// The labels from which `metlog mesh` takes its location.

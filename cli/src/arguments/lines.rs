@@ -51,13 +51,13 @@ pub struct TemplateOptions {
 }
 
 impl TemplateOptions {
-    /// An input without paths, whose format is `default` unless one was given.
+    /// Returns an input with these options and no paths. The format is `default` unless `--format` was given.
     pub fn input(&self, default: Format) -> Input {
         let parse = parse::Options { format: default, r#type: "line".to_owned(), ..parse::Options::default() };
         self.override_input(Input { parse, ..Input::default() })
     }
 
-    /// Replaces those of an input's settings for which an option was given.
+    /// Overrides each setting of `input` for which an option was given.
     pub fn override_input(&self, mut input: Input) -> Input {
         let multiline = self.multiline_start.clone().map(Multiline::Start).or(self.multiline.clone());
         let parse = &mut input.parse;
@@ -70,12 +70,12 @@ impl TemplateOptions {
         input
     }
 
-    /// The keys that were named.
+    /// Returns the keys for time, severity and message that the options name.
     pub fn keys(&self) -> Keys {
         self.override_keys(Keys::default())
     }
 
-    /// Replaces those of the keys for which an option was given.
+    /// Overrides each field of `keys` for which an option was given.
     pub fn override_keys(&self, mut keys: Keys) -> Keys {
         keys.time = self.time_key.clone().or(keys.time);
         keys.severity = self.severity_key.clone().or(keys.severity);

@@ -1,4 +1,4 @@
-//! The command line, and its help.
+//! Defines the command line of `metlog`. The doc comments of the commands and options are the help text.
 mod deploy;
 mod error;
 mod lines;
@@ -193,7 +193,7 @@ Examples:
   metlog top --server 10.0.0.7:5580
   metlog top --once | mail -s metlog ops@example.com";
 
-/// `metlog up`.
+/// The options of `metlog up`.
 #[derive(Debug, Args)]
 pub struct UpOptions {
     #[command(flatten)]
@@ -206,7 +206,7 @@ pub struct UpOptions {
     pub demo: bool,
 }
 
-/// `metlog mesh`.
+/// The options of `metlog mesh`.
 #[derive(Debug, Args)]
 pub struct MeshOptions {
     /// Configuration file; if omitted, the defaults apply.
@@ -228,7 +228,7 @@ pub struct MeshOptions {
     pub node_labels: NodeLabelOptions,
 }
 
-/// `metlog serve`.
+/// The options of `metlog serve`.
 #[derive(Debug, Args)]
 pub struct ServeOptions {
     #[command(flatten)]
@@ -240,7 +240,7 @@ pub struct ServeOptions {
     pub warehouse: Option<String>,
 }
 
-/// `metlog query`.
+/// The options of `metlog query`.
 #[derive(Debug, Args)]
 pub struct QueryOptions {
     #[command(flatten)]
@@ -275,7 +275,7 @@ fn printable_format(name: &str) -> Result<Format, InvalidValue> {
     found.ok_or_else(|| InvalidValue::UnknownName { names: names() })
 }
 
-/// `metlog tail`.
+/// The options of `metlog tail`.
 #[derive(Debug, Args)]
 pub struct TailOptions {
     #[command(flatten)]
@@ -294,7 +294,7 @@ pub struct TailOptions {
     pub all_fields: bool,
 }
 
-/// `metlog incidents`.
+/// The options of `metlog incidents`.
 #[derive(Debug, Args)]
 pub struct IncidentsOptions {
     #[command(flatten)]
@@ -310,7 +310,7 @@ pub struct IncidentsOptions {
     pub json: bool,
 }
 
-/// `metlog top`.
+/// The options of `metlog top`.
 #[derive(Debug, Args)]
 pub struct TopOptions {
     #[command(flatten)]
@@ -320,14 +320,14 @@ pub struct TopOptions {
     pub once: bool,
 }
 
-/// `metlog decode`.
+/// The options of `metlog decode`.
 #[derive(Debug, Args)]
 pub struct DecodeOptions {
     /// A datagram as sent on the wire, or a journal segment; `-` is stdin.
     pub file: PathBuf,
 }
 
-/// `metlog ddl`.
+/// The options of `metlog ddl`.
 #[derive(Debug, Args)]
 pub struct DdlOptions {
     /// hive (before version 4), hive4, spark, trino, athena, duckdb or datafusion.
@@ -358,7 +358,7 @@ fn dialect(name: &str) -> Result<Engine, InvalidValue> {
     Engine::from_name(name).ok_or(InvalidValue::UnknownName { names })
 }
 
-/// `metlog token`.
+/// The options of `metlog token`.
 #[derive(Debug, Args)]
 pub struct TokenOptions {
     /// Name of the program that will use the token.
@@ -374,7 +374,7 @@ pub struct TokenOptions {
     pub expires: Option<String>,
 }
 
-/// `metlog completions`.
+/// The options of `metlog completions`.
 #[derive(Debug, Args)]
 pub struct CompletionsOptions {
     /// The shell.
@@ -382,13 +382,13 @@ pub struct CompletionsOptions {
     pub shell: clap_complete::Shell,
 }
 
-/// The whole command line, each help with the exit codes.
+/// Returns the definition of the command line, with the exit codes appended to every help text.
 pub fn command() -> clap::Command {
     with_exit_codes(Arguments::command())
 }
 
 impl Arguments {
-    /// The arguments of this process. A request for help, or a mistake, ends the process.
+    /// Parses this process's arguments. Exits the process if they are invalid or ask for help.
     pub fn of_this_process() -> Arguments {
         let matches = command().get_matches();
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())

@@ -1,4 +1,4 @@
-//! The options of the commands that take log files as they are: `open`, `query --from-files` and `import`.
+//! The options of the commands that read log files without configuration: `open`, `query --from-files` and `import`.
 use super::{ServerOptions, TemplateOptions};
 use clap::Args;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ pub const IMPORT_HELP: &str = "Examples:
 
 Lines are sent until the server has confirmed them. They are signed if METLOG_KEY_ID and METLOG_KEY are set.";
 
-/// `metlog open`.
+/// The options of `metlog open`.
 #[derive(Debug, Args)]
 pub struct OpenOptions {
     /// Keep reading what is appended to the files, across rotations.
@@ -40,7 +40,7 @@ pub struct OpenOptions {
     pub files: Vec<PathBuf>,
 }
 
-/// The files of `metlog query`, in which `--format` is that of the output.
+/// The log file options of `metlog query`. The input's format is `--input-format`, since `--format` sets the output's.
 #[derive(Debug, Args)]
 #[command(
     next_help_heading = "Log files",
@@ -58,7 +58,7 @@ pub struct FromFilesOptions {
     pub template: TemplateOptions,
 }
 
-/// `metlog import`.
+/// The options of `metlog import`.
 #[derive(Debug, Args)]
 pub struct ImportOptions {
     /// Where the server takes Metlog messages: host:port, [::1]:port or unix:/path.

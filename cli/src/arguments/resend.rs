@@ -12,7 +12,7 @@ pub(super) const RESEND_HELP: &str = "Examples:
 Paths follow the file's [sink.graphite]. Carbon replaces the points that it has, so the command can be repeated. Keep
 the range within carbon's finest retention: a coarser step would get only its last window.";
 
-/// `metlog resend`.
+/// The options of `metlog resend`.
 #[derive(Debug, Args)]
 pub struct ResendOptions {
     #[command(flatten)]

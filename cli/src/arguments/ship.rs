@@ -33,7 +33,7 @@ interruption the same command resumes where it stopped, without skipping or repe
 
 Messages are signed if METLOG_KEY_ID and METLOG_KEY are set.";
 
-/// `metlog send`.
+/// The options of `metlog send`.
 #[derive(Debug, Args)]
 pub struct SendOptions {
     /// host:port, [::1]:port or unix:/path.
@@ -67,7 +67,7 @@ fn key_and_value(text: &str) -> Result<(String, String), InvalidValue> {
     }
 }
 
-/// `metlog replay`.
+/// The options of `metlog replay`.
 #[derive(Debug, Args)]
 #[command(
     group = ArgGroup::new("parsing").args(["input_format", "line_regex"]).multiple(true),

@@ -1,4 +1,4 @@
-//! What the command line takes, refuses and says of itself.
+//! Tests which command lines are accepted and refused, and what the help says.
 use super::*;
 
 #[test]

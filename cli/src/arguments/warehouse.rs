@@ -33,7 +33,7 @@ pub struct WarehouseOptions {
     pub warehouse: Option<String>,
 }
 
-/// `metlog compact`.
+/// The options of `metlog compact`.
 #[derive(Debug, Args)]
 pub struct CompactOptions {
     #[command(flatten)]
@@ -46,7 +46,7 @@ pub struct CompactOptions {
     pub trust_clock: bool,
 }
 
-/// `metlog delete`.
+/// The options of `metlog delete`.
 #[derive(Debug, Args)]
 pub struct DeleteOptions {
     #[command(flatten)]
@@ -65,7 +65,7 @@ pub struct DeleteOptions {
     pub dry_run: bool,
 }
 
-/// `metlog verify`.
+/// The options of `metlog verify`.
 #[derive(Debug, Args)]
 pub struct VerifyOptions {
     #[command(flatten)]

@@ -1,7 +1,8 @@
-//! Checks that what was sent has arrived, by comparing the server's counts with ours.
+//! Checks that sent messages have arrived, by comparing the server's counts with the sender's.
 //!
-//! Wire v1 datagrams are counted exactly, in their sender's row. Metlog JSON has no sender: all we know is how many
-//! messages the server received from anyone in the meantime, and what the kernel dropped.
+//! Wire v1 datagrams carry a sender ID, so the server counts them exactly, in that sender's row of `/api/senders`.
+//! Metlog JSON has no sender ID. For JSON, the only evidence is how many messages the server received from anyone in
+//! the meantime, and how many datagrams the kernel dropped.
 use crate::arguments::ServerOptions;
 use crate::client::{ApiClient, runtime};
 use crate::config::PORT_QUERY;
@@ -28,14 +29,14 @@ pub struct Arrival {
     runtime: Runtime,
 }
 
-/// A sender as the server sees it. All zero for an unknown sender.
+/// A sender's row in `/api/senders`. An unknown sender has the default row, with a count of zero.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 struct Row {
     /// Distinct datagrams accepted.
     datagrams: u64,
 }
 
-/// What the server counted when sending began.
+/// The server's counts at one moment, normally just before sending begins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 pub struct Before {
     received: u64,
@@ -63,7 +64,8 @@ struct Bound {
 }
 
 impl Arrival {
-    /// The specified server, or the local one listening at `to`; `None` if none is known.
+    /// Finds the server to ask: the one that `options` specify, or else a local one that listens at `to`. Returns
+    /// `None` if there is no such server.
     ///
     /// # Errors
     /// If the specified server is invalid.
@@ -81,7 +83,7 @@ impl Arrival {
         Ok(listens.then_some(arrival))
     }
 
-    /// Its address, for messages.
+    /// The server's HTTP host and port, for use in messages.
     pub fn address(&self) -> &str {
         self.server.address()
     }
@@ -94,13 +96,13 @@ impl Arrival {
         self.get("/api/ledger", &[])
     }
 
-    /// How the server sees a sender.
+    /// Fetches the server's counts for a sender.
     fn row(&self, sender: u64) -> Result<Row, Failure> {
         let rows: Vec<Row> = self.get("/api/senders", &[("sender", &format!("{sender:016x}"))])?;
         Ok(rows.first().copied().unwrap_or_default())
     }
 
-    /// The sender's sequence numbers, starting at `from`, that are on the server's disk.
+    /// Returns the sender's sequence numbers, from `from` on, that the server has synced to disk.
     ///
     /// # Errors
     /// If the server does not respond.
@@ -153,7 +155,7 @@ impl Arrival {
     }
 }
 
-/// Describes what has not arrived.
+/// Describes what has not arrived, or returns `None` if nothing is missing.
 fn missing(before: &Before, sent: &Sent, row: &Row, now: &Before) -> Option<String> {
     let datagrams = sent.datagrams.saturating_sub(row.datagrams);
     let messages = sent.messages.saturating_sub(now.received.saturating_sub(before.received));
@@ -174,7 +176,8 @@ fn missing(before: &Before, sent: &Sent, row: &Row, now: &Before) -> Option<Stri
     })
 }
 
-/// The server's default HTTP address, if `to` is on this host: the two ports are as far apart as their defaults.
+/// Guesses the HTTP address of the server that listens at `to`, if `to` is on this host. `--listen-offset` shifts all
+/// ports alike, so the two ports are assumed to be as far apart as their defaults.
 fn beside(to: &str) -> Option<SocketAddr> {
     if to.starts_with("unix:") {
         return Some(SocketAddr::from(([127, 0, 0, 1], PORT_QUERY)));

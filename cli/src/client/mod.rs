@@ -1,4 +1,4 @@
-//! The commands' side of a running server: requests to its HTTP API, and datagrams to its intake.
+//! How commands talk to a running server: with requests to its HTTP API, and with datagrams to its listener.
 pub mod arrival;
 pub mod transport;
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 /// How long a refusal may take to arrive if nothing is listening.
 const REFUSAL_WAIT: Duration = Duration::from_millis(20);
 
-/// Where datagrams go.
+/// A datagram socket that is connected to one destination.
 #[derive(Debug)]
 pub enum Transport {
-    /// host:port.
+    /// A socket for a destination of the form `host:port`.
     Udp(UdpSocket),
-    /// unix:/path.
+    /// A socket for a destination of the form `unix:/path`.
     Unix(UnixDatagram),
 }
 
@@ -40,7 +40,7 @@ impl Transport {
     /// Sends one datagram.
     ///
     /// # Errors
-    /// If the kernel does not accept it; `ConnectionRefused` if nothing received an earlier one.
+    /// If the kernel refuses the datagram. `ConnectionRefused` means that nothing received an earlier datagram.
     pub fn send(&self, datagram: &[u8]) -> Result<(), Error> {
         match self {
             Transport::Udp(socket) => socket.send(datagram),
@@ -52,14 +52,14 @@ impl Transport {
     /// Waits for a possible refusal of the last datagram, which arrives only after sending.
     ///
     /// # Errors
-    /// `ConnectionRefused` if nothing received it.
+    /// `ConnectionRefused` if nothing is listening at the destination.
     pub fn settle(&self) -> Result<(), Error> {
         let error = match self {
             Transport::Udp(socket) => {
                 std::thread::sleep(REFUSAL_WAIT);
                 socket.take_error()?
             }
-            // Either it was accepted, or the send call already failed.
+            // A Unix socket reports a refusal in the send call itself, so there is nothing to wait for.
             Transport::Unix(_) => None,
         };
         error.map_or(Ok(()), Err)

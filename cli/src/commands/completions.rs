@@ -3,10 +3,10 @@ use super::print_bytes;
 use crate::arguments::{CompletionsOptions, command};
 use crate::failure::Failure;
 
-/// Prints the script.
+/// Prints the completion script for the chosen shell.
 ///
 /// # Errors
-/// If it cannot be written.
+/// If stdout cannot be written to.
 pub fn run(options: &CompletionsOptions) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(options.shell, &mut command(), "metlog", &mut script);

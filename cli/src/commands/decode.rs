@@ -8,7 +8,7 @@ use std::io::{BufWriter, Write, stdout};
 /// Prints a line for each record of a segment, or for the header and each message of a datagram.
 ///
 /// # Errors
-/// If the file cannot be read, or is neither.
+/// If the file cannot be read, or is neither a segment nor a datagram.
 pub fn run(options: &DecodeOptions) -> Result<(), Failure> {
     let failed = |error| Failure::failed(format!("{}: {error}", options.file.display()));
     let bytes = read_all(&options.file).map_err(failed)?;

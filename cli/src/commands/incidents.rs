@@ -1,4 +1,4 @@
-//! `metlog incidents`: what a running server finds wrong with the services.
+//! `metlog incidents`: lists the incidents that a running server has detected in the services.
 use super::print;
 use crate::arguments::IncidentsOptions;
 use crate::failure::Failure;
@@ -6,10 +6,10 @@ use metlog_daemon::client::{ApiClient, runtime};
 use metlog_read::harmless;
 use serde_json::Value;
 
-/// Prints a line for each incident.
+/// Prints a line for each incident, or the server's whole response with `--json`.
 ///
 /// # Errors
-/// If the server cannot judge the services.
+/// If the server cannot be reached, or responds with an error.
 pub fn run(options: &IncidentsOptions) -> Result<(), Failure> {
     let answer: Value = runtime()?.block_on(async {
         let server = ApiClient::new(&options.server)?;

@@ -1,5 +1,5 @@
-//! One file or directory for each command, named as on the command line. Those that `metlog-agent` has too are in
-//! `metlog-daemon`.
+//! One file or directory for each command, named as on the command line. The commands that `metlog-agent` also has are
+//! in the crate `metlog-daemon`.
 pub mod completions;
 pub mod ddl;
 pub mod decode;
@@ -23,7 +23,7 @@ use metlog_daemon::commands::{print, print_bytes};
 use std::io::{Read, stdin};
 use std::path::Path;
 
-/// True for the name that stands for standard input.
+/// Whether the path is `-`, which stands for standard input.
 fn is_stdin(path: &Path) -> bool {
     path.as_os_str() == "-"
 }

@@ -1,4 +1,4 @@
-//! `metlog password`: the configuration line for a user's password.
+//! `metlog password`: hashes a user's password, and prints the line for the configuration file.
 use super::print;
 use crate::failure::Failure;
 use console::Term;

@@ -1,5 +1,6 @@
-//! `metlog query-worker`: the process that `metlog up` spawns to run queries. Hidden, since nothing else can use it:
-//! its standard input is the channel to the server.
+//! `metlog query-worker`: the child process in which a server runs queries, and the pool that starts such workers.
+//!
+//! The command is hidden from the help, because only a server can use it: stdin is the channel to the server.
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::startup::server::{engine_config, pool_config, spill};
@@ -17,13 +18,15 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-/// The object cache gets at most this fraction of `limits.memory`.
+/// The object cache gets at most `limits.memory` divided by this number.
 const CACHE_FRACTION: u64 = 8;
 
-/// With less memory for a query, the allocator commits pages bit by bit, which is slower but leaves more of the limit.
+/// If a query may use less memory than this, the worker's allocator commits pages on demand. That is slower, but leaves
+/// more of the memory limit to the query.
 const SMALL_QUERY_BYTES: usize = 128 << 20;
 
-/// What a worker needs to open the warehouse's store, and to read it. May contain secrets, and is sent over the channel.
+/// What a worker needs to open and read the warehouse's store. The options may hold secrets, so this is sent over the
+/// channel.
 #[derive(Serialize, Deserialize)]
 struct Store {
     url: String,
@@ -31,13 +34,13 @@ struct Store {
     promql: metlog_promql::Settings,
 }
 
-/// What the configuration says to PromQL.
+/// Extracts the settings of the PromQL evaluator from the configuration.
 pub fn promql_settings(config: &Config) -> metlog_promql::Settings {
     let replica_label = config.query.replica_label.clone();
     metlog_promql::Settings { replica_label, idle_after: config.listener.statsd_windows.idle_after }
 }
 
-/// The pool that runs this command. `directory` is the warehouse, if it is local.
+/// Creates the server's pool of query workers. `directory` is the warehouse's directory, if the warehouse is local.
 ///
 /// # Errors
 /// If the disk cache cannot be created.
@@ -97,7 +100,7 @@ fn object_cache(config: &Config) -> Result<Option<ObjectCache>, Failure> {
     cache.map(Some).map_err(failure)
 }
 
-/// How the server starts this command.
+/// Returns the program, environment and store settings with which the server starts a worker.
 fn launch(config: &Config) -> Result<Launch, Failure> {
     let parquet = &config.sinks.parquet;
     let url = parquet.require_url()?.to_owned();
@@ -107,9 +110,11 @@ fn launch(config: &Config) -> Result<Launch, Failure> {
         // The running binary itself, even if the file at its path has since been replaced.
         program: PathBuf::from("/proc/self/exe"),
         arguments: vec!["query-worker".into()],
-        // The allocator must not commit a gibibyte up front: the worker's memory limit would not see it being used.
-        // Blocks above 16 MiB are mapped on their own, or all the sizes that a hash table has outgrown would count.
-        // With little memory nearly all are, so that they stop counting once they are freed, although that is slower.
+        // These variables make the worker's memory limit match what the worker really uses:
+        // - The allocator must not commit a gibibyte up front, or the limit would not see that memory being used.
+        // - Blocks above 16 MiB get their own mapping, or every size that a hash table has outgrown would still count.
+        // - With little memory, nearly all blocks get their own mapping. That is slower, but a freed block stops
+        //   counting.
         environment: vec![
             ("MIMALLOC_ARENA_EAGER_COMMIT".into(), "0".into()),
             ("MIMALLOC_ARENA_MAX_OBJECT_SIZE".into(), if is_small { "16KiB" } else { "16MiB" }.into()),

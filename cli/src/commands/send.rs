@@ -11,13 +11,14 @@ use std::borrow::Cow;
 use std::path::Path;
 use std::time::Duration;
 
-/// Long enough for the client's thread to run on a busy machine.
+/// How long to wait for the client library's thread to encode the message. This is generous, for busy machines.
 const ENCODE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends the message, and checks with the server if one is known.
 ///
 /// # Errors
-/// Exit code 2 if it cannot be sent as given; 1 if the network refused it, nothing is listening, or it did not arrive.
+/// Exit code 2 if the options are invalid. Exit code 1 if the network refused the message, nothing is listening, or the
+/// message did not arrive.
 pub fn run(options: &SendOptions) -> Result<(), Failure> {
     let _: Destination = options.to.parse().map_err(|error| Failure::usage(format!("--to: {error}")))?;
     let payload = payload(options)?;
@@ -39,7 +40,7 @@ pub fn run(options: &SendOptions) -> Result<(), Failure> {
 fn payload(options: &SendOptions) -> Result<String, Failure> {
     if options.payload.as_deref() == Some("-") {
         let mut bytes = read_all(Path::new("-")).map_err(|error| Failure::failed(format!("stdin: {error}")))?;
-        // The trailing newline comes from the shell.
+        // Drop one trailing newline, which commands such as `echo` add.
         if bytes.last() == Some(&b'\n') {
             bytes.pop();
         }
@@ -64,7 +65,7 @@ fn payload(options: &SendOptions) -> Result<String, Failure> {
     }
 }
 
-/// The message's datagrams as the client library builds them, with the name, key and filters from the environment.
+/// Encodes the message with the client library, which takes its name, key and filters from the environment.
 fn datagrams(options: &SendOptions, payload: &str) -> Result<Vec<Vec<u8>>, Failure> {
     let (destination, captured) = Destination::capture();
     let config = Config::from_env().map_err(Failure::usage)?.destinations([destination]).statsd(false);

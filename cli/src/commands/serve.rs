@@ -1,4 +1,4 @@
-//! `metlog serve`: the page and SQL over a warehouse written by other processes. No intake.
+//! `metlog serve`: serves the web UI and SQL over a warehouse that other processes write. Receives no messages.
 use super::{print, query_worker};
 use crate::arguments::ServeOptions;
 use crate::config::{self, ParquetConfig};
@@ -8,16 +8,17 @@ use crate::startup::{cluster, fleet, server};
 use metlog_daemon::startup::reload::{Reloader, store};
 use tokio::runtime::Runtime;
 
-/// Serves until it is stopped.
+/// Serves until a signal stops the process.
 ///
 /// # Errors
-/// Exit code 2 if the configuration is invalid, 1 if it cannot start.
+/// Exit code 2 if the configuration is invalid, and 1 if the server cannot start.
 pub fn run(options: &ServeOptions) -> Result<(), Failure> {
     let mut config =
         config::load(options.config.config.as_deref(), options.config.data.as_deref(), &options.addresses)?;
     server::require_memory_for_queries(&config)?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
-    // It compares later files with this one, so it comes before the flag.
+    // Create the reloader before applying `--warehouse`. Reloads compare the file with this configuration, and would
+    // otherwise see the flag's URL as a change.
     let reloader = runtime.block_on(async { Reloader::new(&config) })?;
     if let Some(url) = &options.warehouse {
         config.sinks.parquet = ParquetConfig { url: Some(url.clone()), ..config.sinks.parquet };

@@ -23,7 +23,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from
 /// Maximum characters of a payload or an exception in a short line.
 const TEXT_CHARACTERS_MAX: usize = 200;
 
-/// Prints until the output is closed; if the server stops, waits for it to come back.
+/// Prints messages until stdout is closed. If the server stops, reconnects once it is back.
 ///
 /// # Errors
 /// If the filter is invalid, or the first request gets no response.
@@ -75,7 +75,7 @@ impl From<Refused> for Failure {
 
 async fn connect(server: &ApiClient, filter: &str) -> Result<Response, Refused> {
     let response = server.get("/api/tail", &[("filter", filter)]).await.map_err(Refused::NobodyThere)?;
-    // While starting or stopping, it may respond that it is unavailable.
+    // A server that is starting or stopping may respond with a 5xx status, which counts as not being there.
     match response.status() {
         status if status.is_success() => Ok(response),
         status if status.is_server_error() => Err(Refused::NobodyThere(server.error(response).await)),
@@ -105,7 +105,8 @@ fn print(lines: &[u8], options: &TailOptions) -> std::io::Result<()> {
         if let Some(gap) = message[GAP].as_str() {
             logs::say(&format!("({})", harmless(gap)));
         } else if let Some(missed) = message[MISSED].as_u64() {
-            // Readers restricted to some loggers are not told how many messages the others send.
+            // A reader who is restricted to some loggers only gets the number of missed batches, because the number of
+            // messages would reveal the traffic of other loggers.
             let (count, noun) = match message[MISSED_MESSAGES].as_u64() {
                 Some(messages) => (messages, "message"),
                 None => (missed, "batch"),
@@ -114,7 +115,7 @@ fn print(lines: &[u8], options: &TailOptions) -> std::io::Result<()> {
             let are = verb(count, "is", "are");
             logs::say(&format!("(cannot keep up: {what} {are} not shown)"));
         } else if message[COUNTS].is_object() {
-            // Counts are for readers that asked for a rate.
+            // Ignore lines with counts, which are meant for readers that asked for a rate.
         } else if options.json {
             writeln!(out, "{}", harmless_json(&String::from_utf8_lossy(line)))?;
         } else {
@@ -124,7 +125,7 @@ fn print(lines: &[u8], options: &TailOptions) -> std::io::Result<()> {
     out.flush()
 }
 
-/// The same JSON, with escapes for the characters that it allows in a string but that would steer a terminal.
+/// Escapes the control and bidirectional characters that JSON allows in a string, but that could steer a terminal.
 fn harmless_json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
@@ -138,15 +139,15 @@ fn harmless_json(json: &str) -> String {
     escaped
 }
 
-/// The start of a text's first line.
+/// Returns the first line of a text, cut to `TEXT_CHARACTERS_MAX`, with an ellipsis if anything is left out.
 fn shortened(text: &str) -> String {
     let text = text.trim();
     let start: String = text.lines().next().unwrap_or_default().chars().take(TEXT_CHARACTERS_MAX).collect();
     if start.len() < text.len() { format!("{start} …") } else { start }
 }
 
-/// `03:04:05.678 info    accounts login signed in user=25`. With all fields it also has the date, the host, the logger,
-/// the tokens and the whole payload.
+/// Formats a message as one line, such as `03:04:05.678 info    accounts login signed in user=25`. With `has_all`, the
+/// line also has the date, the host, the logger, the tokens and the whole payload.
 fn in_words(message: &Value, has_all: bool, has_colour: bool) -> String {
     let text = |key: &str| message[key].as_str().unwrap_or_default();
     let fields = message["fields"].as_object().into_iter().flatten();

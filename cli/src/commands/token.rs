@@ -5,10 +5,10 @@ use crate::failure::Failure;
 use metlog_server::access::token::{generate, hash, parse_time};
 use toml::Value;
 
-/// Prints the token, which is not stored anywhere, and the lines.
+/// Generates a token, and prints it with its configuration lines. The token itself is not stored anywhere.
 ///
 /// # Errors
-/// If the date is invalid.
+/// If the date is invalid, or `--loggers` is given for an admin.
 pub fn run(options: &TokenOptions) -> Result<(), Failure> {
     if options.expires.as_ref().is_some_and(|expires| parse_time(expires).is_none()) {
         return Err(Failure::usage("--expires: must be a date such as 2027-12-31"));

@@ -1,4 +1,4 @@
-//! `docs/reference/cli.md`, from clap's definition of the command line.
+//! Generates `docs/reference/cli.md` from clap's definition of the command line.
 use super::escape;
 use crate::arguments::{Arguments, EXIT_CODES};
 use clap::{Arg, Command, CommandFactory};

@@ -1,4 +1,4 @@
-//! `docs/reference/http-api.md`, from the server's OpenAPI description.
+//! Generates `docs/reference/http-api.md` from the server's OpenAPI description.
 use super::escape;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -14,7 +14,8 @@ Routes are served at the address of `query.listen`, unless their section names a
 `Authorization: Bearer TOKEN` or HTTP Basic there: see [security](security.md). Required parameters are in bold.
 ";
 
-/// The tags of metlog's own protocols. The parameters of the others are explained by those who defined them.
+/// The OpenAPI tags of metlog's own protocols, whose parameters the page explains. Other protocols have their own
+/// documentation, so their parameters are only named.
 const EXPLAINED: [&str; 2] = ["metlog", "intake_http"];
 
 pub fn page() -> String {
@@ -31,7 +32,7 @@ pub fn page() -> String {
     page
 }
 
-/// The methods of a path share a row if they differ in nothing that it shows.
+/// Builds the table rows, grouped by tag. Methods of one path share a row if their summaries and parameters are equal.
 fn rows_by_tag(document: &Value) -> BTreeMap<&str, Vec<String>> {
     let mut rows = BTreeMap::<_, Vec<_>>::new();
     for (path, item) in members(&document["paths"]) {
@@ -79,7 +80,7 @@ fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     text(&value["$ref"]).strip_prefix('#').and_then(|pointer| document.pointer(pointer)).unwrap_or(value)
 }
 
-/// Sorted, since the order of a JSON object depends on the features of `serde_json`.
+/// Returns an object's members sorted by name, since their order otherwise depends on the features of `serde_json`.
 fn members(object: &Value) -> BTreeMap<&str, &Value> {
     object.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value)).collect()
 }

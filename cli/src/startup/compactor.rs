@@ -1,4 +1,7 @@
-//! Runs the compactor in a child process.
+//! Runs a server's compactor in a child process, `metlog compact-worker`, and restarts the child when it ends.
+//!
+//! A separate process can have its own memory limit, so a merge that needs too much memory cannot take the server down.
+//! The child reports each step before taking it. After a crash, the next child is told which step failed.
 use crate::config::{CompactorHost, Config, WarehouseConfig};
 use crate::failure::Failure;
 use metlog_compactor::{Settings, Step};
@@ -17,48 +20,49 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// The first pass waits at most this long, which leaves the start to the journal's recovery.
+/// The longest delay before the first pass. The delay leaves the machine to the journal's recovery at start-up.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(20);
 
 /// How many of the latest crashes are remembered.
 const CRASHES_MAX: usize = 256;
 
-/// What the child needs to know. It may contain secrets, so it is sent through a pipe.
+/// The child's instructions. The store's options may hold secrets, so the job is sent through the child's stdin.
 #[derive(Serialize, Deserialize)]
 pub struct Job {
     pub url: String,
     pub options: Vec<(String, String)>,
     pub config: WarehouseConfig,
-    /// False beside an application.
+    /// True for a process that serves SQL, and false for a listener that runs beside an application.
     pub is_server: bool,
-    /// What earlier children were working on when they died.
+    /// The steps at which earlier children died.
     pub crashes: Vec<Step>,
 }
 
-/// What the supervising thread shares with a reload.
+/// The state that the supervising thread shares with reloads.
 struct Supervised {
     job: Job,
-    /// The running child's, which ends when this is closed.
+    /// The stdin of the running child. Dropping it makes the child exit.
     input: Option<ChildStdin>,
 }
 
 /// A line of the child's output.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Event {
-    /// What it works on next, if anything.
+    /// The step that the child takes next, or `None` if it is between steps.
     Step(Option<Step>),
-    /// A pass has ended, with this error.
+    /// A pass has ended, with an error message if it failed.
     Pass(Option<String>),
 }
 
 impl Event {
-    /// With its line break.
+    /// Encodes the event as a line of JSON, including the line break.
     pub fn line(&self) -> String {
         serde_json::to_string(self).unwrap_or_default() + "\n"
     }
 }
 
-/// Starts merging if that is the job of `host`, for as long as this process lives. Needs a runtime.
+/// Starts the compactor if `warehouse.compactor` names `host`, and keeps it running for the life of this process. In
+/// any case, returns receivers that follow the warehouse's status. Needs a Tokio runtime.
 ///
 /// # Errors
 /// If a thread cannot be started.
@@ -93,7 +97,8 @@ pub fn start(
     Ok(warehouse::follow(store, interval, finished, |_, _| ()))
 }
 
-/// Ends the child when retention changes, so that not even its current pass deletes by the old one.
+/// Makes a reload restart the child if retention changes, so that not even the current pass deletes by the old
+/// settings.
 fn follow_retention(supervised: Arc<Mutex<Supervised>>, reloader: &Reloader) {
     reloader.add(move |change| {
         let supervised = Arc::clone(&supervised);
@@ -108,7 +113,7 @@ fn follow_retention(supervised: Arc<Mutex<Supervised>>, reloader: &Reloader) {
     });
 }
 
-/// Ends the child when the store's credentials change, so that the next one has the new ones.
+/// Makes a reload restart the child with the store's new credentials, if they change.
 fn follow_credentials(supervised: Arc<Mutex<Supervised>>, reloader: &Reloader) {
     reloader.add(move |change| {
         let Some(options) = change.store_options.clone() else { return Ok(None) };
@@ -121,7 +126,7 @@ fn follow_credentials(supervised: Arc<Mutex<Supervised>>, reloader: &Reloader) {
     });
 }
 
-/// Restarts the child whenever it ends. Sends the error of each pass, if any.
+/// Runs the child, and restarts it whenever it ends. Sends the outcome of each pass, and each crash, to `passes`.
 fn supervise(supervised: &Mutex<Supervised>, interval: Duration, passes: &mpsc::Sender<Option<String>>) {
     std::thread::sleep(interval.min(FIRST_PASS_AFTER));
     loop {
@@ -136,22 +141,23 @@ fn supervise(supervised: &Mutex<Supervised>, interval: Duration, passes: &mpsc::
     }
 }
 
-/// A command that runs this program in a process whose memory can be limited.
+/// Returns a command that runs this program with allocator settings that suit a memory limit.
 pub fn limited() -> Command {
     // The running binary itself, even if the file at its path has since been replaced.
     let mut command = Command::new("/proc/self/exe");
-    // The limit counts all that was ever committed in an arena, used or not. So the allocator commits nothing ahead, and
-    // maps nearly all blocks on their own, so that they stop counting once they are freed.
+    // The limit counts all memory that was ever committed in an arena, used or not. The allocator therefore commits
+    // nothing in advance, and gives nearly every block its own mapping, which stops counting once the block is freed.
     let options = [("ARENA_EAGER_COMMIT", "0"), ("PAGE_COMMIT_ON_DEMAND", "1"), ("ARENA_MAX_OBJECT_SIZE", "4KiB")];
     command.arg0("metlog").envs(options.map(|(name, value)| (format!("MIMALLOC_{name}"), value)));
     command
 }
 
-/// Returns why the child ended, and notes in the job where; `None` if a reload has ended it.
+/// Runs one child to its end. Returns a description of the crash, and adds the failed step to the job. Returns `None`
+/// if a reload ended the child.
 fn run_child(supervised: &Mutex<Supervised>, passes: &mpsc::Sender<Option<String>>) -> io::Result<Option<String>> {
     let mut child = limited()
         .args(["compact-worker", "--log-format", if crate::output::logs::is_json() { "json" } else { "text" }])
-        // Ctrl-C is for the server.
+        // A separate process group keeps Ctrl-C, which is meant for the server, away from the child.
         .process_group(0)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -159,7 +165,7 @@ fn run_child(supervised: &Mutex<Supervised>, passes: &mpsc::Sender<Option<String
     {
         let Supervised { job, input } = &mut *supervised.lock();
         let line = serde_json::to_string(job)?;
-        // If the child is gone already, its status says why.
+        // A write error is ignored: if the child is gone already, its exit status says why.
         let _ = child.stdin.take().map(|stdin| writeln!(input.insert(stdin), "{line}"));
     }
     let step = child.stdout.take().and_then(|output| last_step(output, |error| drop(passes.blocking_send(error))));
@@ -174,24 +180,24 @@ fn run_child(supervised: &Mutex<Supervised>, passes: &mpsc::Sender<Option<String
     Ok(Some(problem))
 }
 
-/// Reads a child's events until it ends. Returns what it was then working on.
+/// Reads a child's events until the child ends, and calls `on_pass` after each pass. Returns the child's last step.
 pub fn last_step(events: impl Read, mut on_pass: impl FnMut(Option<String>)) -> Option<Step> {
     let mut last = None;
     for line in BufReader::new(events).lines().map_while(Result::ok) {
         match serde_json::from_str(&line) {
             Ok(Event::Step(step)) => last = step,
             Ok(Event::Pass(error)) => on_pass(error),
-            // Its last line may be cut off.
+            // A crash may have cut off the child's last line.
             Err(_) => (),
         }
     }
     last
 }
 
-/// Says how and where a child ended.
+/// Describes how a child ended and at which step, with advice about memory.
 pub fn ended(status: ExitStatus, step: Option<&Step>) -> String {
     let place = step.map(|step| format!(" at {step}")).unwrap_or_default();
-    // Its own limit refuses an allocation, which aborts it. Only the kernel's limit kills it.
+    // The child's own limit makes an allocation fail, which causes SIGABRT. SIGKILL points to the kernel's OOM killer.
     let advice = match status.signal() == Some(Signal::SIGKILL as i32) {
         true => {
             "if the machine or cgroup ran out of memory, give it more, or lower `limits.memory` or `warehouse.memory`"

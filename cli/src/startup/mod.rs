@@ -1,5 +1,5 @@
-//! Builds what only `metlog` has from the configuration: the server with SQL, its part in distributed queries,
-//! and the compactor.
+//! Builds the components that `metlog` has and `metlog-agent` lacks: the server with SQL, the server's part in
+//! distributed queries, and the compactor.
 pub mod cluster;
 pub mod compactor;
 pub mod server;

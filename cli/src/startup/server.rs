@@ -14,19 +14,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// The minimum that any query needs.
+/// The least memory that any query needs.
 const QUERY_BYTES_MIN: usize = 16 << 20;
-/// The bounds of the default for `query.memory`, where the budget has room for the lower one.
+/// The bounds of the default for `query.memory`. A small budget may push the default below the lower bound.
 const DEFAULT_QUERY_BYTES_MIN: usize = 256 << 20;
 const DEFAULT_QUERY_BYTES_MAX: usize = 4 << 30;
-/// By default, a query reserves this fraction of the budget, so that four of them take half of it.
+/// By default, a query reserves the budget divided by this number, so that four queries take half of the budget.
 const DEFAULT_QUERY_FRACTION: u64 = 8;
-/// The smallest budget in which intake goes on beside a query.
+/// The smallest budget in which intake can continue while a query runs.
 const BUDGET_BYTES_MIN: u64 = 128 << 20;
-/// The cache of partial aggregates gets this fraction of the memory of a query.
+/// The cache of partial aggregates gets a query's memory divided by this number.
 const CACHE_FRACTION: usize = 8;
 
-/// The most memory for a query on a server: it may reserve half of the budget.
+/// Returns the most memory that a query on a server may use. One query may reserve at most half of the budget.
 fn query_bytes_max(budget_bytes: u64) -> usize {
     memory_within(budget_bytes / 2).max(QUERY_BYTES_MIN)
 }
@@ -50,7 +50,7 @@ pub fn engine_config(config: &Config) -> metlog_engine::Config {
     }
 }
 
-/// Where queries spill. On the disk of a journal, they leave room for all that it may grow to.
+/// Returns where and how much queries may spill. On the journal's disk, room is left for the journal's whole budget.
 pub fn spill(config: &Config) -> Spill {
     let data = &config.listener.data;
     let default = || if data.is_dir() { data.clone() } else { std::env::temp_dir() };
@@ -61,10 +61,10 @@ pub fn spill(config: &Config) -> Spill {
     Spill::new(directory, config.query.spill_bytes, journal_bytes)
 }
 
-/// Fails unless a query has room beside intake.
+/// Fails unless the memory budget has room for a query beside intake.
 ///
 /// # Errors
-/// If `limits.memory` is one that only a listener without SQL works in.
+/// If `limits.memory` is so small that only a listener without SQL can work in it.
 pub fn require_memory_for_queries(config: &Config) -> Result<(), Failure> {
     let budget_bytes = config.listener.budget.bytes_max();
     if budget_bytes >= BUDGET_BYTES_MIN {
@@ -77,7 +77,8 @@ pub fn require_memory_for_queries(config: &Config) -> Result<(), Failure> {
     )))
 }
 
-/// The limits for a server's pool.
+/// Returns the limits for a server's pool of query workers. Lowers `query.memory`, with a warning, if the budget is too
+/// small for it.
 pub fn pool_config(config: &Config) -> PoolConfig {
     let budget = config.listener.budget.clone();
     let mut query = engine_config(config);
@@ -101,8 +102,8 @@ pub async fn bind(config: &Config) -> Result<Server, Failure> {
     Server::bind(ports::config(config)).await.map_err(ports::not_started)
 }
 
-/// Serves the listener's state if there is one, and queries if there is a pool, until the result is dropped.
-/// Also starts the compactor, if that is this server's job.
+/// Serves the listener's state if there is a listener, and queries if there is a pool, until the result is dropped.
+/// Also starts the alerts and the compactor, if those are this server's job.
 ///
 /// # Errors
 /// If the compactor cannot be started.
@@ -119,7 +120,7 @@ pub fn serve(
     let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
     let (warehouse_status, merge_status) =
         super::compactor::start(config, warehouse.clone(), host, pool.is_some(), reloader)?;
-    // Servers without a listener may share a configuration, and so a data directory.
+    // Servers without a listener may share a data directory, so the name of their alert state includes the port.
     let state = config.listener.data.join(match (listener, server.addresses().first()) {
         (None, Some(address)) => format!("alerts-serve-{}.json", address.port()),
         _ => "alerts.json".to_owned(),
@@ -149,7 +150,8 @@ pub fn serve(
     Ok(server.serve(listener, Site { alerts, ..site }, library, graphite))
 }
 
-/// Tells this server from the others, even from a replica with the same `listener.hostname`.
+/// Returns a name that distinguishes this server from all others, even from a replica with the same
+/// `listener.hostname`.
 fn identity(config: &Config, state: &Path) -> String {
     let configured = &config.listener.hostname;
     let state = std::path::absolute(state).unwrap_or_default();
@@ -159,7 +161,7 @@ fn identity(config: &Config, state: &Path) -> String {
     }
 }
 
-/// Alerts from the owner's report files and from saved reports.
+/// Starts evaluating the alert rules of the operator's report files and of saved reports. Logs any failure to start.
 fn start_alerts(
     config: &Config,
     pool: Arc<Pool>,

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 /// Sent by the logger that `ann` must not see.
 const SECRET: &str = "hunter2";
 
-/// A status, the head and the body.
+/// An HTTP response, split into status, head and body.
 pub struct Response {
     pub status: u16,
     pub head: String,
@@ -43,21 +43,22 @@ pub fn send_bytes(address: &str, method: &str, path: &str, headers: &[(&str, &st
     }
 }
 
-/// The configuration line for a password, as the command prints it.
+/// Returns the configuration line that `metlog password` prints for this password.
 fn password(text: &str) -> String {
     let output = with_stdin(&["password"], format!("{text}\n").as_bytes());
     assert!(output.status.success());
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A token, and the configuration lines that authorise it.
+/// Runs `metlog token`, and returns the token and the configuration lines that authorise it.
 fn token(arguments: &[&str]) -> (String, String) {
     let lines = stdout_of(&[&["token"], arguments].concat());
     let token = lines.lines().find_map(|line| line.strip_prefix("#   ")).unwrap().to_owned();
     (token, lines)
 }
 
-/// Users: ann, a reader of `sync`, and root, an admin. There are matching tokens, plus an expired one.
+/// A server with two users: `ann`, a reader of the logger `sync`, and `root`, an admin. The string fields are a token
+/// with each user's permissions, and an expired token.
 pub struct Server {
     pub running: Running,
     pub ann: String,
@@ -70,7 +71,8 @@ impl Server {
         Server::with("", more)
     }
 
-    /// With extra lines for `[listener]`, and more appended at the end.
+    /// Starts the server with the extra lines `listener` in `[listener]`, and with `more` appended to the
+    /// configuration.
     pub fn with(listener: &str, more: &str) -> Server {
         let (ann, ann_lines) = token(&["--loggers", "sync", "ann's"]);
         let (root, root_lines) = token(&["--role", "admin", "root's"]);
@@ -140,7 +142,7 @@ fn who_does_not_say_who_asks_is_refused() {
     let page = server.ask("GET", "/messages?from=-1h", &[("accept", "text/html,*/*")], "");
     assert_eq!(page.status, 303);
     assert!(page.head.contains("location: /login?next=%2fmessages%3ffrom%3d%2d1h"), "{}", page.head);
-    // Anyone may ask whether it is up, but not what is wrong.
+    // Anyone may ask whether the server is up, but not what is wrong.
     assert_eq!(server.ask("GET", "/health", &[], "").json(), json!({"ok": true, "problems": [], "warnings": []}));
     for path in
         ["/", "/api", "/api/sql", "/api/senders", "/api/tail", "/api/sinks", "/metrics", "/api/user", "/nothing"]
@@ -179,7 +181,7 @@ fn people_log_in_by_a_form() {
     // A page on another site can neither use the cookie nor end the session.
     let foreign = [("cookie", cookie), ("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "no-cors")];
     assert_eq!(server.ask("POST", "/logout", &foreign, "").status, 403);
-    // Nor can it log someone in, which could let another person read their queries later.
+    // Nor can such a page log a user in to the attacker's account, where the attacker could later read the queries.
     let foreign_login =
         [kind, ("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"), ("sec-fetch-dest", "document")];
     let login = server.ask("POST", "/login", &foreign_login, "user=ann&password=a%3An+n");
@@ -251,7 +253,7 @@ fn a_reader_of_one_logger_learns_nothing_of_another() {
     stdout_of(&["status", "--server", &http, "--access-token", &server.root]);
 }
 
-/// Guarantees: rows that arrive are shown to those who may see them.
+/// Guarantees: the live tail shows a reader only the rows of that reader's loggers.
 #[test]
 fn tail_shows_the_rows_of_ones_loggers() {
     let server = Server::start("");
@@ -272,7 +274,7 @@ fn tail_shows_the_rows_of_ones_loggers() {
     assert!(!text.contains(SECRET), "{text}");
 }
 
-/// Guarantees: the proxy header is honoured if it comes from that proxy and names a configured user.
+/// Guarantees: the user header is honoured only if it comes from a trusted proxy and names a configured user.
 #[test]
 fn a_trusted_proxy_says_who_asks() {
     let proxied = "[access]\ntrusted_proxies = [\"127.0.0.0/8\"]\n";
@@ -287,7 +289,7 @@ fn a_trusted_proxy_says_who_asks() {
     assert_eq!(send(&running.http(), "GET", "/api/user", &[("x-forwarded-user", "ann")], "").status, 401);
 }
 
-/// Guarantees: nobody serves everything to a network by mistake.
+/// Guarantees: a configuration that would serve all data to a network without authentication is refused.
 #[test]
 fn an_address_beyond_loopback_needs_authentication() {
     let folder = tempfile::tempdir().unwrap();
@@ -320,7 +322,7 @@ fn base64(text: &str) -> String {
     base64::engine::general_purpose::STANDARD.encode(text)
 }
 
-/// Guarantees: with a certificate the address speaks TLS, the commands trust what they are told to, and cookies are
+/// Guarantees: with a certificate, the server speaks TLS, the commands trust the given CA file, and cookies are
 /// TLS-only.
 #[test]
 fn tls_is_served_and_spoken() {

@@ -8,11 +8,11 @@ use std::net::TcpStream;
 /// Low limits, so that they are exceeded quickly.
 const BOUNDS: &str = "[query]\nmemory = \"64MiB\"\ntime_max = \"5s\"\nconcurrency = 2\n";
 
-/// Bound on the server's own memory, whatever its workers run.
+/// The limit on the server process's own memory, no matter which queries its workers run.
 const SERVER_BYTES_MAX: u64 = 400 << 20;
 
-/// How many queries may time out while a busy machine starts a worker. With the `time_max` of [`BOUNDS`], that is well
-/// below the 30 s after which a stalled reader is dropped anyway.
+/// How many queries may time out while a busy machine starts a worker. With the `time_max` of [`BOUNDS`], those
+/// timeouts add up to well below the 30 s after which a stalled reader is dropped anyway.
 const TIMEOUTS_MAX: usize = 2;
 
 fn is_alive_and_small(metlog: &Running, received: &mut u64, what: &str) {
@@ -41,7 +41,7 @@ fn refused(metlog: &Running, sql: &str, kinds: &[&str]) {
 
 #[test]
 fn one_query_ends_at_most_itself() {
-    // A query that must hit another limit gets the time to reach it.
+    // Queries that must hit a limit other than time go to a server with a long `time_max`.
     let mut patient = (Running::up(&BOUNDS.replace("5s", "50s")), 0);
     let mut hasty = (Running::up(BOUNDS), 0);
     let nested = |n: usize| format!("select arrow_cast(null, '{}Utf8{}')", "List(".repeat(n), ")".repeat(n));
@@ -50,7 +50,7 @@ fn one_query_ends_at_most_itself() {
     let cube = (0..30).map(|n| format!("value + {n}")).collect::<Vec<_>>().join(", ");
     // Some are refused for their form, some for their estimated cost, and some once they hit a limit.
     for (sql, kinds) in [
-        // The stack may be large enough for this one.
+        // The stack may be large enough for this nesting, so success is allowed too.
         (nested(920), &["limit", "sql", "none"][..]),
         (nested(9_000), &["limit", "sql"]),
         (format!("select count(a) from {arrays}"), &["limit"]),
@@ -92,7 +92,7 @@ fn queries_that_never_pause_do_not_end_sql() {
 }
 
 /// Scenario: many clients request a large result and read none of it.
-/// Guarantees: the server buffers little of it, and keeps serving others.
+/// Guarantees: the server buffers only a little of each result, and keeps serving others.
 #[test]
 fn readers_that_do_not_read_cost_little() {
     let metlog = Running::up(BOUNDS);
@@ -129,7 +129,7 @@ fn an_answer_that_fails_late_is_seen_to_be_cut_off() {
     let _ = stream.read_to_end(&mut answer);
     assert!(answer.starts_with(b"HTTP/1.1 200 OK"));
     assert!(!answer.ends_with(b"0\r\n\r\n"), "the last chunk was sent");
-    // When truncation would be undetectable, the result is all or nothing.
+    // An HTTP/1.0 client could not detect a truncated body, so it gets either the whole result or an error.
     let (status, body) = metlog.post_sql(sql);
     assert_eq!(status, 400, "{body:.100}");
 }

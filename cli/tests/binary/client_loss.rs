@@ -1,5 +1,5 @@
-//! The Rust client's loss accounting is exact: whatever happens to the listener, queue or process, the ledger's counts
-//! add up to the number of calls.
+//! Tests that the Rust client's loss accounting is exact: whatever happens to the listener, the queue or the process,
+//! the ledger's counts add up to the number of messages that the program sent.
 use crate::running::{Running, flush, until};
 use metlog::{Client, Config, Outcome};
 use serde_json::json;
@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 /// Large enough that each message gets its own datagram, so lost datagrams equal lost messages.
 const PAYLOAD_BYTES: usize = 900;
-/// The destination for the child process that gets killed.
+/// The environment variable that tells the child process where to send.
 const CHILD: &str = "METLOG_TEST_LOSS_TO";
 
 fn client(to: &str) -> Config {
@@ -27,7 +27,7 @@ fn put(client: &Client, count: usize) -> usize {
     count
 }
 
-/// Received, lost, and dropped by clients.
+/// Returns the ledger's counts `received`, `lost` and `dropped_by_clients`.
 fn counted(of: &Running) -> [u64; 3] {
     let ledger = of.ledger();
     ["received", "lost", "dropped_by_clients"].map(|key| ledger[key].as_u64().unwrap())
@@ -90,8 +90,8 @@ fn child() {
     }
 }
 
-/// Guarantees: when a client is killed, everything up to its last flush is counted as received or lost; whatever it
-/// still had queued is gone.
+/// Guarantees: when a client is killed, everything up to its last flush is counted as received or lost. Messages that
+/// were still queued are not counted.
 #[test]
 fn a_client_that_is_killed() {
     let listener = Running::up("");
@@ -103,7 +103,7 @@ fn a_client_that_is_killed() {
     until("more is received", || counted(&listener)[0] > flushed.unwrap());
     child.kill().unwrap();
     child.wait().unwrap();
-    // The listener may still be reading, so the row counts only if the ledger is the same before and after it.
+    // The listener may still be reading, so accept the sender's row only if the ledger is the same before and after.
     let mut ledger = counted(&listener);
     let mut last = json!(null);
     until("nothing more comes", || {

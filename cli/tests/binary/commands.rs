@@ -1,4 +1,4 @@
-//! Commands that need no server.
+//! Tests the commands that need no running server.
 use crate::running::{NOBODY, metlog, run, stdout_of, with_stdin};
 use crate::terminal::Terminal;
 use std::net::UdpSocket;
@@ -201,7 +201,7 @@ fn a_warehouse_that_is_not_there_is_not_made() {
     assert!(!folder.path().join("new").exists());
 }
 
-/// A start-up that finds something set aside, and how `recover` handles it.
+/// Guarantees: on a data directory where nothing is set aside, `recover` succeeds and says so.
 #[test]
 fn recover_says_what_it_did() {
     let folder = tempfile::tempdir().unwrap();

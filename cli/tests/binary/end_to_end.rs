@@ -1,4 +1,4 @@
-//! `metlog up` from the first datagram to the stored file, and its shutdown.
+//! Tests `metlog up` from the first datagram to the stored file, and its shutdown.
 use crate::running::{NOBODY, Running, metlog, run, stdout_of, until};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
@@ -53,7 +53,7 @@ fn what_is_sent_is_answered_stored_and_accounted_for() {
 }
 
 /// Scenario: timer samples 1 to 101, across two windows.
-/// Guarantees: the median over both is within 1 % of that of all samples.
+/// Guarantees: the median computed from both windows is within 1 % of the true median of all samples.
 #[test]
 fn a_percentile_over_windows_is_that_of_all_samples() {
     let metlog = Running::up("");
@@ -138,8 +138,8 @@ fn a_table_fits_its_width() {
     assert!(print(&[]).contains("text ".repeat(40).trim_end()), "{}", print(&[]));
 }
 
-/// Scenario: 900,000 rows.
-/// Guarantees: they are printed as they come; the client holds no more than a few batches of them.
+/// Scenario: a result of 900,000 rows.
+/// Guarantees: rows are printed as they arrive, and the client holds no more than a few batches in memory.
 #[test]
 fn a_large_result_is_not_held() {
     let metlog = Running::up("");
@@ -167,7 +167,7 @@ fn the_tail_shows_what_matches() {
     let (sender, received) = std::sync::mpsc::channel();
     std::thread::spawn(move || lines.next().into_iter().for_each(|line| drop(sender.send(line))));
     let mut first = None;
-    // It may not be listening yet, so resend until it is.
+    // `metlog tail` may not have subscribed yet, so keep sending until it shows a message.
     until("a message is shown", || {
         metlog.send("metlog", r#"{"type":"other","payload":"no","severity":1}"#);
         metlog.send("metlog", r#"{"type":"wanted","payload":"no","severity":6}"#);
@@ -231,7 +231,7 @@ fn replay_sends_files_at_a_rate() {
 
 #[test]
 fn a_second_signal_leaves_the_rest_in_the_journal_and_says_so() {
-    // Nothing is listening there, so the sink never gets its window and shutdown would wait.
+    // Nothing listens at the store's address, so the message can never be stored, and shutdown would wait forever.
     let blocked = "url = \"s3://bucket/prefix\"\n[sink.parquet.options]\nendpoint = \"http://ADDRESS\"\nregion = \"x\"\naccess_key_id = \"k\"\nsecret_access_key = \"s\"\nallow_http = \"true\"\n";
     let mut metlog = Running::up(&blocked.replace("ADDRESS", NOBODY));
     metlog.send("metlog", r#"{"type":"x","payload":"kept"}"#);

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// The lines from a streaming endpoint.
+/// Requests a streaming route, and returns a channel with the response's lines as JSON.
 fn follow(metlog: &Running, path: &str) -> Receiver<Value> {
     let mut stream = TcpStream::connect(metlog.http()).unwrap();
     stream.write_all(format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n\r\n").as_bytes()).unwrap();
@@ -18,8 +18,8 @@ fn follow(metlog: &Running, path: &str) -> Receiver<Value> {
     lines
 }
 
-/// Scenario: more messages match than may be sent.
-/// Guarantees: each second the reader is told how many there were, how many match and how many were sent.
+/// Scenario: more messages match than the requested rate allows.
+/// Guarantees: each second, the reader is told how many messages arrived, how many matched and how many were sent.
 #[test]
 fn a_rate_says_what_it_leaves_out() {
     let metlog = Running::up("");
@@ -31,7 +31,7 @@ fn a_rate_says_what_it_leaves_out() {
     let mut shown = Vec::new();
     let mut sent = 0;
     until("more match than are shown", || {
-        // A reader that falls 64 batches behind is meant to miss some.
+        // Stay at most 32 batches ahead, because a reader that falls 64 batches behind misses some by design.
         if sent < counts["received"].as_u64().unwrap() / 40 + 32 {
             metlog.send("metlog", &datagram);
             sent += 1;

@@ -1,7 +1,7 @@
 //! Attack: a reader of the `sync` logger searches every API endpoint, page view and gRPC method for what `browserid`
-//! sent, after an admin has visited them.
+//! sent, after an admin has visited the same addresses.
 //!
-//! The tables here list them all. Adding one without an entry here fails the test.
+//! The tables in this file list every route. Adding a route without an entry here fails the test.
 mod trace_apis;
 
 use crate::access::{Response, Server, send, send_bytes};
@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 use trace_apis::{JAEGER, ZIPKIN};
 
-/// Appears in every string that `browserid` sends, except its name.
+/// The text that appears in every string that `browserid` sends, except the logger's name.
 const SECRET: &str = "hunter2";
 const OTHER: &str = "browserid";
 
@@ -31,11 +31,12 @@ pub enum Expect {
 }
 use Expect::{NotTheirs, Nothing, Refused, Rows};
 
-/// A trace that spans both services, and one from `browserid` alone.
+/// The IDs of a trace that spans both services, and of a trace from `browserid` alone.
 const SHARED: &str = "00000000000000000000000000000011";
 const ALONE: &str = "00000000000000000000000000000022";
 
-/// The endpoint as described or routed, and a request to it: `METHOD path`, optionally followed by a space and a body.
+/// One entry of a table: the route as `METHOD pattern`, what is expected, and the request's path, optionally followed
+/// by a space and a body.
 pub type Line = (&'static str, Expect, &'static str);
 
 const OWN: &[Line] = &[
@@ -73,7 +74,7 @@ const OWN: &[Line] = &[
     ("POST /api/reload", Refused, "/api/reload "),
     ("GET /api/incidents", Nothing, "/api/incidents"),
     ("GET /api/alerts", Refused, "/api/alerts"),
-    // It never ends; see `tail_shows_the_rows_of_ones_loggers`.
+    // The tail never ends, so another path stands in here. `tail_shows_the_rows_of_ones_loggers` tests the tail.
     ("GET /api/tail", Nothing, "/api/filter"),
     ("GET /api/filter", Nothing, "/api/filter?filter=type%3Dt"),
     ("GET /api/user", Nothing, "/api/user"),
@@ -135,7 +136,7 @@ const GRAPHITE: &[Line] = &[
     ("POST /events/get_data", Rows, "/events/get_data tags=event&from=-1h"),
 ];
 
-/// `{range}` is the last hour and the next minute.
+/// The routes of the Prometheus API. `{range}` stands for the last hour and the next minute.
 const PROMETHEUS: &[Line] = &[
     ("GET /prometheus/", Nothing, "/prometheus/"),
     ("GET /prometheus/api/v1/query", Rows, "/prometheus/api/v1/query?query=%7B__name__!=''%7D[1h]+offset+-1m"),
@@ -169,7 +170,7 @@ const PROMETHEUS: &[Line] = &[
     ("GET /explore/export", Rows, "/explore/export?format=csv&promql=%7B__name__!=''%7D+offset+-1m"),
 ];
 
-/// The page's views. `{row}` is the message from `browserid`.
+/// The views of the web UI. `{row}` stands for the address of the message from `browserid`.
 pub const VIEWS: &[Line] = &[
     ("GET /", Rows, "/"),
     ("GET /overview/rejected", NotTheirs, "/overview/rejected"),
@@ -230,7 +231,7 @@ pub const VIEWS: &[Line] = &[
     ),
 ];
 
-/// The forms that save, and what was saved; `saving` tests what that shows.
+/// The routes that save reports and dashboards, or show saved ones. The module `saving` tests their content.
 const SAVING: &[Line] = &[
     ("GET /reports/-/new", Refused, "/reports/-/new?sql=select+*+from+messages"),
     ("POST /reports/-/new", Refused, "/reports/-/new sql=select+*+from+messages"),
@@ -253,7 +254,7 @@ const SAVING: &[Line] = &[
     ("POST /dashboards/{name}/edit", Refused, "/dashboards/x/edit title=x"),
 ];
 
-/// All built-in reports.
+/// The route of the built-in reports, which is requested once for each report.
 const REPORT: &str = "GET /reports/{name}";
 
 fn lines() -> Vec<(String, Expect, String)> {
@@ -264,7 +265,7 @@ fn lines() -> Vec<(String, Expect, String)> {
     lines
 }
 
-/// Files under a folder in the workspace.
+/// Returns the files below a folder of the workspace whose names end in `ends`.
 fn files(folder: &str, ends: &str) -> Vec<std::path::PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder)];
@@ -426,7 +427,7 @@ fn short(text: &str) -> String {
     text.chars().rev().take(300).collect::<Vec<_>>().into_iter().rev().collect()
 }
 
-/// The text around a leak.
+/// Returns the text around a leaked string, for the failure message.
 fn around(text: &str) -> String {
     let at = text.find(SECRET).or_else(|| text.find(OTHER)).unwrap_or_default();
     text.chars().skip(text[..at].chars().count().saturating_sub(150)).take(300).collect()
@@ -437,14 +438,14 @@ fn bytes(number: u8, bytes: &[u8]) -> Vec<u8> {
     [&[number << 3 | 2, bytes.len() as u8], bytes].concat()
 }
 
-/// A timestamp, in seconds since 1970.
+/// Encodes a protobuf `Timestamp` for a time in seconds since 1970.
 fn moment(seconds: u64) -> Vec<u8> {
     let mut out = vec![1 << 3];
     metlog_model::wire::varint::put(seconds, &mut out);
     out
 }
 
-/// Guarantees: the same holds for every routed Jaeger gRPC method.
+/// Guarantees: no routed method of Jaeger's gRPC API shows the reader anything that `browserid` sent.
 #[test]
 fn no_method_of_grpc_shows_what_others_sent() {
     let server = Server::with("zipkin = \"127.0.0.1:0\"\n", "");

@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use std::process::Output;
 use std::sync::Arc;
 
-/// Rows 1 to 3 as the server sends them.
+/// Returns an Arrow stream with the rows 1 to 3, as a server would send it.
 fn rows() -> Vec<u8> {
     let column: ArrayRef = Arc::new(Int64Array::from(vec![1, 2, 3]));
     let batch = RecordBatch::try_from_iter([("n", column)]).unwrap();

@@ -12,13 +12,14 @@ use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// Anything that takes this long has failed.
+/// How long a test waits for anything before it fails.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Nothing listens here. A port that was bound and released could be taken again, or live on in a forked child.
+/// An address where nothing listens. A port that was bound and released would not do: it could be taken again, or stay
+/// open in a forked child.
 pub const NOBODY: &str = "127.0.0.1:1";
 
-/// The binary under test.
+/// Returns a command for the binary under test, without the developer's log filter and signing key.
 pub fn metlog() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_metlog"));
     command.env_remove("METLOG_LOG").env_remove("METLOG_KEY").env_remove("METLOG_KEY_ID");
@@ -57,7 +58,8 @@ pub fn until(what: &str, mut is_true: impl FnMut() -> bool) {
     }
 }
 
-/// Waits until a client has sent everything, which on a busy machine takes longer than `flush` waits.
+/// Waits until a client has sent everything. On a busy machine, that can take longer than the client's own `flush`
+/// waits.
 #[track_caller]
 pub fn flush(client: &metlog::Client) {
     assert!(client.flush_timeout(PATIENCE), "the client has not sent everything within {PATIENCE:?}");
@@ -75,7 +77,8 @@ pub fn signal(process: &Child, which: Signal) {
     kill(Pid::from_raw(process.id().cast_signed()), which).unwrap();
 }
 
-/// Lines for `[listener]`, with every address they do not mention disabled: many tests run concurrently on one host.
+/// Extends the lines for `[listener]` to turn off every default address that they do not set, because many tests run
+/// concurrently on one host.
 fn without_defaults(lines: &str) -> String {
     let sockets = metlog_formats::sockets().into_iter().filter(|socket| socket.yields).map(|socket| socket.key);
     let keys = sockets.chain(metlog_listener::SERVERS.iter().map(|server| server.key));
@@ -84,10 +87,10 @@ fn without_defaults(lines: &str) -> String {
     format!("{lines}{off}")
 }
 
-/// A running server. Unless a test kills it, it must stop cleanly at the end, with everything that it received stored.
+/// A running server. Unless the test kills it, the server must stop cleanly on drop, with all received messages stored.
 pub struct Running {
     pub folder: TempDir,
-    /// Its start-up output.
+    /// The text that the server printed at start-up.
     pub start_text: String,
     process: Child,
     /// How many messages the test expects to be rejected.
@@ -118,8 +121,8 @@ impl Running {
         Running::start(tempfile::tempdir().unwrap(), more, &["up"])
     }
 
-    /// Runs `metlog up` where nobody takes its place while it is down: on a loopback address made from this process's id,
-    /// and a port below those that the kernel hands out.
+    /// Runs `metlog up` on an address that nobody else takes while the server is down: a loopback address made from
+    /// this process's ID, and a port below the range that the kernel hands out.
     pub fn restartable() -> Running {
         static PORT: AtomicU16 = AtomicU16::new(4_700);
         let [_, a, b, c] = std::process::id().to_be_bytes();
@@ -127,7 +130,7 @@ impl Running {
         Running::start(tempfile::tempdir().unwrap(), "", &["up", "--metlog", &address, "--http", &address])
     }
 
-    /// The peak memory of the server itself.
+    /// The peak memory of the server process, without its workers.
     pub fn peak_memory(&self) -> u64 {
         peak_memory(self.process.id())
     }
@@ -173,7 +176,7 @@ impl Running {
         address.trim_start_matches("http://").to_owned()
     }
 
-    /// The address of its HTTP server.
+    /// The address of the HTTP server.
     pub fn http(&self) -> String {
         self.address("http")
     }
@@ -214,7 +217,7 @@ impl Running {
         self.exchange(&(head + &body))
     }
 
-    /// The ledger.
+    /// Fetches the server's ledger.
     pub fn ledger(&self) -> Value {
         serde_json::from_str(&self.get("/api/ledger").1).unwrap()
     }
@@ -230,7 +233,7 @@ impl Running {
         signal(&self.process, format!("SIG{name}").parse().unwrap());
     }
 
-    /// Kills it, for tests that leave messages unstored on purpose.
+    /// Kills the server, for tests that leave messages unstored on purpose.
     pub fn kill(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -241,18 +244,18 @@ impl Running {
         self.rejected.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Its process id.
+    /// The server's process ID.
     pub fn pid(&self) -> u32 {
         self.process.id()
     }
 
-    /// Kills it and restarts it with the same folder and addresses.
+    /// Kills the server, and restarts it with the same folder and addresses.
     pub fn kill_and_start(&mut self, more: &str) {
         self.kill();
         self.start_again(more);
     }
 
-    /// Restarts it with the same folder and addresses, after it has exited; see [`Running::restartable`].
+    /// Restarts an exited server with the same folder and addresses; see [`Running::restartable`].
     pub fn start_again(&mut self, more: &str) {
         let metlog = self.address("metlog");
         let http = self.http();
@@ -260,7 +263,7 @@ impl Running {
         *self = Running::start(folder, more, &["up", "--metlog", &metlog, "--http", &http]);
     }
 
-    /// Waits for it to exit. If it reports success, everything must be stored.
+    /// Waits for the server to exit. If the exit code is 0, asserts that everything is stored.
     pub fn wait(&mut self) -> ExitStatus {
         let mut ended = None;
         until("it ends", || {
@@ -274,7 +277,8 @@ impl Running {
         status
     }
 
-    /// Checks the final ledger. That it balances is not enough: it also does when good data is rejected or set aside.
+    /// Asserts that every received message is stored, apart from the expected rejections. A balanced ledger is not
+    /// enough, because the ledger also balances when good data is rejected or set aside.
     fn assert_all_stored(&self) {
         let stderr = self.stderr();
         let line = Regex::new(r"stopped: ([\d,]+) messages? received = ([\d,]+) stored").unwrap();
@@ -283,12 +287,12 @@ impl Running {
         assert_eq!(stored + self.rejected.load(Ordering::Relaxed), received, "not everything is stored: {stderr}");
     }
 
-    /// Its stderr output so far.
+    /// What the server has written to stderr so far.
     pub fn stderr(&self) -> String {
         stderr_in(&self.folder)
     }
 
-    /// Its warehouse.
+    /// The directory of the server's warehouse.
     pub fn warehouse(&self) -> PathBuf {
         self.folder.path().join("data/warehouse")
     }

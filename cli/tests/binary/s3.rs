@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use tempfile::TempDir;
 
-/// A server with one bucket, `bucket`.
+/// A local S3 server with one bucket, `bucket`, and the requests that it has logged.
 struct Server {
     process: Child,
     address: String,
@@ -28,7 +28,7 @@ impl Server {
     fn new() -> Server {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir(root.path().join("bucket")).unwrap();
-        // It is a program of another package, which only the stage `s3` builds.
+        // The server is a binary of another package, which only the test stage `s3` builds.
         let server = Path::new(env!("CARGO_BIN_EXE_metlog")).with_file_name("s3-server");
         assert!(server.exists(), "the S3 server is not built: run `cargo xtask test s3`");
         let mut command = Command::new(server);
@@ -42,7 +42,7 @@ impl Server {
         Server { process, address, root, requests }
     }
 
-    /// Sends a request that only this server understands, and waits until it is printed.
+    /// Sends a control request to the test server, and waits until the server has logged the request.
     fn tell(&self, path: &str) {
         let request = format!("OPTIONS {path}");
         let mut stream = TcpStream::connect(&self.address).unwrap();
@@ -52,7 +52,7 @@ impl Server {
 
     /// The requests since the last call, excluding writes and the periodic listing of saved alert rules.
     fn reads(&self) -> Vec<String> {
-        // Requests are printed in order, so all earlier ones are there once this one is.
+        // Requests are logged in order, so once this marker is logged, all earlier requests are too.
         self.tell("/mark");
         let seen = std::mem::take(&mut *self.requests.lock());
         let is_read = |line: &String| line.starts_with("GET ") || line.starts_with("HEAD ");
@@ -128,7 +128,7 @@ fn a_wrong_secret_is_said_and_nothing_is_lost() {
 #[ignore = "needs the S3 server that `cargo xtask test s3` builds"]
 fn the_last_hour_costs_a_handful_of_requests() {
     let server = Server::new();
-    // Each worker has its own caches, so a query must wait for the worker of the one before.
+    // Each worker has its own caches. A concurrency of 1 makes every query use the same worker.
     let settings = "[query]\nconcurrency = 1\n[warehouse]\ncompactor = \"none\"\n";
     let mut metlog = Running::up(&format!("{}{settings}", server.config("secret")));
     metlog.send("metlog", r#"{"type":"x","payload":"now","timestamp":"2026-01-02T03:00:00Z"}"#);
@@ -141,7 +141,7 @@ fn the_last_hour_costs_a_handful_of_requests() {
     let mut counts: Vec<usize> = Vec::new();
     for objects in [100, 20_000] {
         for n in 0..objects {
-            // One hour a day: this server walks every directory for a new listing.
+            // Use only one hour of each day, because the test server walks every directory for a new listing.
             let folder = table.join(format!("dt=2025-{:02}-{:02}/hour=00", 1 + n / 28 % 12, 1 + n % 28));
             let object = folder.join(format!("other-{n:012}.parquet"));
             std::fs::create_dir_all(&folder).unwrap();
@@ -149,7 +149,8 @@ fn the_last_hour_costs_a_handful_of_requests() {
                 std::fs::hard_link(&stored, object).unwrap();
             }
         }
-        // On a busy machine, listings that the server has to make anew expire in metlog's cache before their query ends.
+        // Make the test server reuse its listings. On a busy machine, fresh listings are so slow that they expire in
+        // metlog's cache before the query ends.
         server.tell("/freeze");
         let requests_of_query = || {
             server.reads();
@@ -172,7 +173,7 @@ fn the_last_hour_costs_a_handful_of_requests() {
     assert_eq!(metlog.wait().code(), Some(0), "{}", metlog.stderr());
 }
 
-/// A store at an address where nothing is listening.
+/// Returns the configuration of a store at an address where nothing is listening.
 fn away() -> String {
     format!(
         "url = \"s3://bucket/ware/house\"\n[sink.parquet.options]\nendpoint = \"http://{NOBODY}\"\nregion = \"x\"\n\

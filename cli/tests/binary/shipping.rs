@@ -1,4 +1,4 @@
-//! `replay`: lines are preserved, missing ones are reported, and no kill causes skips or duplicates.
+//! Tests `metlog replay`: lines arrive unchanged, missing lines are reported, and a kill causes no skips or duplicates.
 use crate::running::{NOBODY, Running, metlog, run, stdout_of, until};
 use serde_json::{Value, json};
 use std::fs::{File, OpenOptions};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const COUNTS: &str = "select count(*) as n, count(distinct payload) as d from messages";
 
-/// A network that loses every nth datagram. It stops when the test ends.
+/// Starts a UDP relay to `to` that drops every nth datagram, and returns the relay's address.
 fn lossy(to: &str, lost_every: usize) -> String {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap().to_string();
@@ -20,7 +20,7 @@ fn lossy(to: &str, lost_every: usize) -> String {
         for nth in 1.. {
             let Ok(length) = socket.recv(&mut datagram) else { return };
             if nth % lost_every != 0 {
-                // While the server is down nothing receives it, so it is lost too.
+                // While the server is down, the forwarded datagram is lost too.
                 let _ = socket.send_to(&datagram[..length], &to);
             }
         }
@@ -66,8 +66,8 @@ fn what_did_not_arrive_is_said() {
 }
 
 /// Scenario: the server has a small receive buffer and is stalled for most of a replay, including the end.
-/// Guarantees: the replay reports what is missing, and the server counts it as lost; `status` reports the loss and that
-/// the kernel dropped it, with exit code 1.
+/// Guarantees: the replay reports the missing datagrams, and the server counts them as lost. `status` reports the loss
+/// and the kernel's drops, with exit code 1.
 #[test]
 fn the_last_losses_are_seen() {
     const LINES: u32 = 5_000;
@@ -102,7 +102,7 @@ fn the_last_losses_are_seen() {
     assert!(text_of(&status.stderr).contains("dropped_by_kernel"), "{}", text_of(&status.stderr));
 }
 
-/// Guarantees: lines from plain and compressed files reach SQL unchanged; those that cannot are counted.
+/// Guarantees: lines from plain and compressed files reach SQL unchanged, and lines that had to be changed are counted.
 #[test]
 fn lines_are_kept_as_they_are() {
     let metlog = Running::up("");
@@ -167,7 +167,7 @@ fn a_template_reads_what_a_line_says() {
     assert_eq!(whole, json!([{"payload": "no match", "logger": "auth.log"}]));
 }
 
-/// A shipper with a state file.
+/// The arguments for running `metlog replay --state` repeatedly.
 struct Shipper {
     to: String,
     http: String,
@@ -232,7 +232,8 @@ fn kills_neither_skip_nor_repeat() {
     expect_duplicates(&metlog);
 }
 
-/// A shipper resends whatever it does not know to have arrived, and the server rejects the second copy.
+/// Tells the harness to expect the rejected duplicates. A shipper resends whatever is unconfirmed, and the server
+/// rejects the second copy.
 fn expect_duplicates(metlog: &Running) {
     metlog.expect_rejected(metlog.ledger()["rejected_by_reason"]["duplicate"].as_u64().unwrap_or(0));
 }
@@ -259,19 +260,19 @@ fn a_log_is_followed_through_every_rotation() {
     let mut process = shipper.spawn(&file);
     arrived(grow(100));
     arrived(grow(1));
-    // Renamed, and written to a little longer.
+    // The log is renamed, and the application writes to the renamed file a little longer.
     std::fs::rename(&file, folder.join("app.log.1")).unwrap();
     append(&folder.join("app.log.1"), "the last of the old\nand without an end");
     append(&file, "");
     end_of_old(&metlog);
     grow(50);
     until("the new one too", || metlog.ask(COUNTS) == json!([{"n": 153, "d": 153}]));
-    // Copied and truncated.
+    // The log is copied and truncated.
     std::fs::copy(&file, folder.join("app.log.2")).unwrap();
     File::create(&file).unwrap();
     grow(30);
     until("the truncated one too", || metlog.ask(COUNTS) == json!([{"n": 183, "d": 183}]));
-    // While the shipper is down: grown, renamed, compressed, and grown twice more.
+    // While the shipper is down, the log grows, is rotated and compressed, and then grows twice more.
     process.kill().unwrap();
     process.wait().unwrap();
     grow(10);

@@ -1,8 +1,8 @@
-//! What views show without rows: each part displays its own empty or error state, and the page stays complete.
+//! Tests what views show without rows: each part displays its own empty or error state, and the page stays complete.
 use crate::permissions::VIEWS;
 use crate::running::Running;
 
-/// Views that are pages, and their addresses.
+/// Returns the address of every view that is a page.
 fn pages() -> impl Iterator<Item = String> {
     let others = ["/export", "/explore/result", "/explore/schema"];
     let addresses = VIEWS

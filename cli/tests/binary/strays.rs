@@ -1,11 +1,11 @@
-//! Messages with widely scattered timestamps produce few objects, and every row is found.
+//! Tests messages with widely scattered timestamps (*strays*): they produce few objects, and every row is found.
 use crate::running::{Running, stdout_of, until};
 use metlog_model::time::{HOUR, Hour, rfc3339};
 use serde_json::json;
 use std::path::Path;
 
 const MESSAGES: u64 = 20_000;
-/// Hours from 1970 to 2099.
+/// The number of hours from 1970 to 2099.
 const HOURS: u64 = 1_139_544;
 
 fn objects(folder: &Path) -> usize {
@@ -17,8 +17,8 @@ fn hour(n: u64) -> Hour {
     Hour((n * 7_919 % HOURS) as i64)
 }
 
-/// Scenario: 20,000 small messages whose times are spread over 1970 to 2099, from one sender, as fast as it can.
-/// Guarantees: each journal segment yields at most 64 objects, plus one per 1,024 rows, plus one; each message is found
+/// Scenario: one sender quickly sends 20,000 small messages whose times are spread over 1970 to 2099.
+/// Guarantees: each journal segment yields at most 64 objects, plus one per 1,024 rows, plus one. Each message is found
 /// by its time, day and hour, before and after it is stored.
 #[test]
 fn messages_of_all_times_come_to_few_objects() {
@@ -59,7 +59,7 @@ fn messages_of_all_times_come_to_few_objects() {
     check(&|sql| serde_json::from_str(&stdout_of(&["query", "--warehouse", &url, "--format", "json", sql])).unwrap());
     let messages = metlog.warehouse().join("messages");
     let unknown = messages.join("dt=__HIVE_DEFAULT_PARTITION__/hour=__HIVE_DEFAULT_PARTITION__");
-    // Each segment with strays has one object for them.
+    // Each segment with strays puts one object into the default partition, so those objects count the segments.
     let segments = objects(&unknown);
     assert!(segments >= 1);
     let most = 64 * segments + MESSAGES as usize / 1_024 + segments + 64;

@@ -1,5 +1,6 @@
 //! Runs the binary in a pseudo-terminal of its own, types into it, and reads what it draws.
-// Neither std nor our features of nix open a pseudo-terminal. Every test that uses one exercises these calls.
+// Neither std nor the enabled features of nix can open a pseudo-terminal, so this file calls libc directly. Every test
+// that uses a terminal exercises these calls.
 #![allow(unsafe_code)]
 use crate::running::{signal, until};
 use nix::libc;
@@ -43,7 +44,8 @@ impl Terminal {
         };
         let initial_modes = local_modes(&master);
         command.stdin(slave.try_clone().unwrap()).stdout(slave.try_clone().unwrap()).stderr(slave);
-        // SAFETY: both calls are async-signal-safe. They make it the program's `/dev/tty`, in place of the developer's.
+        // SAFETY: both calls are async-signal-safe. They make the pseudo-terminal the program's `/dev/tty`, in place of
+        // the developer's terminal.
         unsafe {
             command
                 .pre_exec(|| check(libc::setsid()).and_then(|_| check(libc::ioctl(0, libc::TIOCSCTTY, 0))).map(drop));
@@ -61,7 +63,7 @@ impl Terminal {
         Terminal { process, master, initial_modes, chunks, output: Vec::new(), position: 0 }
     }
 
-    /// Types keys. What was drawn before no longer satisfies [`Terminal::expect`].
+    /// Types keys. Output from before this call no longer satisfies [`Terminal::expect`].
     pub fn type_keys(&mut self, keys: &str) {
         self.read();
         self.position = self.output.len();

@@ -1,9 +1,11 @@
-//! Takes a table and a format known only to their own files through the whole binary: configuration, socket, journal,
-//! hot and stored rows, SQL, ledger, `decode` and `ddl`. `cargo test -p metlog-cli --features toy --test binary`
+//! Tests that a table and a format which are defined only in their own files work through the whole binary:
+//! configuration, socket, journal, hot and stored rows, SQL, ledger, `decode` and `ddl`.
+//!
+//! Run with `cargo test -p metlog-cli --features toy --test binary`.
 use crate::running::{Running, stdout_of, until};
 use serde_json::{Value, json};
 
-/// The format's own socket, under its registry key.
+/// The line for `[listener]` that opens the toy format's socket, under the format's registry key.
 const LISTENER: &str = "toy = \"127.0.0.1:0\"\n---\n";
 
 const ROWS: &str = "select name, value, sizes['value'] as size, marks[1]['note'] as note from toy order by name";
@@ -15,9 +17,9 @@ fn expected() -> Value {
     ])
 }
 
-/// Scenario: lines in a third format are sent to its socket, along with a message; then a kill, a restart and a stop.
-/// Guarantees: their rows are visible immediately, survive the kill, are stored with their table's order and columns,
-/// and are counted in the ledger.
+/// Scenario: lines in the toy format and one message are sent. The server is then killed, restarted and stopped.
+/// Guarantees: the rows are visible immediately, survive the kill, are stored with the table's order and columns, and
+/// are counted in the ledger.
 #[test]
 fn a_toy_goes_the_whole_way() {
     let mut metlog = Running::up(LISTENER);

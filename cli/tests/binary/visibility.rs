@@ -36,7 +36,7 @@ fn every_message_is_seen_once_at_every_moment() {
     let mut metlog = Running::up("roll_after = \"100ms\"\n");
     let sent = AtomicU64::new(0);
     let mut seen = 0;
-    // In rounds, so that the sender cannot outrun slow queries and make them slower still.
+    // Work in rounds, so that the sender cannot outrun slow queries and make them slower still.
     for _ in 0..ROUNDS {
         std::thread::scope(|scope| {
             let sender = scope.spawn(|| send_until_stored(&metlog, &sent));
@@ -62,7 +62,8 @@ fn every_message_is_seen_once_at_every_moment() {
     assert_eq!(counted.trim(), format!("n,d\n{all},{all}"));
 }
 
-/// No query waits for a flush or a seal. `cargo xtask bench fresh` measures how soon that is.
+/// Guarantees: a received message is visible to the next query, without waiting for a flush or a seal.
+/// `cargo xtask bench fresh` measures the delay.
 #[test]
 fn the_first_query_after_a_message_is_received_sees_it() {
     let metlog = Running::up("roll_after = \"1h\"\n");

@@ -1,5 +1,5 @@
-//! The main types of the released library crates, used as a program would. A changed signature, a new field of a struct
-//! that programs build, or a new variant of an enum that they match fails to compile here.
+//! Uses the main types of the released library crates as a program would. This file fails to compile if a signature
+//! changes, a struct that programs build gains a field, or an enum that programs match gains a variant.
 #![allow(dead_code)]
 
 use arrow::array::RecordBatch;

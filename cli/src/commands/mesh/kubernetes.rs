@@ -4,10 +4,12 @@ use crate::config::MeshConfig;
 use crate::failure::Failure;
 use metlog_runtime::error::with_causes;
 
-/// Sets zone and rack from the node named `mesh.name`, if the command line asks for it. A missing label changes nothing.
+/// Sets the zone and rack from the labels of the node named `mesh.name`, if the command line names such labels. A label
+/// that the node lacks only causes a warning.
 ///
 /// # Errors
-/// Outside a pod, or if the API server does not return the node: results with a wrong zone would mislead the verdicts.
+/// Outside a pod, or if the API server does not return the node. The agent must not start then, because results with a
+/// wrong zone would mislead the diagnosis of network faults.
 pub async fn locate(mesh: &mut MeshConfig, options: &NodeLabelOptions) -> Result<(), Failure> {
     if options.zone_label.is_none() && options.rack_label.is_none() {
         return Ok(());

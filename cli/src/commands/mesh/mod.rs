@@ -10,10 +10,10 @@ use crate::startup::mesh::Mesh;
 use crate::startup::signals::Signals;
 use metlog_model::wire::limits::PORT_METLOG;
 
-/// Runs until it is told to stop.
+/// Runs the agent until a signal stops it.
 ///
 /// # Errors
-/// Exit code 2 if the configuration is invalid, 1 if it cannot start.
+/// Exit code 2 if the configuration is invalid, and 1 if the agent cannot start.
 pub fn run(options: &MeshOptions) -> Result<(), Failure> {
     footprint::restart_without_huge_pages();
     let config = config::look_into(options.config.as_deref())?;
@@ -30,7 +30,7 @@ pub fn run(options: &MeshOptions) -> Result<(), Failure> {
         mesh.peers.clone_from(&options.peers);
     }
     let to = options.to.clone().or_else(|| mesh.to.clone()).unwrap_or_else(|| format!("127.0.0.1:{PORT_METLOG}"));
-    // Single-threaded: an agent should be lightweight.
+    // The runtime has one thread, because an agent runs on every node and should use few resources.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::failed)?;
     runtime.block_on(async {
         kubernetes::locate(&mut mesh, &options.node_labels).await?;

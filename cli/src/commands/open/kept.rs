@@ -1,7 +1,16 @@
-//! The directory of `--data`: a private cache, whose rows are replaced unless a fresh run would read the same.
+//! Manages the directory given as `--data`, which keeps rows from one run to the next.
 //!
-//! **Invariant.** It deletes only rows that its own record accounts for. A directory with any others, such as one
-//! that has no record, is an *archive*: its files may be gone, so rows are only ever added to it.
+//! The directory is normally a private *cache*. A record, `sources.json`, says which files and options the rows came
+//! from. The rows are reused if a fresh run would produce the same rows, and are replaced otherwise:
+//!
+//! | since the last run | the stored rows are |
+//! |---|---|
+//! | lines were appended to a file | kept, and only the new lines are read |
+//! | a file was rewritten | deleted, and all files are read again |
+//! | the options or the release changed | deleted, and all files are read again |
+//!
+//! **Invariant.** Only rows that the record accounts for are deleted. A directory with other rows, such as one without
+//! a record, is an *archive*. The log files behind an archive may be gone, so rows are only ever added to it.
 use super::recipe::Recipe;
 use super::sources::Sources;
 use crate::failure::Failure;
@@ -17,46 +26,48 @@ use std::path::{Path, PathBuf};
 const RECORD: &str = "sources.json";
 const RECEIPTS: &str = "receipts.json";
 const SUBDIRECTORY: &str = "metlog-rows";
-/// What a listener remembers beside its warehouse.
+/// The listener's state in the data directory, apart from the warehouse.
 const LISTENER_FILES: [&str; 6] = ["journal", "set_aside", RECEIPTS, "owner.json", "stored_keys", "checkpoint.key"];
-/// The directories that have rows.
+/// The subdirectories that hold rows.
 const ROW_DIRECTORIES: [&str; 3] = ["journal", "set_aside", "warehouse"];
-/// The part of the warehouse that users make in the web UI.
+/// The warehouse's directory for items that users saved in the web UI. It survives when the rows are replaced.
 const SAVED: &str = "saved";
-/// Raised when the same files and options give other rows, since releases may share a version.
+/// Increase this whenever the same files and options start to give different rows. The package version is not enough,
+/// since different builds may share a version.
 const READING_REVISION: u32 = 2;
 const PRIVATE: u32 = 0o700;
-/// Marks a directory that several users share, such as `/tmp`.
+/// The sticky bit, which marks a directory that several users share, such as `/tmp`.
 const STICKY: u32 = 0o1000;
 
-/// What the rows were read from.
+/// The content of `sources.json`: the release, options and files from which the stored rows were read.
 #[derive(Default, Serialize, Deserialize)]
 struct Record {
     #[serde(default)]
     release: String,
-    /// The [`Recipe::fingerprint`].
+    /// The [`Recipe::fingerprint`] of the options.
     settings: String,
     #[serde(default)]
     is_archive: bool,
     files: Inventory,
     coverage: Coverage,
-    /// The listener's receipts when the last run ended. They change if anything else stores rows here.
+    /// The listener's receipts at the end of the last run. Different receipts mean that another program has stored
+    /// rows.
     receipts: Option<String>,
 }
 
-/// How the rows relate to [`Record::files`].
+/// How the stored rows relate to the lines of [`Record::files`].
 #[derive(Default, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Coverage {
-    /// The reading has not ended.
+    /// The rows cover only a part of those lines, because the reading has not finished.
     Part,
     All,
-    /// They may be of other lines too.
+    /// The rows may also include lines that the record does not know.
     #[default]
     Unknown,
 }
 
-/// The directory, which no other run can use until this is dropped.
+/// A prepared `--data` directory. No other run can use the directory until this value is dropped.
 pub struct Kept {
     path: PathBuf,
     record: Record,
@@ -64,10 +75,11 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Makes a directory ready for the user with this ID to read these files into.
+    /// Locks the directory `named`, and deletes its rows if they cannot be reused for these sources and this recipe.
+    /// `user` is the ID of this process's user.
     ///
     /// # Errors
-    /// If it is in use, cannot be made private, or is an archive whose rows would have to be replaced.
+    /// If the directory is in use, cannot be made private, or is an archive whose rows would have to be replaced.
     pub fn open(named: &Path, user: u32, sources: &Sources, recipe: &Recipe) -> Result<Kept, Failure> {
         let mut kept = Kept::lock(named, user).map_err(|error| unusable(named, &error))?;
         kept.prepare(sources, recipe).map_err(|error| unusable(named, &error))?;
@@ -91,9 +103,9 @@ impl Kept {
         };
         let lock = File::open(&path)?;
         require_unused(&lock)?;
-        // A server locks this file instead.
+        // A server locks the file `lock` instead of the directory.
         File::open(path.join("lock")).map_or(Ok(()), |file| require_unused(&file))?;
-        // An archive may lie among other files, which must stay as readable as they are.
+        // An archive may lie among other files, whose permissions must not change. Restrict only the row directories.
         let private = if record.is_archive { ROW_DIRECTORIES.as_slice() } else { &["."] };
         for directory in private.iter().map(|name| path.join(name)).filter(|directory| directory.is_dir()) {
             fs::set_permissions(directory, Permissions::from_mode(PRIVATE))?;
@@ -132,14 +144,14 @@ impl Kept {
             if self.path.join(RECORD).exists() {
                 logs::say(&format!("{}: its rows are replaced, because {reason}", self.path.display()));
             }
-            // If it is killed halfway, the next run starts over.
+            // Record the rows as unusable first, so that the next run starts over if this one is killed while deleting.
             self.save(Coverage::Unknown)?;
             self.delete_rows()?;
         }
         self.save(Coverage::Part)
     }
 
-    /// Notes that lines will be read that the record does not cover.
+    /// Records that the files are now followed, so that lines will be stored which the record does not cover.
     ///
     /// # Errors
     /// If the record cannot be written.
@@ -147,7 +159,7 @@ impl Kept {
         self.save(Coverage::Unknown).map_err(|error| unusable(&self.path, &error))
     }
 
-    /// Notes that all rows are stored, and how far the files were `read` if that is known.
+    /// Records that all rows are stored. `read` says how far each file was read, or is `None` if that is unknown.
     ///
     /// # Errors
     /// If the record cannot be written.
@@ -184,7 +196,8 @@ impl Kept {
     }
 }
 
-/// Creates a directory if need be, and returns the record to go on with. `None` if it serves something else.
+/// Creates the directory if necessary, and returns the record to continue with. Returns `None` if the directory belongs
+/// to another user or holds unrelated files.
 fn claim(path: &Path, user: u32) -> io::Result<Option<Record>> {
     fs::create_dir_all(path)?;
     let metadata = path.metadata()?;
@@ -213,7 +226,8 @@ fn receipts(directory: &Path) -> String {
     fs::read_to_string(directory.join(RECEIPTS)).unwrap_or_default()
 }
 
-/// Some file systems cannot lock a directory. The listener's own lock still guards the reading there.
+/// Locks `file`, and fails only if another process holds the lock. Other errors are ignored because some file systems
+/// cannot lock a directory. There, the listener's own lock still guards the reading.
 fn require_unused(file: &File) -> io::Result<()> {
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => Err(io::Error::other("it is in use by another metlog")),

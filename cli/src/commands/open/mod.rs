@@ -1,8 +1,12 @@
-//! The commands that take log files as they are: `metlog open`, `metlog query --from-files` and `metlog import`.
+//! The commands that read log files without configuration: `metlog open`, `metlog query --from-files` and
+//! `metlog import`.
 //!
-//! `sources` finds the files, and `report` says what became of them. `serve` runs a listener of its own (`session`),
-//! which has no sockets, in a directory that `scratch` removes, or one that is `kept`. So does `query`, unless it can
-//! scan the files. An import ships as `replay --state` does.
+//! `sources` finds the files, `recipe` decides how they are parsed, and `report` tells the user the outcome per file.
+//!
+//! - `metlog open` (`serve`) runs a private listener without sockets (`session`). The listener's data directory is
+//!   either temporary (`scratch`) or given as `--data` (`kept`).
+//! - `metlog query --from-files` (`query`) scans the files directly if possible, and otherwise runs such a listener.
+//! - `metlog import` sends the lines to a running server, in the same way as `metlog replay --state`.
 mod kept;
 mod query;
 mod recipe;
@@ -23,7 +27,7 @@ use metlog_logs::parse::Format;
 use scratch::Scratch;
 use sources::Sources;
 
-/// Sends the files to a running server, until it has confirmed every line.
+/// Runs `metlog import`: sends the files to a running server, until the server has confirmed every line.
 ///
 /// # Errors
 /// If a file cannot be read, or the server accepts nothing for a minute.

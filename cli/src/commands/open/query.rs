@@ -1,4 +1,5 @@
-//! `metlog query --from-files`: scans the files for each query, or stores them first where a scan will not do.
+//! `metlog query --from-files`: scans the files directly for each query. If a scan cannot answer the queries, a private
+//! listener stores the rows first.
 use super::kept::Kept;
 use super::recipe::Recipe;
 use super::report;
@@ -30,7 +31,7 @@ use tokio::signal::unix::SignalKind;
 /// If a query fails. If a file cannot be read, the results are printed first.
 pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
     let mut files = std::mem::take(&mut options.files.from_files);
-    // `--from-files` takes all the words that a shell makes of a pattern, and so the query after them too.
+    // `--from-files` takes any number of values, so it also swallows a query that follows the file names.
     if options.sql.is_none() && options.file.is_none() && files.len() > 1 {
         let is_query = |last: &mut PathBuf| last.to_string_lossy().contains(char::is_whitespace) && !last.exists();
         options.sql = files.pop_if(is_query).map(|query| query.to_string_lossy().into_owned());
@@ -45,7 +46,8 @@ pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
     let mut recipe = Recipe::new(&options.files.template, options.server.config.as_deref())?;
     let sources = Sources::find(&files, &scratch, data, false)?;
     recipe.set_files(&sources, options.sql.as_deref().unwrap_or_default());
-    // Only a listener makes metrics of counters. At the prompt, its indexes pay off.
+    // A scan cannot turn counters into metrics; only a listener can. The prompt also gets a listener, because the
+    // indexes pay off over several queries.
     if reads_only_messages && data.is_none() && !recipe.needs_listener(&sources) {
         return scan(&options, &sources, &recipe.table()?, &scratch);
     }
@@ -66,7 +68,7 @@ pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
     query::run(&options).and(read.outcome)
 }
 
-/// The listener's threads and memory are free when this returns.
+/// Reads the files into the warehouse with a private listener, whose threads and memory are freed before this returns.
 fn store(config: Config, sources: &Sources) -> Result<Read, Failure> {
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let session = Session::start(config, &runtime)?;
@@ -81,12 +83,13 @@ fn store(config: Config, sources: &Sources) -> Result<Read, Failure> {
     })
 }
 
-/// Prints the results, and then what became of the files.
+/// Runs the queries directly on the files. Prints the results, and then the report about each file.
 fn scan(options: &QueryOptions, sources: &Sources, table: &FileTable, scratch: &Scratch) -> Result<(), Failure> {
     let has_rows = table.scan(&[], None).flatten().any(|rows| rows.num_rows() > 0);
     let mut answered = Ok(());
     if has_rows || table.findings().failures.is_empty() {
-        // A pipe may lead to a pager, and for a file the rows are counted instead.
+        // Show the bar only if stdout is a terminal. A pipe may lead to a pager, and output to a file has a row
+        // counter.
         let bar = if stdout().is_terminal() { progress_bar() } else { ProgressBar::hidden() };
         bar.set_length(sources.bytes());
         let messages = Arc::new(Messages { table: table.clone(), bar: bar.clone() });
@@ -94,7 +97,7 @@ fn scan(options: &QueryOptions, sources: &Sources, table: &FileTable, scratch: &
         bar.finish_and_clear();
     }
     if sources.are_small() && !table.findings().is_complete {
-        // The query has stopped early or skipped lines, and counting the rest takes only a moment.
+        // The query stopped early or skipped lines. Small files are quick to scan again, which completes the counts.
         table.scan(&[], None).for_each(drop);
     }
     let findings = table.findings();
@@ -109,7 +112,7 @@ fn scan(options: &QueryOptions, sources: &Sources, table: &FileTable, scratch: &
     answered.and(report::outcome(findings.failures.into_iter().chain(refused)))
 }
 
-/// The files as the engine reads them.
+/// Presents the files to the query engine as the table `messages`, and moves the progress bar as they are read.
 struct Messages {
     table: FileTable,
     bar: ProgressBar,

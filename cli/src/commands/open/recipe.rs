@@ -1,4 +1,5 @@
-//! All that decides which rows the files become: the options, and a configuration's settings and privacy rules.
+//! Collects everything that decides how log lines become rows: the command's options, and the file settings and privacy
+//! rules of a configuration.
 use super::sources::Sources;
 use crate::arguments::TemplateOptions;
 use crate::config;
@@ -12,10 +13,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::sync::Arc;
 
-/// How the files are read.
+/// The settings and privacy rules with which the files are turned into rows.
 pub struct Recipe {
-    /// The settings of a listener for the files. The last entry has the files themselves, and the options alone. The
-    /// entries before it are those of the configuration, with the options applied.
+    /// The listener's options for reading the files. The first entries of `intake.files` come from the configuration,
+    /// overridden by the command's options, and only supply settings. The last entry lists the files to read, and has
+    /// the settings for files that no configured entry matches.
     pub intake: Options,
     pub privacy: Vec<Rule>,
     naming: Naming,
@@ -44,7 +46,10 @@ impl Recipe {
         Ok(Recipe { intake, privacy: config.listener.privacy, naming, hostname })
     }
 
-    /// Sets the files to read. A rotation that the `query` names keeps its own name as its logger.
+    /// Sets the files to read, and tells the user about loggers that may surprise.
+    ///
+    /// A rotated file such as `app.log.1` normally gets the log's name, `app.log`, as its logger. If `query` mentions
+    /// the rotated file's own name, the file keeps that name instead.
     pub fn set_files(&mut self, sources: &Sources, query: &str) {
         self.intake.files[self.intake.files_for_settings].paths.clone_from(&sources.files);
         let mut unmatched = Vec::new();
@@ -78,7 +83,7 @@ impl Recipe {
         }
     }
 
-    /// A logger that the configuration gives to some files, and for which it has privacy rules.
+    /// Finds a logger that the configuration assigns to some files, and that has its own privacy rules.
     fn configured_logger_with_rules(&self) -> Option<&String> {
         let mut loggers = self.intake.files.iter().filter_map(|input| input.parse.logger.as_ref());
         loggers.find(|logger| self.privacy.iter().any(|rule| rule.logger.as_ref() == Some(logger)))
@@ -90,13 +95,13 @@ impl Recipe {
         (self.intake.files[at].clone(), self.intake.file_keys[at].clone())
     }
 
-    /// Whether only a listener can make the rows, because constant fields apply to them.
+    /// Whether constant fields are configured for any of the files. Only a listener can add such fields, not a scan.
     pub fn needs_listener(&self, sources: &Sources) -> bool {
         let fields = |file: &Path| self.intake.file_fields.get(self.naming.identify(file).input?);
         sources.files.iter().any(|file| fields(file).is_some_and(|it| !it.is_empty()))
     }
 
-    /// The rows of the files, without constant fields.
+    /// Returns a table that scans the files directly. Privacy rules are applied, but constant fields are not added.
     ///
     /// # Errors
     /// If a directory cannot be read.
@@ -113,7 +118,8 @@ impl Recipe {
         Ok(if rules.is_empty() { table } else { table.with_redaction(Arc::new(rules)) })
     }
 
-    /// A text that differs for any other recipe, whatever its files, and has no secret.
+    /// Returns a text that changes whenever the settings or rules change, but does not depend on the list of files.
+    /// Values that may be secret are only included as a hash.
     pub fn fingerprint(&self) -> String {
         let Options { files, file_keys, file_services, file_fields, file_mentions, .. } = &self.intake;
         let mut secrets = DefaultHasher::new();

@@ -1,4 +1,4 @@
-//! Says for each file how it was read, and what was not understood.
+//! Tells the user how each log file was read, and which lines were not understood.
 use super::sources::Sources;
 use crate::failure::Failure;
 use crate::output::logs;
@@ -9,10 +9,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt::Display;
 use std::path::Path;
 
-/// Of more files than this, only as many with remarks are listed, and then the total.
+/// With more files than this, the report lists only files with remarks, up to this many, followed by a total.
 const LISTED_MAX: usize = 50;
 
-/// Writes to stderr, in the order of the command line. Each of the `failures` begins with the path of its file.
+/// Writes a report on each file to stderr, in the order of the command line. Each of the `failures` begins with the
+/// path of the file that failed.
 pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
     let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let mut by_path: HashMap<_, _> = summaries.iter().map(|summary| (resolved(&summary.path), summary)).collect();
@@ -39,7 +40,8 @@ pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
             _ => logs::say(&format!("{name}: skipped: all its lines are in another of the files")),
         }
     }
-    // The rest of a file that was rotated since the last run has another name now.
+    // Also report files that are not among the sources. If a file was rotated since the last run, its unread rest was
+    // read under the new name.
     for summary in summaries.iter().filter(|it| it.lines > 0 && by_path.contains_key(&resolved(&it.path))) {
         say(&summary.path.display(), summary);
     }
@@ -79,10 +81,10 @@ pub fn rejected(reason: &str, count: u64) -> String {
     format!("{} rejected: {reason}", counted(count, "message"))
 }
 
-/// Fails if there is a problem.
+/// Turns a list of problems into the command's result.
 ///
 /// # Errors
-/// With all of them.
+/// If there is any problem. The message lists all problems.
 pub fn outcome(problems: impl Iterator<Item = String>) -> Result<(), Failure> {
     match Vec::from_iter(problems).as_slice() {
         [] => Ok(()),

@@ -1,4 +1,4 @@
-//! A temporary directory that is removed however the command ends, short of a kill.
+//! A temporary directory that is removed however the command ends, unless the process is killed with SIGKILL.
 use crate::client::runtime;
 use crate::failure::Failure;
 use parking_lot::Mutex;
@@ -9,12 +9,12 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Other threads may create files while the directory is being removed.
+/// How often removal is tried, since other threads may create files while the directory is being removed.
 const REMOVAL_ATTEMPTS: usize = 10;
-/// A shell reports a process that a signal has ended as this plus the signal's number.
+/// By the shell's convention, the exit code after a signal is this number plus the signal's number.
 const EXIT_CODE_OF_SIGNALS: i32 = 128;
 
-/// Removes its directory when it is dropped, and at a signal, which then ends the process.
+/// A temporary directory that is removed on drop. SIGINT, SIGTERM and SIGHUP remove it too, and then end the process.
 pub struct Scratch {
     directory: TempDir,
     /// The user ID of this process.
@@ -23,10 +23,10 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// Creates the directory in `TMPDIR`. Only its owner can enter it.
+    /// Creates the directory in `TMPDIR`, accessible only to this user.
     ///
     /// # Errors
-    /// If it cannot be created, or the signals cannot be watched.
+    /// If the directory cannot be created, or the signal handlers cannot be installed.
     pub fn new() -> Result<Scratch, Failure> {
         let runtime = runtime()?;
         let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
@@ -55,23 +55,23 @@ impl Scratch {
         Ok(Scratch { directory, user, left_to_caller })
     }
 
-    /// Its directory.
+    /// The path of the temporary directory.
     pub fn path(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Where a data directory goes that nobody has named.
+    /// The listener's data directory when `--data` is not given.
     pub fn data(&self) -> PathBuf {
         self.path().join("data")
     }
 
-    /// From now on, these signals do not end the process.
+    /// Makes these signals no longer remove the directory and end the process, so that the caller can handle them.
     pub fn leave_to_caller(&self, kinds: &[SignalKind]) {
         self.left_to_caller.lock().extend(kinds);
     }
 }
 
-/// True if the process was started to ignore a signal, as by `nohup`.
+/// Whether the process was started with this signal ignored, as under `nohup`.
 fn is_ignored(kind: SignalKind) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());

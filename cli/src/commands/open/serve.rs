@@ -33,7 +33,7 @@ use tokio::signal::unix::SignalKind;
 use tokio::sync::SetOnce;
 
 const RANGE: &str = "select min(timestamp)::bigint as first, max(timestamp)::bigint as last from messages";
-/// How often the store is checked once all is read.
+/// How often the store is checked for failures after all files have been read.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The row of [`RANGE`].
@@ -43,7 +43,7 @@ struct RangeRow {
     last: Option<i64>,
 }
 
-/// Reads the files, and serves the web UI until it is stopped.
+/// Reads the files, and serves the web UI until a signal stops the command.
 ///
 /// # Errors
 /// If none of the files can be read, or the address is in use.
@@ -74,13 +74,14 @@ pub fn run(options: &OpenOptions) -> Result<(), Failure> {
     })
 }
 
-/// The user, root, who can read the files anyway, and under `sudo` the user whose browser will open the link.
+/// Returns the IDs of the local users who may connect: `user`, root (who can read the files anyway), and under `sudo`
+/// the invoking user, whose browser will open the link.
 fn served_accounts(user: u32) -> Vec<u32> {
     let behind_sudo = std::env::var("SUDO_UID").ok().and_then(|id| id.parse().ok());
     [user, 0].into_iter().chain(behind_sudo).collect()
 }
 
-/// The files, and the listener that reads them.
+/// The state of a running `metlog open`: the files, and the listener that reads them.
 struct Opened<'o> {
     options: &'o OpenOptions,
     address: SocketAddr,
@@ -96,7 +97,7 @@ impl Opened<'_> {
         let pool = query_worker::pool(config, warehouse.folder.clone(), Some(self.rows.clone()), None, None)?;
         let reloader = Reloader::new(config)?;
         let _servers = server::serve(server, config, Some(listener), Some(pool), warehouse.clone(), &reloader)?;
-        // Small files are read in a moment, and then their link has the exact times.
+        // Large files get an early link with estimated times. Small files are read first, so their link is exact.
         let link = if !self.sources.are_small() && self.session.has_rows_before_the_end().await {
             self.link(recipe.table()?.estimated_times())
         } else {
@@ -118,7 +119,7 @@ impl Opened<'_> {
         }
     }
 
-    /// Returns only if it fails.
+    /// Finishes reading if necessary, and then watches the store. Returns only on failure.
     async fn go_on(&mut self) -> Result<(), Failure> {
         if !self.rows.read.initialized() {
             logs::say("until all lines are read, pages are partial and the API waits");
@@ -127,10 +128,10 @@ impl Opened<'_> {
         Err(self.session.failure(CHECK_INTERVAL).await)
     }
 
-    /// Waits for the ends of the files, and returns the link to all messages, also those of an earlier run.
+    /// Waits until all files are read, and returns a link whose time range covers all messages, even from earlier runs.
     async fn read_all(&mut self) -> Result<String, Failure> {
         let Read { messages, files, outcome } = self.session.read(&self.sources).await?;
-        // This runs once, so nothing is set yet.
+        // This function runs only once, so setting the value cannot fail.
         let _ = self.rows.read.set((messages, files));
         if let Err(failure) = outcome {
             if messages == 0 {
@@ -149,7 +150,8 @@ impl Opened<'_> {
         Ok(self.link(times))
     }
 
-    /// The page with the messages of the whole seconds around these times. An end that is no date is left open.
+    /// Returns the URL of the messages page for these times, rounded outwards to whole seconds. The end is left open
+    /// when following, or if it is not a valid date.
     fn link(&self, times: Option<RangeInclusive<i64>>) -> String {
         let page = format!("http://{}/messages", self.address);
         let Some(times) = times else { return page };
@@ -183,11 +185,11 @@ async fn stored_times(address: SocketAddr) -> Result<Option<RangeInclusive<i64>>
     Ok(first.zip(last).map(|(first, last)| first..=last))
 }
 
-/// The listener's rows, which make results partial until the files have been read.
+/// The listener's unstored rows, as queries see them. Marks results as partial until all files have been read.
 struct Rows {
     hot: Arc<dyn Hot>,
     listener: Listener,
-    /// The number of messages and the files' positions, once all is read.
+    /// The number of messages and the position in each file. Set once all files have been read.
     read: SetOnce<(u64, Vec<Lag>)>,
 }
 

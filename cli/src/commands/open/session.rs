@@ -1,4 +1,4 @@
-//! A listener that has files as its only input.
+//! Runs the private listener of `metlog open` and `metlog query --from-files`, whose only input is the given files.
 use super::recipe::Recipe;
 use super::report;
 use super::scratch::Scratch;
@@ -19,27 +19,29 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// For a command that serves nothing.
+/// A placeholder HTTP address, for a command that serves nothing.
 pub const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// How often the reading is checked.
 const POLL: Duration = Duration::from_millis(20);
-/// The journal takes this fraction of the free space, so that the store has room to empty it.
+/// The journal may take the free disk space divided by this number, which leaves room for the stored rows.
 const JOURNAL_FRACTION: u64 = 8;
-/// The least has room for the longest line.
+/// The smallest journal budget, which still has room for the longest line.
 const JOURNAL_MIB_MIN: u64 = 8;
-/// Queries have to decode what waits in the journal, so the reading must not get far ahead of the store.
+/// The largest journal budget. Queries must decode whatever waits in the journal, so the reading must not get far ahead
+/// of the store.
 const JOURNAL_MIB_MAX: u64 = 128;
-/// Small segments bound the memory, and one is encoded on another core while the next is read.
+/// The number of segments that the journal's budget is divided into. Small segments bound memory use, and let one
+/// segment be encoded on another core while the next is read.
 const SEGMENTS: u64 = 8;
-/// For data that is thrown away, time counts for more than space.
+/// Temporary data uses fast compression, because time matters more than space.
 const TEMPORARY_SETTINGS: &str = "sink.parquet.compression = 'lz4'\n";
-/// How long the store may go without taking a row. It has failed by then.
+/// A store that takes no rows for this long is considered to have failed.
 const STALL_MAX: Duration = Duration::from_secs(120);
 
-/// The configuration for reading the recipe's files into `data`, or else into `scratch`.
+/// Builds the configuration for reading the recipe's files into `data`, or into `scratch` if `data` is `None`.
 ///
 /// # Errors
-/// If anyone could reach the address `http`.
+/// If `http` is not a loopback address, since the server has no authentication.
 pub fn config(data: Option<&Path>, scratch: &Scratch, http: SocketAddr, recipe: &Recipe) -> Result<Config, Failure> {
     let is_temporary = data.is_none();
     let context = Context::of_this_process(Some(data.unwrap_or(&scratch.data())))?;
@@ -61,7 +63,7 @@ pub fn config(data: Option<&Path>, scratch: &Scratch, http: SocketAddr, recipe: 
     Ok(config)
 }
 
-/// The settings for memory, and for the space in this directory.
+/// Returns the TOML settings for memory and for the journal's size, which depends on the free space in `directory`.
 fn sizes(directory: &Path) -> String {
     let free = nix::sys::statvfs::statvfs(directory).map_or(u64::MAX, |it| it.blocks_available() * it.fragment_size());
     let journal = ((free >> 20) / JOURNAL_FRACTION).clamp(JOURNAL_MIB_MIN, JOURNAL_MIB_MAX);
@@ -69,9 +71,9 @@ fn sizes(directory: &Path) -> String {
     format!("listener.memory = '64MiB'\njournal.budget = '{journal}MiB'\nsink.parquet.roll_bytes = '{segment}MiB'\n")
 }
 
-/// How the reading has ended.
+/// The result of reading all files.
 pub struct Read {
-    /// How many the data directory has, from this run or earlier ones.
+    /// The number of messages in the data directory, from this run and earlier ones.
     pub messages: u64,
     /// How far each file was read.
     pub files: Vec<Lag>,
@@ -79,7 +81,7 @@ pub struct Read {
     pub outcome: Result<(), Failure>,
 }
 
-/// The listener, and where it stores.
+/// A running private listener, with its configuration and warehouse.
 pub struct Session {
     pub config: Config,
     pub listener: Listener,
@@ -87,7 +89,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Starts reading.
+    /// Starts the listener, which begins to read the files at once.
     ///
     /// # Errors
     /// If the data directory cannot be used.
@@ -102,7 +104,7 @@ impl Session {
         Ok(Session { config, listener, warehouse })
     }
 
-    /// Waits for the first new rows. False if the reading has ended or failed by then.
+    /// Waits for the first new rows. Returns false if the reading finishes or fails first.
     pub async fn has_rows_before_the_end(&self) -> bool {
         let earlier = self.listener.ledger().received;
         let reading = async {
@@ -120,7 +122,7 @@ impl Session {
         }
     }
 
-    /// Shows the progress until all files have been read, and then what became of each.
+    /// Shows a progress bar until all files have been read, and then prints the report about each file.
     ///
     /// # Errors
     /// If the rows cannot be stored.
@@ -152,7 +154,8 @@ impl Session {
         Ok(Read { messages: ledger.received, files, outcome })
     }
 
-    /// Returns once rows can no longer be stored. A server would wait for room, but here nobody is going to make any.
+    /// Checks at every `interval`, and returns once rows can no longer be stored. A server would wait for disk space to
+    /// be freed, but an interactive command should fail instead.
     pub async fn failure(&self, interval: Duration) -> Failure {
         let data = &self.config.listener.data;
         let mut stored = 0;
@@ -178,7 +181,7 @@ impl Session {
         ))
     }
 
-    /// Goes on to read what is appended, and the new files of the patterns and directories.
+    /// Keeps reading: lines that are appended, and new files that match the patterns or appear in the directories.
     pub fn follow(&self, sources: &Sources) {
         let mut intake = self.config.intake.clone();
         intake.reads_files_once = false;
@@ -189,10 +192,10 @@ impl Session {
         self.listener.replace_files(&intake);
     }
 
-    /// Stops once all rows are in the warehouse.
+    /// Stops the listener once all rows are in the warehouse.
     ///
     /// # Errors
-    /// If some cannot be stored.
+    /// If some rows cannot be stored.
     pub async fn store(&self) -> Result<(), Failure> {
         let mut failure = None;
         let held = self.listener.stop(async { failure = Some(self.failure(POLL).await) }).await.held;
@@ -209,7 +212,7 @@ impl Session {
         }
     }
 
-    /// Stops at once.
+    /// Stops the listener without waiting for rows to be stored.
     pub async fn discard(&self) {
         self.listener.stop(std::future::ready(())).await;
     }

@@ -11,32 +11,33 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// How long a pipe that is followed may deliver what it has already, which sets the web UI's time range.
+/// With `--follow`, how long to wait for a pipe's existing lines. Those lines set the web UI's initial time range.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// Files of this size in all are read in a moment.
+/// Files up to this total size are read so quickly that the command simply waits for them.
 const SMALL_BYTES: u64 = 4 << 20;
 
-/// What to read.
+/// The files that the command line's arguments stand for.
 #[derive(Debug, Default)]
 pub struct Sources {
-    /// The files that are there now. That of a pipe is a copy.
+    /// The files that exist now. A pipe is represented by a copy of its content in the scratch directory.
     pub files: Vec<PathBuf>,
-    /// The patterns for those that may appear later.
+    /// The patterns that match files which may appear later.
     pub patterns: Vec<PathBuf>,
-    /// Files of the directories that are no logs.
+    /// Patterns for the files in the given directories that are skipped as binary or unreadable.
     pub skipped: Vec<Pattern>,
-    /// The copies of pipes.
+    /// The entries of `files` that are copies of pipes.
     copies: Vec<PathBuf>,
-    /// The directories that this command writes to.
+    /// The directories that this command writes to, which must not be read as logs.
     own: Vec<PathBuf>,
     follows: bool,
 }
 
 impl Sources {
-    /// Pipes are copied into `scratch`. Unless the command `follows` them, this waits for their end.
+    /// Resolves the arguments. Pipes are copied into `scratch`, and unless `follows` is set, this waits for each pipe
+    /// to end. `data` is the `--data` directory, if any.
     ///
     /// # Errors
-    /// If an argument stands for no file.
+    /// If an argument matches no file.
     pub fn find(
         arguments: &[PathBuf],
         scratch: &Scratch,
@@ -65,17 +66,17 @@ impl Sources {
         Ok(sources)
     }
 
-    /// The size of all files on the disk.
+    /// Returns the total size of the files on disk.
     pub fn bytes(&self) -> u64 {
         self.files.iter().filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
     }
 
-    /// True if nobody minds waiting until all are read.
+    /// Whether the files are small enough to read completely before showing anything.
     pub fn are_small(&self) -> bool {
         self.bytes() <= SMALL_BYTES
     }
 
-    /// What the user calls one of the files.
+    /// Returns the name of a file for messages: its path, or the pipe's name if the file is the copy of a pipe.
     pub fn name_of<'p>(&self, file: &'p Path) -> &'p Path {
         file.file_name().filter(|_| self.copies.iter().any(|copy| copy == file)).map_or(file, Path::new)
     }
@@ -92,7 +93,7 @@ impl Sources {
         Ok(())
     }
 
-    /// The copy has the name of the pipe, which becomes the logger of its lines.
+    /// Copies a pipe into `scratch`. The copy is named after the pipe, since that name becomes the logger of the lines.
     fn copy(&mut self, pipe: &Path, scratch: &Scratch) -> io::Result<()> {
         let name = if is_stdin(pipe) { Path::new("stdin") } else { pipe };
         let directory = scratch.path().join(self.files.len().to_string());
@@ -113,7 +114,7 @@ impl Sources {
         Ok(())
     }
 
-    /// Adds the text files below a directory. Like a shell's patterns, it passes over hidden ones.
+    /// Adds the text files below a directory. Hidden files are skipped, as a shell's patterns skip them.
     fn add_directory(&mut self, directory: &Path) -> io::Result<()> {
         let resolved = directory.canonicalize()?;
         if self.own.contains(&resolved) {
@@ -124,7 +125,8 @@ impl Sources {
         entries.sort_by_key(fs::DirEntry::file_name);
         for entry in entries {
             let path = entry.path();
-            // A link to a directory is not followed, since it may lead in a circle.
+            // `file_type` does not follow symbolic links, so links to directories, which could form a cycle, are
+            // skipped.
             if entry.file_type()?.is_dir() {
                 if let Err(error) = self.add_directory(&path) {
                     logs::say(&format!("{}: skipped: {error}", path.display()));
@@ -149,12 +151,12 @@ fn escaped(path: &Path) -> String {
     Pattern::escape(&path.to_string_lossy())
 }
 
-/// Directories such as `/var/log` also have binary files, and those of other users.
+/// Says why a file cannot be read as a log. Directories such as `/var/log` also hold binary and unreadable files.
 fn reason_to_skip(path: &Path) -> Option<String> {
     File::open(path).and_then(|file| require_text(&Arc::new(file))).err().map(|error| error.to_string())
 }
 
-/// Copies whole lines, so that the copy can be read meanwhile.
+/// Copies a pipe to a file. Only whole lines are written, so that the file can be read during the copy.
 fn drain(pipe: &Path, copy: File) -> io::Result<()> {
     let mut pipe: Box<dyn Read> = if is_stdin(pipe) { Box::new(io::stdin()) } else { Box::new(File::open(pipe)?) };
     let mut copy = LineWriter::with_capacity(LINE_BYTES_MAX, copy);

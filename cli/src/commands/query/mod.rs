@@ -1,5 +1,5 @@
-//! `metlog query`: runs SQL or PromQL on the running server, or on a warehouse without a server. Results are printed as they
-//! arrive.
+//! `metlog query`: runs SQL or PromQL on the running server, or on a warehouse without a server. Results are printed as
+//! they arrive.
 mod prompt;
 mod promql;
 mod statements;
@@ -34,13 +34,15 @@ use tokio::runtime::Runtime;
 /// The header with which the server marks a result that omits unreadable data.
 const PARTIAL: &str = "metlog-partial";
 
-/// Reading files takes as long as they are large, and keeps nobody else waiting.
+/// The time limit for queries on log files, which is practically unlimited. Such a query takes time in proportion to
+/// the files' size, and holds up no other user.
 const FILES_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
 
 /// How often progress is drawn.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How the line begins with which a server ends a result that has failed, and how long it may be.
+/// When a query fails after rows were sent, the server ends the response with a JSON error line. These are that line's
+/// first bytes and its maximum length.
 const ERROR_START: &[u8] = br#"{"error":{"#;
 const ERROR_BYTES_MAX: usize = 8 << 10;
 
@@ -53,7 +55,8 @@ pub fn run(options: &QueryOptions) -> Result<(), Failure> {
     run_with(options, &runtime()?, &Source::from_options(options)?, &|| printer(options))
 }
 
-/// Like [`run`], on these messages and no other rows. The bar of their `reading` is removed before a row is printed.
+/// Like [`run`], but the only rows are `messages`. `reading` is the progress bar of the input, which is removed before
+/// the first row is printed.
 ///
 /// # Errors
 /// If a query fails.
@@ -108,12 +111,13 @@ fn run_with(
     Ok(())
 }
 
-/// Plans the queries on an empty warehouse, so that a mistake need not wait for files to be read. Queries from a file
-/// or a pipe are moved into the options, since they may be readable only once. True if they are known not to
-/// read metrics.
+/// Plans the queries on an empty warehouse, so that a mistake is reported before any log file is read. Returns true if
+/// the queries are known not to read metrics.
+///
+/// Queries from a file or a pipe are moved into `options.sql`, since a pipe can be read only once.
 ///
 /// # Errors
-/// Those that running them would give.
+/// The errors that running the queries would give.
 pub fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<bool, Failure> {
     require_readable_output(options)?;
     let text = match (&options.sql, &options.file) {
@@ -127,7 +131,8 @@ pub fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<bool,
     let engine = without_rows(empty_directory, options)?;
     let mut reads_metrics = false;
     for query in statements(&text) {
-        // Running a valid query could fail for the lack of rows. An invalid one is run for its error's position.
+        // Only explain a valid query, since running it could fail for lack of rows. An invalid query is then run
+        // without the `explain` prefix, to get the error's true position.
         let explained = format!("explain format indent {}", query.text);
         match runtime.block_on(async { engine.query(&explained).await?.collect().await }) {
             Ok(plans) => reads_metrics |= plans.iter().any(scans_metrics),
@@ -141,14 +146,14 @@ pub fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<bool,
     Ok(!reads_metrics)
 }
 
-/// True if a result of `explain` has a scan of `metrics`, or of its series.
+/// Whether the output of `explain` scans the table `metrics`, or the table of its series.
 fn scans_metrics(plans: &RecordBatch) -> bool {
     let texts = plans.columns().iter().filter_map(|column| column.as_string_opt::<i32>()).flatten().flatten();
     let mut tables = texts.flat_map(|text| text.split("TableScan: ").skip(1)).filter_map(|it| it.split(' ').next());
     tables.any(|table| table.contains("metric"))
 }
 
-/// An engine for files.
+/// Creates an engine over an empty warehouse, for queries on log files.
 fn without_rows(empty_directory: &Path, options: &QueryOptions) -> Result<Engine, Failure> {
     let url = reqwest::Url::from_directory_path(empty_directory);
     let url = url.map_err(|()| Failure::failed(format!("{} is no absolute path", empty_directory.display())))?;
@@ -166,12 +171,12 @@ fn printer(options: &QueryOptions) -> Printer {
     }
 }
 
-/// Shows on a terminal how many rows have been written, unless they go to the terminal themselves.
+/// Returns a spinner that counts the rows written. The spinner is hidden if the rows themselves go to the terminal.
 fn progress() -> ProgressBar {
     let style = ProgressStyle::with_template("{spinner} {human_pos} rows in {elapsed}");
     let Some(style) = style.ok().filter(|_| !stdout().is_terminal()) else { return ProgressBar::hidden() };
     let bar = ProgressBar::new_spinner().with_style(style).with_finish(ProgressFinish::AndClear);
-    // A pipe may lead to a pager, which must not be drawn over while it waits.
+    // Redraw on a timer only if stdout is a file. A pipe may lead to a pager, which must not be drawn over.
     if std::fs::metadata("/proc/self/fd/1").is_ok_and(|out| out.is_file()) {
         bar.enable_steady_tick(PROGRESS_INTERVAL);
     }
@@ -194,23 +199,23 @@ fn layout(options: &QueryOptions) -> Layout {
 
 /// Consumes a result.
 pub trait Take {
-    /// Receives the columns, before any rows.
+    /// Receives the result's schema, before any rows.
     ///
     /// # Errors
-    /// If they cannot be consumed.
+    /// If the consumer fails, as when the output cannot be written.
     fn begin(&mut self, schema: &SchemaRef) -> Result<(), Failure>;
     /// Receives a batch of rows.
     ///
     /// # Errors
-    /// If they cannot be consumed.
+    /// If the consumer fails, as when the output cannot be written.
     fn rows(&mut self, batch: &RecordBatch) -> Result<(), Failure>;
 }
 
 /// Where queries run.
 pub enum Source {
-    /// A running server; true if a partial result is not acceptable.
+    /// On a running server. The flag is `--strict`, which refuses partial results.
     ApiClient(ApiClient, bool),
-    /// Locally, on stored data.
+    /// In this process, on a warehouse or on log files.
     Warehouse(Box<Engine>),
 }
 
@@ -222,7 +227,7 @@ impl Source {
         }
     }
 
-    /// Runs one query.
+    /// Runs one query, and passes the result to `take`.
     ///
     /// # Errors
     /// If the query fails or its result is incomplete.
@@ -242,7 +247,8 @@ impl Source {
     }
 }
 
-/// Uses Arrow on the wire, so that all formatting happens in one place and the transfer is lossless.
+/// Runs a query on a server. The rows are transferred as Arrow, which is lossless and leaves all formatting to the
+/// client.
 async fn on_server(
     server: &ApiClient,
     is_strict: bool,
@@ -282,7 +288,8 @@ enum Cut {
     Short(String),
 }
 
-/// Forwards rows as they arrive; buffers at most one batch. The last bytes wait for more, since they may be an error.
+/// Passes rows to `take` as they arrive, buffering at most one batch. The last `ERROR_BYTES_MAX` bytes are held back
+/// until more arrive, since they may be the server's error line instead of Arrow data.
 async fn stream(mut response: Response, take: &mut impl Take) -> Result<(), Cut> {
     let mut rows = Decoding { decoder: StreamDecoder::new(), has_begun: false };
     let mut bytes = Vec::new();
@@ -300,7 +307,7 @@ async fn stream(mut response: Response, take: &mut impl Take) -> Result<(), Cut>
     if rows.has_begun { Ok(()) } else { Err(Cut::Short("it is empty".to_owned())) }
 }
 
-/// The message in the last bytes of a result that the server has cut short.
+/// Extracts the error message from the last bytes of a result that the server has cut short.
 fn reason(bytes: &[u8]) -> Option<String> {
     let start = bytes.windows(ERROR_START.len()).rposition(|window| window == ERROR_START)?;
     let line: serde_json::Value = serde_json::from_slice(&bytes[start..]).ok()?;
@@ -341,7 +348,7 @@ fn warehouse(url: &str, options: &QueryOptions, time_max: Option<Duration>) -> R
     let mut limits = engine_config(&config);
     limits.time_max = time_max.unwrap_or(limits.time_max);
     let spill = spill(&config);
-    // Options for one kind of store do not apply to another.
+    // Use the configured store options only if the URL has the same scheme, since S3's options do not fit Azure.
     let parquet = config.sinks.parquet;
     let scheme = |url: &str| url.split(':').next().map(str::to_owned);
     let meant = if scheme(url) == parquet.url.as_deref().and_then(scheme) { parquet.options } else { Vec::new() };
@@ -363,15 +370,15 @@ pub struct Printer {
     layout: Layout,
     writer: Option<Writer<BufWriter<Box<dyn Write>>>>,
     progress: ProgressBar,
-    /// The progress of the query's input, which must not be drawn over its rows.
+    /// The progress bar of the query's input, which is cleared before rows are printed.
     reading: ProgressBar,
 }
 
 impl Printer {
-    /// Ends the result.
+    /// Writes the end of the result, and flushes stdout.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If stdout cannot be written to.
     pub fn finish(self) -> Result<(), Failure> {
         self.reading.finish_and_clear();
         self.progress.finish_and_clear();
@@ -385,7 +392,7 @@ impl Printer {
 impl Take for Printer {
     fn begin(&mut self, schema: &SchemaRef) -> Result<(), Failure> {
         metlog_engine::notes(schema).for_each(logs::say);
-        // Files and pipes get the exact bytes.
+        // Escape control characters only for a terminal. Files and pipes get the exact bytes.
         let out = stdout().lock();
         let out: Box<dyn Write> = if out.is_terminal() { Box::new(Escaping::new(out)) } else { Box::new(out) };
         let out = BufWriter::new(out);
@@ -403,7 +410,7 @@ impl Take for Printer {
 }
 
 fn unprintable(error: ArrowError) -> Failure {
-    // The writers of CSV and Parquet keep only the text of an error.
+    // The CSV and Parquet writers keep only the text of an I/O error, so a closed pipe is recognised by its message.
     let closed = std::io::Error::from(nix::errno::Errno::EPIPE);
     if error.to_string().contains(&closed.to_string()) { Failure::output(&closed) } else { Failure::failed(error) }
 }

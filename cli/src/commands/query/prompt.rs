@@ -103,7 +103,7 @@ fn one(runtime: &Runtime, source: &Source, mut printer: Printer, query: &Stateme
     printer.finish()
 }
 
-/// Input that is not SQL.
+/// A command of the prompt, such as `\q` or `\d`. A command either ends the session or stands for a SQL query.
 #[derive(Debug, PartialEq, Eq)]
 enum Command {
     End,
@@ -124,7 +124,7 @@ fn command(typed: &str) -> Option<Command> {
     )))
 }
 
-/// `$XDG_STATE_HOME/metlog/history`.
+/// Returns the path of the history, `$XDG_STATE_HOME/metlog/history`. The variable defaults to `~/.local/state`.
 fn history_file() -> Option<PathBuf> {
     let variable = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
     let state = variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state")))?;
@@ -157,7 +157,7 @@ impl Take for Names {
 struct Words(BTreeSet<String>);
 
 impl Words {
-    /// The start of the word that ends at `position`, and its completions.
+    /// Returns the start of the word that ends at `position`, and the word's completions.
     fn of(&self, line: &str, position: usize) -> (usize, Vec<String>) {
         let before = &line[..position];
         let is_part = |c: char| c.is_alphanumeric() || c == '_';

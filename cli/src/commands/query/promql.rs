@@ -10,13 +10,13 @@ use metlog_promql::Timing;
 use metlog_reports::range::{Range, moment};
 use std::time::Instant;
 
-/// As in a query worker, since the evaluator recurses.
+/// The stack size of the evaluating thread, which is as large as in a query worker because the evaluator recurses.
 const STACK_BYTES: usize = 16 << 20;
 
-/// Evaluates the expression, and passes on its rows.
+/// Evaluates the expression, and passes the resulting rows to `take`.
 ///
 /// # Errors
-/// If the times or the expression are invalid, or it cannot be evaluated.
+/// If the times or the expression are invalid, or the evaluation fails.
 pub fn run(source: &Source, expression: &str, options: &PromqlOptions, take: &mut impl Take) -> Result<(), Failure> {
     let now = chrono::Utc::now().timestamp_micros();
     let to = options.to.as_deref().unwrap_or("now");

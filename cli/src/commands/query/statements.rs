@@ -4,13 +4,13 @@ use crate::client::TextOffset;
 /// One query, without its semicolon, and its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Statement<'t> {
-    /// Its text, which is not blank.
+    /// The query's text, which is never blank.
     pub text: &'t str,
-    /// Where it begins.
+    /// Where the query begins in the whole input, for the positions in error messages.
     pub place: TextOffset,
 }
 
-/// The queries in a text. The final semicolon is optional.
+/// Splits a text into queries. The final semicolon is optional.
 pub fn statements(text: &str) -> Vec<Statement<'_>> {
     let mut found = Vec::new();
     let mut start = 0;
@@ -64,7 +64,7 @@ fn ends(text: &str) -> Vec<usize> {
                     ends.push(here);
                     1
                 }
-                // A doubled quote closes one string and opens the next.
+                // A doubled quote needs no special case: it is read as closing one string and opening the next.
                 [b'\'', ..] => closed_by("'", 1),
                 [b'"', ..] => closed_by("\"", 1),
                 [b'-', b'-', ..] => closed_by("\n", 2),

@@ -1,4 +1,7 @@
 //! Sends a window of datagrams until the server confirms that each sequence number is in its journal, on disk.
+//!
+//! Delivery works in *rounds*. Each round sends as many unconfirmed batches as a receive buffer holds, and then asks
+//! the server over HTTP which sequence numbers are synced. The next round repeats the batches that are still missing.
 use super::{now, paced};
 use crate::arguments::ReplayOptions;
 use crate::client::arrival::Arrival;
@@ -23,7 +26,7 @@ const WARN_AFTER: Duration = Duration::from_secs(5);
 /// Unless it is following files, a replay gives up after this long without success.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 
-/// The way to the server.
+/// Sends windows to one server, and retries until the server confirms them.
 pub struct Delivery<'o> {
     options: &'o ReplayOptions,
     transport: Transport,
@@ -35,7 +38,7 @@ pub struct Delivery<'o> {
 }
 
 impl<'o> Delivery<'o> {
-    /// Datagrams go through `transport`, and `arrival` confirms them.
+    /// Creates a delivery that sends through `transport`, and asks `arrival` for confirmation.
     pub fn new(options: &'o ReplayOptions, transport: Transport, arrival: Arrival, origin: &Origin) -> Delivery<'o> {
         Delivery { options, transport, arrival, sender: origin.sender, packer: Packer::new(origin), attempts: 0 }
     }
@@ -68,8 +71,8 @@ impl<'o> Delivery<'o> {
         Ok(())
     }
 
-    /// Sends as many of these batches as a receive buffer holds, and returns which. They are encoded anew each time,
-    /// because a listener rejects old signatures.
+    /// Sends as many of `batches` as a receive buffer holds, and returns the indexes of the batches sent. A batch is
+    /// encoded anew for each attempt, because a listener rejects old signatures.
     fn send_round(&mut self, window: &Window, batches: &[usize], round: usize) -> Result<Vec<usize>, Failure> {
         let mut sent = Vec::new();
         let mut bytes = 0;
@@ -77,7 +80,7 @@ impl<'o> Delivery<'o> {
             let datagrams = self.packer.encode(&window.batches[at], window.sequence + at as u64, now());
             let datagrams =
                 datagrams.ok_or_else(|| Failure::failed("--state: it holds a message that cannot be sent"))?;
-            // The server keeps the fragments that arrive, so each attempt only has to fill the gaps.
+            // The server keeps the fragments that arrive. Each attempt starts at another fragment, to fill the gaps.
             self.attempts += 1;
             for datagram in paced(&datagrams, self.attempts * TURN) {
                 self.send(datagram);
@@ -91,7 +94,7 @@ impl<'o> Delivery<'o> {
         Ok(sent)
     }
 
-    /// Send errors do not matter: the server says what has arrived.
+    /// Sends a datagram, and reopens the socket once if that fails. Errors are ignored, since lost data is sent again.
     fn send(&mut self, datagram: &[u8]) {
         if self.transport.send(datagram).is_err()
             && let Ok(transport) = Transport::open(&self.options.to)
@@ -109,7 +112,7 @@ impl<'o> Delivery<'o> {
         )
     }
 
-    /// The window's sequence numbers that are on the server's disk.
+    /// Asks the server which of the window's sequence numbers are on its disk, and retries if there is no response.
     fn synced(&self, window: &Window) -> Result<Vec<u64>, Failure> {
         let mut retries = Retries::new(self.options);
         loop {
@@ -120,7 +123,7 @@ impl<'o> Delivery<'o> {
         }
     }
 
-    /// Polls those numbers until they are enough, or have not changed for a while.
+    /// Polls the synced sequence numbers until `is_enough` accepts them, or until they have not changed for `QUIET`.
     fn settle(&self, window: &Window, is_enough: impl Fn(&[u64]) -> bool) -> Result<Vec<u64>, Failure> {
         let mut last = self.synced(window)?;
         let mut changed = Instant::now();
@@ -137,7 +140,7 @@ impl<'o> Delivery<'o> {
     }
 }
 
-/// How long to keep trying without success.
+/// Tracks a run of failed attempts: how long to wait, when to warn, and when to give up.
 struct Retries {
     gives_up: bool,
     has_state: bool,

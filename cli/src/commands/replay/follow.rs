@@ -1,4 +1,6 @@
-//! `replay --state`: ships windows of lines until there are none, or forever, and reports problems as they appear.
+//! `replay --state`: sends the files' lines window by window, and saves the position after each confirmed window.
+//!
+//! The command ends at the end of the files. With `--follow`, it runs forever and reports problems as they appear.
 use super::deliver::Delivery;
 use super::rate_limit::RateLimit;
 use super::report::{self, Totals};
@@ -16,21 +18,21 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Instant;
 
-/// Files that stay open may use this fraction of the descriptors.
+/// The files that stay open may use the descriptor limit divided by this number.
 const DESCRIPTOR_FRACTION: usize = 2;
 
-/// What remains when the server has everything.
+/// The outcome of shipping, once the server has confirmed everything.
 pub struct Shipped {
-    /// It knows what became of the lines.
+    /// The reader of the files, which holds the counts and problems for each file.
     pub follower: Follower,
-    /// How many were counters and timers.
+    /// The number of counters and timers, which have no sequence number and so were not confirmed.
     pub unnumbered: u64,
 }
 
-/// Ships the files, and says what was not understood.
+/// Ships the files, and reports the lines that were not understood.
 ///
 /// # Errors
-/// Those of [`ship`], and if a line was truncated or a file left unread.
+/// As for [`ship`], and if a line was truncated or a file was left unread.
 pub fn run(options: &ReplayOptions, state: &Path) -> Result<(), Failure> {
     let Shipped { follower, unnumbered } = ship(options, state)?;
     let finished = report::finish(options, &follower.parsers()[0], unnumbered);
@@ -40,11 +42,11 @@ pub fn run(options: &ReplayOptions, state: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Ships the files.
+/// Sends the files until the server has confirmed every window. The positions are kept in the file `state`.
 ///
 /// # Errors
-/// If a file or the state cannot be read or written, or the server accepts nothing for a minute; rerunning the command
-/// resumes where it left off.
+/// If a file or the state cannot be read or written, or the server accepts nothing for a minute. Running the command
+/// again resumes at the saved position.
 pub fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Failure> {
     let origin = origin()?;
     let transport = transport(options)?;
@@ -112,7 +114,7 @@ fn failure(error: Error) -> Failure {
     }
 }
 
-/// Reports what is new, without flooding the log.
+/// Reports each problem once when it appears, and throttles repeated remarks.
 #[derive(Default)]
 struct Reporter {
     problems: BTreeSet<String>,

@@ -1,7 +1,7 @@
 //! `metlog replay`: sends lines from files as messages at a given rate, with a progress bar and final counts.
 //!
-//! The crate `metlog-logs` reads and parses. Without `--state`, each line is sent once, here; with it, `follow` takes
-//! over and `deliver` sends until the server confirms.
+//! The crate `metlog-logs` reads and parses the files. Without `--state`, this module sends each line once. With
+//! `--state`, the module `follow` takes over, and `deliver` repeats datagrams until the server confirms them.
 mod deliver;
 mod follow;
 mod rate_limit;
@@ -36,7 +36,7 @@ use std::io::{ErrorKind, Read, stdin};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// The pause after each fragment of a long message: together they would overflow a small receive buffer.
+/// The pause before each fragment of a long message. Sent at once, the fragments would overflow a small receive buffer.
 const FRAGMENT_PAUSE: Duration = Duration::from_millis(1);
 
 /// Sends the lines of all files.
@@ -101,7 +101,8 @@ fn files(options: &ReplayOptions) -> Result<Vec<PathBuf>, Failure> {
     Ok(all.map_err(Failure::failed)?.concat())
 }
 
-/// Parses the files from their start. `each` gets `None` when the next message may be long in coming.
+/// Parses the files from the start, and calls `each` with every message. `each` is called with `None` when the next
+/// read may block, so that the caller can flush.
 fn read_files(
     options: &ReplayOptions,
     files: &[PathBuf],
@@ -153,7 +154,7 @@ fn dry_run(options: &ReplayOptions, hostname: &str) -> Result<(), Failure> {
 fn row(record: &Record, hostname: &str) -> Value {
     let time = DateTime::from_timestamp_micros(record.timestamp);
     let (hostname, pid) = record.origin(hostname).unwrap_or((hostname, std::process::id().into()));
-    // The table renames a repeated key.
+    // Pass the fields through the row builder, which renames repeated keys as the stored table would.
     let mut rows = MessageRows::default();
     let mut stored = rows.begin();
     record.fields.iter().for_each(|(key, value)| stored.field(key, value));
@@ -184,15 +185,15 @@ fn compare(arrival: Option<&Arrival>, before: Option<&Before>, replay: &Replay<'
     };
     let compared = arrival.compare(before, &sent);
     if compared.is_err() && sent.datagrams > 0 {
-        // The datagram with the final count may itself be missing; the server counts datagrams as lost only if it knows
-        // about them.
+        // Send the final datagram count again, in case the first heartbeat was lost. The server can only count
+        // datagrams as lost if it knows how many were sent.
         let _ = replay.transport.send(&replay.packer.heartbeat(replay.sequence, now()));
     }
     logs::say(&compared?);
     Ok(())
 }
 
-/// The sender's identity, with the key from the environment.
+/// Creates the sender's identity, with a random ID and the signing key from the environment, if any.
 fn origin() -> Result<Origin, Failure> {
     let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
     let key = match (variable("METLOG_KEY_ID"), variable("METLOG_KEY")) {
@@ -216,7 +217,7 @@ fn bar(files: &[PathBuf]) -> ProgressBar {
     bar
 }
 
-/// A bar for bytes, on stderr if that is a terminal.
+/// Creates a progress bar that counts bytes. The bar is drawn on stderr, if stderr is a terminal.
 pub fn progress_bar() -> ProgressBar {
     let style = "{bar:40} {percent}% {bytes}/{total_bytes} {bytes_per_sec} eta {eta}";
     ProgressBar::new(0).with_style(ProgressStyle::with_template(style).unwrap_or_else(|_| ProgressStyle::default_bar()))
@@ -230,12 +231,13 @@ pub fn show_progress(bar: &ProgressBar, files: &[Lag]) {
     }
 }
 
-/// µs since 1970 UTC.
+/// Returns the current time in microseconds since the Unix epoch.
 fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
 }
 
-/// The datagrams of one batch, starting at `first`, with a pause between them if they are fragments.
+/// Iterates over the datagrams of one batch, starting at index `first` and wrapping around. Pauses before each datagram
+/// if the batch is fragmented.
 fn paced(datagrams: &[Vec<u8>], first: usize) -> impl Iterator<Item = &Vec<u8>> {
     let all = datagrams.iter().cycle().skip(first % datagrams.len()).take(datagrams.len());
     all.inspect(|_| {
@@ -245,7 +247,7 @@ fn paced(datagrams: &[Vec<u8>], first: usize) -> impl Iterator<Item = &Vec<u8>> 
     })
 }
 
-/// Sends each line once.
+/// A replay without `--state`, which sends each line once.
 struct Replay<'o> {
     to: &'o str,
     transport: Transport,

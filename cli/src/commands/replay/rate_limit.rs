@@ -1,7 +1,7 @@
-//! Rate limiting: when the next message may be sent. The caller supplies the time.
+//! Computes how long a replay must wait to keep to its rate. The caller supplies the elapsed time, and sleeps.
 use std::time::Duration;
 
-/// Shorter waits are accumulated: sleeping for them costs more than it is worth.
+/// The shortest wait that is worth a sleep. Shorter waits add up until they reach this length.
 const WAIT_MIN: Duration = Duration::from_millis(2);
 
 /// Maintains a rate from the start, catching up after delays.

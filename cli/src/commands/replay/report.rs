@@ -1,18 +1,18 @@
-//! Describes what became of the lines.
+//! Builds the summary and the remarks that a replay prints about the lines it has sent.
 use crate::arguments::ReplayOptions;
 use crate::failure::Failure;
 use crate::output::logs;
 use crate::output::plural::{counted, verb};
 use metlog_logs::parse::{Counts, Format, Parser, Remark};
 
-/// What was sent.
+/// The counts of what was sent.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Totals {
-    /// Lines that were joined are one.
+    /// The number of messages. Lines that were joined into one message count once.
     pub messages: u64,
-    /// With or without a sequence number.
+    /// The number of datagrams, with or without a sequence number.
     pub datagrams: u64,
-    /// Of the messages, those sent as Metlog JSON, which has no sequence number.
+    /// How many of the messages were sent as Metlog JSON, which has no sequence number.
     pub unnumbered: u64,
 }
 
@@ -26,18 +26,19 @@ pub fn summary(options: &ReplayOptions, totals: &Totals, counts: &Counts, second
     format!("{all} ({} Metlog JSON, {texts} {how}) in {datagrams}, {seconds:.1} s", counts.json)
 }
 
-/// What could not be sent unchanged, one line per reason. `statistics` is a number of counters and timers.
+/// Returns a remark for each reason why lines were changed or not verified. `statistics` is the number of counters and
+/// timers that were sent.
 pub fn remarks(parser: &Parser, statistics: u64) -> Vec<Remark> {
     parser.remarks().into_iter().chain(unverified(statistics)).collect()
 }
 
-/// What is to be said about this many counters and timers.
+/// Returns the remark that the delivery of `lines` counters and timers was not verified, or `None` if there were none.
 pub fn unverified(lines: u64) -> Option<Remark> {
     let rest = "counters or timers, which have no sequence number: delivery not verified";
     (lines > 0).then_some(Remark { lines, verb: ("is", "are"), rest })
 }
 
-/// Suggests a format, unless one was chosen.
+/// Suggests the format that the lines appear to have, unless the user chose a format.
 pub fn hint(options: &ReplayOptions, parser: &Parser) -> Option<String> {
     let format = parser.suggestion.filter(|_| options.template.input_format.is_none())?;
     Some(format!(
@@ -45,10 +46,10 @@ pub fn hint(options: &ReplayOptions, parser: &Parser) -> Option<String> {
     ))
 }
 
-/// Prints the remarks.
+/// Prints the remarks and the hint about the format. `unverified` is the number of counters and timers.
 ///
 /// # Errors
-/// If a part of a line was not sent.
+/// If a line was truncated.
 pub fn finish(options: &ReplayOptions, parser: &Parser, unverified: u64) -> Result<(), Failure> {
     let remarks = remarks(parser, unverified);
     remarks.iter().map(Remark::to_string).chain(hint(options, parser)).for_each(|text| logs::say(&text));

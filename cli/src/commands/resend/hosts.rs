@@ -1,6 +1,9 @@
-//! Decides whose rows are sent, and up to which time the table has all of them.
+//! Decides which hosts' rows are sent, and up to what time the table `metrics` has all rows of each host.
 //!
-//! The table knows a listener only by its host name. The fleet's announcements link that to the listener's state.
+//! The time matters because an empty window is sent as zeros. If the window's rows have merely not been stored yet,
+//! those zeros would overwrite real counts in carbon.
+//!
+//! The table identifies a listener only by host name. The fleet's announcements link that name to the listener's state.
 use super::rows::Span;
 use crate::arguments::ResendOptions;
 use crate::config::Config;
@@ -13,16 +16,16 @@ use metlog_read::harmless;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// How long after its end a window is surely among a listener's rows, in µs.
+/// How long after its end a window is certain to appear among a running listener's rows, in µs.
 const CLOSING_TIME: i64 = 2 * SECOND;
 /// How long a sealed segment is assumed to need to reach a healthy store, in µs.
 const STORING_TIME: i64 = 5 * SECOND;
-/// The most host names in a message.
+/// The most host names that one error message lists.
 const NAMES_MAX: usize = 10;
 
 /// The listeners of the warehouse at one moment.
 pub struct Listeners {
-    /// `None` if the fleet is turned off.
+    /// The announced listeners, or `None` if the fleet is turned off.
     known: Option<Vec<KnownListener>>,
     now: i64,
     /// How long a value waits for its window to end and then to be stored, in µs.
@@ -30,13 +33,13 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    /// Fails if the listeners cannot be listed.
+    /// Fetches the state of all listeners from the fleet. Fails if the listeners cannot be listed.
     pub async fn ask(fleet: Option<&Fleet>, config: &Config) -> Result<Listeners, Failure> {
         let now = chrono::Utc::now().timestamp_micros();
         let wait = config.listener.statsd_windows.flush_interval + config.sinks.parquet.roll_after;
         let mut listeners = Listeners { known: None, now, usual_wait: wait.as_micros() as i64 + STORING_TIME };
         if let Some(fleet) = fleet {
-            // A command can wait for the first listing for longer than a query does.
+            // Wait for the first listing explicitly, since a command can afford to wait longer than a query does.
             fleet.refresh().await;
             match fleet.listeners().await.map_err(Failure::failed)? {
                 (_, Some(error)) => return Err(Failure::failed(error)),
@@ -68,7 +71,7 @@ impl Listeners {
         }
     }
 
-    /// True if a listener may hold rows of the range that queries do not see.
+    /// Whether a listener may hold unstored rows of the range that queries cannot see.
     fn may_withhold(&self, row: &ListenerRow, range: &Range<i64>) -> bool {
         let is_hidden = match row.state {
             State::Up | State::Stopped => false,
@@ -78,7 +81,7 @@ impl Listeners {
         is_hidden && self.complete_until(row) < range.end
     }
 
-    /// Fails if two listeners have had this host name at once, but sent to different places.
+    /// Fails if two listeners had this host name at the same time, but sent to different paths or carbons.
     fn require_one_destination(&self, hostname: &str, range: &Range<i64>) -> Result<(), Failure> {
         let mut sinks = Vec::new();
         for KnownListener { row, profile, .. } in self.of_host(hostname) {
@@ -113,12 +116,14 @@ fn hostname_of(listener: &KnownListener) -> Option<&str> {
 pub struct Hosts {
     /// By host name, the time up to which the table has all of the host's windows.
     complete_until: BTreeMap<String, i64>,
-    /// The listeners that may have rows of the range which the table lacks, each with the time after which they do.
+    /// The listeners that may hold rows of the range which the table lacks, each with the time from which rows may be
+    /// missing.
     withholding: Vec<(String, i64)>,
 }
 
 impl Hosts {
-    /// `spans` has the hosts with rows in or near the range. Fails if the choice is unknown or ambiguous.
+    /// Selects the hosts named by `--listener`, or else all hosts with rows. `spans` has the hosts with rows in or near
+    /// the range. Fails if a name is unknown, or if the selected hosts' rows cannot be sent unambiguously.
     pub fn select(
         options: &ResendOptions,
         config: &Config,
@@ -147,7 +152,7 @@ impl Hosts {
                 listeners.require_one_destination(hostname, range)?;
             }
             let announced = listeners.of_host(hostname).map(|listener| listeners.complete_until(&listener.row));
-            // A listener stores its windows in order, so a stored one vouches for all before it.
+            // A listener stores its windows in order, so a stored window proves that all earlier windows are stored.
             let until = announced.chain(last_window(hostname)).max().unwrap_or(i64::MIN);
             hosts.complete_until.insert(hostname.clone(), until);
         }
@@ -173,7 +178,7 @@ impl Hosts {
         Ok(hosts)
     }
 
-    /// The host names.
+    /// The names of the selected hosts.
     pub fn names(&self) -> Vec<&str> {
         self.complete_until.keys().map(String::as_str).collect()
     }
@@ -195,7 +200,7 @@ impl Hosts {
     }
 }
 
-/// The host name that a `--listener` stands for.
+/// Resolves the value of `--listener`, which is a host name or a listener's name, to a host name.
 fn resolve(
     name: &str,
     config: &Config,
@@ -213,7 +218,7 @@ fn resolve(
     })
 }
 
-/// The first few names, safe for a terminal.
+/// Joins the first `NAMES_MAX` names, with control characters escaped.
 fn list<'a>(mut names: impl Iterator<Item = &'a String>) -> String {
     let shown: Vec<String> = names.by_ref().take(NAMES_MAX).map(|name| harmless(name)).collect();
     shown.join(", ") + if names.next().is_some() { " and others" } else { "" }

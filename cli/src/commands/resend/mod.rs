@@ -1,7 +1,7 @@
 //! `metlog resend`: sends a time range of the table `metrics` to carbon again.
 //!
-//! `hosts` decides whose rows are sent, `rows` reads them in time order, and `windows` rebuilds the windows that the
-//! listeners closed. The Graphite sink then makes the same points of them as it did live.
+//! `hosts` decides whose rows are sent, `rows` reads those rows in time order, and `windows` rebuilds the windows that
+//! the listeners closed. The Graphite sink then turns the windows into the same points as it sent originally.
 mod hosts;
 mod rows;
 mod windows;
@@ -23,9 +23,9 @@ use rows::{MetricsTable, Row};
 use tokio::runtime::Runtime;
 use windows::Windows;
 
-/// The finest retention that Graphite's examples for statsd have.
+/// How long the finest resolution is kept in Graphite's example schema for statsd. Older ranges get a warning.
 const USUAL_FINEST_RETENTION: i64 = 6 * HOUR;
-/// How far from the range the command looks for counts that a listener may have added to the range's windows.
+/// How far around the range to look for timestamped counts that a listener may have added to the range's windows.
 const TIMESTAMP_SKEW_MAX: i64 = 24 * HOUR;
 
 /// Sends the range, and prints what was sent.
@@ -44,7 +44,7 @@ pub fn run(options: &ResendOptions) -> Result<(), Failure> {
     Runtime::new().map_err(Failure::failed)?.block_on(resend(options, &config, warehouse))
 }
 
-/// Carbon's address.
+/// Returns the address of the carbon to send to. Refuses the configured aggregator, unless `--force` is given.
 fn destination(options: &ResendOptions, config: &Config) -> Result<String, Failure> {
     let graphite = &config.sinks.graphite;
     let address = options.address.as_ref().unwrap_or(&graphite.config.address);
@@ -70,7 +70,7 @@ fn open_warehouse(options: &ResendOptions, config: &Config) -> Result<Store, Fai
     {
         return Err(Failure::failed(format!("there is no warehouse in {}", folder.display())));
     }
-    // Options for one kind of store do not apply to another.
+    // Use the configured store options only if the URL has the same scheme, since S3's options do not fit Azure.
     let is_same_kind = parquet.url.as_ref().is_some_and(|own| own.split(':').next() == url.split(':').next());
     sinks::open_url(url, if is_same_kind { &parquet.options } else { &[] })
 }
@@ -78,7 +78,8 @@ fn open_warehouse(options: &ResendOptions, config: &Config) -> Result<Store, Fai
 async fn resend(options: &ResendOptions, config: &Config, warehouse: Store) -> Result<(), Failure> {
     let settings = &config.listener.statsd_windows;
     let idle_after = settings.idle_after.as_micros() as i64;
-    // Whole intervals, because a part of an interval's timestamped values would replace their total in carbon.
+    // Widen the range to whole intervals. If only some of an interval's timestamped values were sent, their partial sum
+    // would replace the total in carbon.
     let interval = (settings.flush_interval.as_micros() as i64).max(SECOND);
     let start_of_interval = |time: i64| time - time.rem_euclid(interval);
     let range = start_of_interval(options.from)..start_of_interval(options.to) + interval;
@@ -120,7 +121,7 @@ async fn resend(options: &ResendOptions, config: &Config, warehouse: Store) -> R
     if points > 0 && !is_confirmed {
         logs::say("warning: the receiver never closes a connection, so it has not confirmed the points");
     }
-    // The points are sent already, so a day that cannot be read is a reason to warn and not to fail.
+    // The points are sent already, so a failure of this check only causes the warning.
     let around = range.start - TIMESTAMP_SKEW_MAX..range.end + TIMESTAMP_SKEW_MAX;
     if table.has_mixed_counter(&around, &hosts.names()).await.unwrap_or(true) {
         logs::say(
@@ -135,7 +136,7 @@ async fn resend(options: &ResendOptions, config: &Config, warehouse: Store) -> R
     hosts.require_complete()
 }
 
-/// Takes rows in time order, and passes their windows and timestamped values on to the sink.
+/// Takes rows in time order, and passes the rebuilt windows and the timestamped values on to the sink.
 struct Sending {
     resend: Resend,
     windows: Windows,
@@ -172,14 +173,14 @@ impl Sending {
     }
 }
 
-/// A bar on stderr, if that is a terminal.
+/// Creates a progress bar that counts hours. The bar is drawn on stderr, if stderr is a terminal.
 fn progress_bar(hours: usize) -> ProgressBar {
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} hours {elapsed}");
     let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
     ProgressBar::new(hours as u64).with_style(style).with_finish(ProgressFinish::AndClear)
 }
 
-/// RFC 3339, of a time in µs.
+/// Formats a time in microseconds as RFC 3339.
 fn time_text(time: i64) -> String {
     DateTime::from_timestamp_micros(time).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true)
 }

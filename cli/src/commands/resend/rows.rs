@@ -1,4 +1,4 @@
-//! Reads the statsd rows of `metrics` in time order, an hour at a time, with those that listeners have not stored yet.
+//! Reads the statsd rows of `metrics` in time order, an hour at a time, including rows that are not stored yet.
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::startup::server::{engine_config, spill};
@@ -24,10 +24,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The rows that came from statsd. An OTLP point, which carbon never got, has `percentiles` but no `sum_squares`.
+/// The SQL condition for rows that came from statsd. OTLP points, which carbon never got, have `percentiles` but no
+/// `sum_squares`.
 const OF_STATSD: &str = "(window_seconds > 0 or kind <> 'timer' and samples is not null) \
      and (percentiles is null or sum_squares is not null)";
-/// A query of the command keeps nobody else waiting.
+/// The time limit for a query. It can be long, because this command's queries hold up no other user.
 const TIME_MAX: Duration = Duration::from_secs(86_400);
 const STORE_WAIT_MIN: Duration = Duration::from_secs(60);
 
@@ -35,7 +36,7 @@ const STORE_WAIT_MIN: Duration = Duration::from_secs(60);
 pub enum Row {
     OfWindow(WindowRow),
     Timestamped(Timestamped),
-    /// A timer that was stored before the table had all of its statistics.
+    /// A timer from an older release, whose row lacks some statistics and therefore cannot be resent.
     OldTimer {
         end: i64,
     },
@@ -59,11 +60,11 @@ pub struct WindowRow {
     pub name: Arc<str>,
     pub kind: &'static str,
     pub tags: Arc<[(String, String)]>,
-    /// `None` for a gauge that has ended, because another series took over its value.
+    /// The window's values. `None` marks a gauge that has ended, because another series took over its value.
     pub data: Option<MetricData>,
 }
 
-/// When a host has rows, in µs.
+/// The times of a host's first row and last window, in µs.
 pub struct Span {
     pub first: i64,
     /// `None` if the host has only values with their own timestamp.
@@ -74,7 +75,7 @@ pub struct Span {
 pub struct MetricsTable(Engine);
 
 impl MetricsTable {
-    /// `unreachable` names the listeners whose unstored rows the caller does without.
+    /// Opens the table. `unreachable` names the listeners whose unstored rows may be missing without failing a query.
     pub fn new(
         config: &Config,
         warehouse: Store,
@@ -121,7 +122,7 @@ impl MetricsTable {
         Ok(spans)
     }
 
-    /// The parts of a range in which these hosts have rows, in order. Each lies within one hour.
+    /// Returns the hours in which these hosts have rows, in order, each clipped to `range`.
     pub async fn hours(&self, range: &Range<i64>, hosts: &[&str]) -> Result<Vec<Range<i64>>, Failure> {
         let query = format!(
             "select distinct date_trunc('hour', timestamp) as start from metrics where {} and {}",
@@ -146,7 +147,7 @@ impl MetricsTable {
         Ok(self.collect(&query).await?.iter().any(|batch| batch.num_rows() > 0))
     }
 
-    /// The rows of these hosts in a range, by time. The engine sorts on disk what does not fit into `query.memory`.
+    /// Queries these hosts' rows in a range, ordered by time. A sort that exceeds `query.memory` spills to disk.
     pub async fn rows(&self, range: &Range<i64>, hosts: &[&str]) -> Result<Rows, Failure> {
         let query = format!(
             "select timestamp, window_seconds, hostname, name, kind, tags, count, sum, min, max, value, samples, \
@@ -175,7 +176,7 @@ fn unreadable(error: impl std::fmt::Display) -> Failure {
     Failure::failed(format!("cannot read the table `metrics`: {error}"))
 }
 
-/// The fleet, in which only a listener that was reachable at the start fails a query by not responding.
+/// Wraps the fleet so that a listener's silence fails a query only if that listener was reachable at the start.
 struct ReachablePeers {
     fleet: Fleet,
     unreachable: BTreeSet<String>,
@@ -207,7 +208,7 @@ impl Rows {
     }
 }
 
-/// The columns of a batch of that result.
+/// The typed columns of one batch of [`Rows`].
 struct Columns {
     timestamp: Int64Array,
     window_seconds: Float64Array,
@@ -261,11 +262,12 @@ impl Columns {
         })
     }
 
-    /// `None` for a row that carbon never got.
+    /// Converts one row. Returns `None` for a row that carbon never got.
     fn row(&self, row: usize) -> Option<Row> {
         let end = self.timestamp.value(row);
         let length = (self.window_seconds.value(row) * SECOND as f64).round() as i64;
-        // The first OTLP rows differ from those of windows only by their times, which are the sender's.
+        // Skip OTLP rows from early releases. They differ from window rows only in their times, which come from the
+        // sender and so are not multiples of the window's length.
         if length > 0 && end % length != 0 {
             return None;
         }
@@ -312,7 +314,7 @@ impl Columns {
     }
 }
 
-/// The percentile whose count has this key, such as `count_99_9` or `count_top5`; `None` for any other key.
+/// Rebuilds a percentile from the key of its count, such as `count_99_9` or `count_top5`. Other keys give `None`.
 fn percentile(key: &str, statistics: &BTreeMap<&str, f64>) -> Option<Percentile> {
     let percent = key.strip_prefix("count_")?.replace("top", "-").replace('_', ".").parse().ok()?;
     let [count, mean, bound, sum, sum_squares] =
@@ -337,7 +339,7 @@ fn numbers(column: &ArrayRef) -> Result<Float64Array, Failure> {
     Ok(cast(column, &DataType::Float64).map_err(unreadable)?.as_primitive().clone())
 }
 
-/// A column of integers, or of times in µs.
+/// Casts a column of integers, or of timestamps in µs, to `i64`.
 fn integers(column: &ArrayRef) -> Result<Int64Array, Failure> {
     Ok(cast(column, &DataType::Int64).map_err(unreadable)?.as_primitive().clone())
 }

@@ -1,8 +1,15 @@
-//! Rebuilds listeners' windows from their rows. No I/O or clock.
+//! Rebuilds the listeners' statsd windows from stored rows. The module does no I/O and reads no clock.
 //!
-//! The table has a row only for a series that received a value. Carbon also got a zero, or a gauge's last value, for
-//! each window in which the series was idle, until `statsd.idle_after`. Those are put back here, as the listener's
-//! `Closer` makes them. Memory holds the live series, however long the range is.
+//! The table has a row only for a window in which a series received a value. For each idle window until
+//! `statsd.idle_after`, carbon also got a zero, or a gauge's last value. This module restores those idle points, as the
+//! listener's `Closer` produces them. With windows of 10 s and `idle_after` at 30 s:
+//!
+//! | window ends at | 10 s | 20 s | 30 s | 40 s |
+//! |---|---|---|---|---|
+//! | counter's row in the table | 5 | none | none | none |
+//! | point sent to carbon | 5 | 0 | 0 | none |
+//!
+//! Only the live series are kept in memory, however long the range is.
 use super::rows::WindowRow;
 use metlog_model::window::{Metric, MetricData, Window};
 use std::collections::BTreeMap;
@@ -25,19 +32,20 @@ pub struct Windows {
 /// One host's open window, and its live series.
 #[derive(Default)]
 struct Host {
-    /// A later window without rows may only be missing from the table. Its zeros would replace counts in carbon.
+    /// The time up to which the table has all of this host's windows. A later window without rows is skipped: its rows
+    /// may just not be stored yet, and zeros would overwrite real counts in carbon.
     complete_until: i64,
     /// The end of the open window; `None` while the host has no live series.
     end: Option<i64>,
     length: i64,
     fresh: Vec<Metric>,
-    /// For each series, the end of its last window with a value, and what it reports while idle.
+    /// For each series, the end of the last window with a value, and the data to report while the series is idle.
     live: BTreeMap<Series, (i64, MetricData)>,
 }
 
 impl Windows {
-    /// Times are in µs. Only the hosts in `complete_until` get windows. If `is_combined`, the hosts share their paths,
-    /// and so their windows.
+    /// Creates empty windows for the hosts in `complete_until`; rows of other hosts are ignored. Times are in µs. If
+    /// `is_combined`, the hosts have the same paths in carbon, and so their windows are merged.
     pub fn new(start: i64, idle_after: i64, complete_until: BTreeMap<String, i64>, is_combined: bool) -> Windows {
         let mut hosts = BTreeMap::new();
         for (hostname, complete_until) in complete_until {
@@ -46,7 +54,7 @@ impl Windows {
         Windows { hosts, next_end: None, start, idle_after, is_combined }
     }
 
-    /// Adds a row. All windows that end before it must have been closed.
+    /// Adds a row. All windows that end before the row's window must have been closed.
     pub fn add(&mut self, row: WindowRow) {
         let WindowRow { end, length, hostname, name, kind, tags, data } = row;
         let Some(host) = self.hosts.get_mut(hostname.as_str()) else { return };
@@ -62,7 +70,7 @@ impl Windows {
         host.fresh.push(Metric { name, tags, fresh: true, data });
     }
 
-    /// Closes the earliest open windows, unless they end at or after this time.
+    /// Closes and returns the windows with the earliest end. Returns `None` if no open window ends before `time`.
     pub fn close_next_before(&mut self, time: i64) -> Option<Vec<Window>> {
         let end = self.next_end.filter(|end| *end < time)?;
         let mut windows: Vec<Window> = Vec::new();
@@ -89,7 +97,7 @@ impl Windows {
 }
 
 impl Host {
-    /// The rows of the open window. The next window is then open.
+    /// Closes the open window and returns its rows, idle series included. Opens the next window if any series is live.
     fn close(&mut self, end: i64, idle_after: i64) -> Vec<Metric> {
         let mut rows = std::mem::take(&mut self.fresh);
         self.live.retain(|_, (last_value, _)| *last_value > end - idle_after);
@@ -103,7 +111,7 @@ impl Host {
     }
 }
 
-/// What a series reports in a window without values, after one with this data.
+/// Returns what a series reports in an idle window, given the data of its last window with values.
 fn idle_data(data: &MetricData) -> MetricData {
     match data {
         MetricData::Counter { .. } => MetricData::Counter { count: 0.0 },

@@ -1,7 +1,8 @@
-//! The three tables: senders, message kinds, and the largest metric names. Rows consist of sortable, searchable cells.
+//! The three tables of `metlog top`: senders, message types, and the largest metric names. Defines their columns, and
+//! how cells are formatted, sorted and filtered.
 use std::cmp::Ordering;
 
-/// A column.
+/// A column's title and layout.
 #[derive(Debug, Clone, Copy)]
 pub struct Head {
     pub title: &'static str,
@@ -74,14 +75,14 @@ impl Pane {
     }
 }
 
-/// A value.
+/// One value in a table.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Cell {
     Text(String),
     Number(f64),
-    /// Shown with all its digits, like a process id.
+    /// An identifier such as a process ID, which is shown with all digits.
     Whole(i64),
-    /// Seconds ago.
+    /// An age in seconds.
     Ago(f64),
     Unknown,
 }
@@ -112,10 +113,10 @@ impl Cell {
     }
 }
 
-/// A row.
+/// A table's row, with one cell per column.
 pub type Row = Vec<Cell>;
 
-/// How a table is shown.
+/// The sort order of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sort {
     pub column: usize,
@@ -127,13 +128,13 @@ impl Sort {
         Sort::by(pane, pane.sorted_by())
     }
 
-    /// Numbers sort descending, text ascending.
+    /// Sorts by `column`: descending for numbers, and ascending for text.
     pub fn by(pane: Pane, column: usize) -> Sort {
         Sort { column, is_descending: pane.heads()[column].is_number }
     }
 }
 
-/// The rows that contain the text, in stable sorted order.
+/// Keeps the rows in which a text cell contains `wanted`, ignoring case, and sorts them stably.
 pub fn arranged(mut rows: Vec<Row>, sort: Sort, wanted: &str) -> Vec<Row> {
     let wanted = wanted.to_lowercase();
     let is_wanted = |cell: &Cell| matches!(cell, Cell::Text(text) if text.to_lowercase().contains(&wanted));

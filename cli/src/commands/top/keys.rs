@@ -1,9 +1,9 @@
-//! Key bindings: arrows and vi keys.
+//! Maps key presses to the actions of `metlog top`. Both the arrow keys and vi's keys work.
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 /// Rows per page.
 const PAGE_ROWS: isize = 10;
-/// More rows than any table has.
+/// A distance larger than any table, for jumping to the first or last row.
 const ALL_ROWS: isize = isize::MAX / 2;
 
 /// What a key does.

@@ -1,10 +1,10 @@
 //! `metlog top`: the threads that poll the server, handle keys and signals, and draw.
 //!
-//! One model, updated by events ([`model`]) and redrawn from scratch after each ([`screen`]). Only [`poll`] and this file
-//! touch the terminal or the network.
+//! Events update a single model ([`model`]), and the screen is redrawn from scratch afterwards ([`screen`]). Only
+//! [`poll`] and this file touch the terminal or the network.
 //!
-//! **Invariant.** Senders control names, so every string from the server is sanitised as it is read, in [`mod@sample`] and
-//! [`poll`], and no escape sequence reaches the terminal.
+//! **Invariant.** No escape sequence from the server reaches the terminal. Senders choose their own names, so
+//! [`mod@sample`] and [`poll`] sanitise every string as it is read.
 mod grid;
 mod keys;
 mod model;
@@ -31,7 +31,7 @@ use tokio::signal::unix::{SignalKind, signal};
 /// How often the keyboard thread checks whether it is still needed.
 const KEYS_WAIT: Duration = Duration::from_millis(200);
 
-/// Draws until told to quit.
+/// Shows the live screen until the user quits, or prints the tables once with `--once`.
 ///
 /// # Errors
 /// If there is no terminal or, with `--once`, no server.
@@ -64,7 +64,7 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Failure
 fn show(terminal: &mut ratatui::DefaultTerminal, model: &mut Model, events: &Receiver<Event>) -> Result<(), Failure> {
     loop {
         terminal.draw(|frame| screen::draw(frame, model)).map_err(Failure::failed)?;
-        // Draw all pending events together.
+        // Apply all pending events before drawing again.
         let Ok(first) = events.recv() else { return Ok(()) };
         for event in std::iter::once(first).chain(events.try_iter()) {
             if model.update(event) {
@@ -91,7 +91,7 @@ fn keys(events: &Sender<Event>) {
     }
 }
 
-/// Polls the server and catches signals, which would otherwise leave the terminal unrestored.
+/// Polls the server, and turns signals into an event. An uncaught signal would leave the terminal in raw mode.
 fn ask(server: ApiClient, events: &Sender<Event>) {
     let Ok(runtime) = runtime() else { return };
     runtime.block_on(async {

@@ -1,4 +1,4 @@
-//! Everything that the screen shows, and how events change it.
+//! The state that `metlog top` shows, and how events change that state.
 use super::grid::{Cell, Pane, Row, Sort, arranged};
 use super::keys::{self, Action};
 use super::sample::{LINES, Sample};
@@ -8,7 +8,7 @@ use ratatui::crossterm::event::KeyEvent;
 use ratatui::widgets::TableState;
 use std::collections::{HashMap, VecDeque};
 
-/// Samples used to compute rates: the last two seconds.
+/// How many samples are kept for computing rates. Five samples span two seconds.
 const SAMPLES_MAX: usize = 5;
 /// Number of rates shown in the chart.
 const HISTORY_MAX: usize = 240;
@@ -24,9 +24,9 @@ pub enum Event {
     Sample(Box<Sample>),
     /// The rows of an SQL-backed table, or why there are none.
     Rows(Pane, Result<Vec<Row>, NoRows>),
-    /// The server is not responding.
+    /// The server is not responding; the text is the error.
     Away(String),
-    /// The process was told to exit.
+    /// A signal has arrived or the terminal is gone, so the program must exit.
     Told,
 }
 
@@ -35,21 +35,21 @@ pub enum Event {
 pub enum NoRows {
     #[error("loading")]
     Loading,
-    /// Its query has failed. The message has no control characters, so it is safe to print.
+    /// The table's query has failed. The message has no control characters, so it is safe to print.
     #[error("{0}")]
     Failed(String),
 }
 
-/// A table.
+/// The sort order, selection and rows of one table.
 #[derive(Debug)]
 pub struct Table {
     pub sort: Sort,
     pub state: TableState,
-    /// For SQL-backed tables.
+    /// The latest query result. Unused for the senders, whose rows come from the samples.
     rows: Result<Vec<Row>, NoRows>,
 }
 
-/// The whole state.
+/// Everything that is needed to draw the screen.
 #[derive(Debug)]
 pub struct Model {
     pub server: String,
@@ -190,10 +190,10 @@ impl Model {
         &mut self.tables[pane as usize]
     }
 
-    /// A table's rows as displayed, or why there are none.
+    /// Returns a table's rows, filtered and sorted for display.
     ///
     /// # Errors
-    /// If its query has not returned yet, or has failed.
+    /// If the table's query has not returned yet, or has failed.
     pub fn rows(&self, pane: Pane) -> Result<Vec<Row>, NoRows> {
         let rows = match pane {
             Pane::Senders => self.senders(),

@@ -1,4 +1,5 @@
-//! Polls the server: its state twice a second, SQL tables less often. If it does not respond, retries until it does.
+//! Polls the server for `metlog top`: the state twice a second, and the SQL-backed tables every five seconds. Keeps
+//! retrying while the server does not respond.
 use super::grid::{Cell, Pane, Row};
 use super::model::{Event, NoRows};
 use super::sample::{Sample, parse};
@@ -21,7 +22,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from
 /// Maximum rows in an SQL-backed table.
 const ROWS_MAX: usize = 1_000;
 
-/// The query for a table.
+/// Returns the SQL query for a table, or `None` for the senders, which come from the samples.
 fn sql(pane: Pane) -> Option<String> {
     match pane {
         Pane::Senders => None,
@@ -39,7 +40,7 @@ fn sql(pane: Pane) -> Option<String> {
     }
 }
 
-/// Sends events until the receiver is gone.
+/// Polls the server, and sends the results as events until the channel's receiver is gone.
 pub async fn follow(server: ApiClient, events: Sender<Event>) {
     let mut backoff = BACKOFF;
     let started = Instant::now();
@@ -64,7 +65,7 @@ pub async fn follow(server: ApiClient, events: Sender<Event>) {
     }
 }
 
-/// Samples for as long as a round of SQL may take.
+/// Takes samples for the length of one round of SQL queries. Returns early if the server does not respond.
 async fn samples(server: &ApiClient, started: Instant, events: &Sender<Event>) {
     let rounds = SQL_EVERY.as_millis() / SAMPLE_EVERY.as_millis();
     for _ in 0..rounds {
@@ -89,7 +90,7 @@ pub async fn sample(server: &ApiClient, started: Instant) -> Result<Sample, Fail
         get(server, "/api/ledger", false),
         get(server, "/api/senders", false)
     )?;
-    // A 0.1 server lacks this endpoint.
+    // A server of release 0.1 lacks this route.
     let sinks = get(server, "/api/sinks", false).await.unwrap_or_default();
     let clock = chrono::Utc::now().format("%H:%M:%SZ").to_string();
     Ok(Sample { at: started.elapsed().as_secs_f64(), clock, health, ledger, sinks, senders })
@@ -104,7 +105,7 @@ async fn get<T: DeserializeOwned>(server: &ApiClient, path: &str, even_if_failed
     parse(response.json().await.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))
 }
 
-/// The tables that need SQL.
+/// Runs the query of each SQL-backed table, and sends the result as an event.
 pub async fn rows(server: &ApiClient, events: &Sender<Event>) {
     for pane in Pane::ALL {
         let Some(sql) = sql(pane) else { continue };

@@ -5,10 +5,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// A snapshot of the state.
+/// The server's health, ledger, sinks and senders at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct Sample {
-    /// Seconds on a monotonic clock.
+    /// When the sample was taken, in seconds on a monotonic clock.
     pub at: f64,
     /// Time of day, for display.
     pub clock: String,
@@ -18,18 +18,18 @@ pub struct Sample {
     pub senders: Vec<SenderRow>,
 }
 
-/// A line of the ledger.
+/// One line of the ledger's display, and how to get its count.
 #[derive(Debug, Clone, Copy)]
 pub struct Line {
     pub name: &'static str,
     pub count: fn(&Ledger) -> u64,
-    /// A non-zero value indicates a problem.
+    /// Whether a count above zero indicates a problem.
     pub is_loss: bool,
-    /// A rate is meaningful for this line.
+    /// Whether a rate is shown. `held` has none, because that count also falls.
     pub has_rate: bool,
 }
 
-/// The ledger lines, from what arrived to what never did.
+/// The ledger's lines: first the messages that arrived, then the losses before arrival.
 pub const LINES: [Line; 10] = [
     line("received", |ledger| ledger.received, false, true),
     line("= stored", |ledger| ledger.stored, false, true),
@@ -47,7 +47,7 @@ const fn line(name: &'static str, count: fn(&Ledger) -> u64, is_loss: bool, has_
     Line { name, count, is_loss, has_rate }
 }
 
-/// `/api/sinks`.
+/// The response of `/api/sinks`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Sinks {
@@ -55,10 +55,10 @@ pub struct Sinks {
     pub journal: JournalRow,
 }
 
-/// Reads a response, making every string in it safe for a terminal.
+/// Deserialises a response, after making every string in it safe for a terminal.
 ///
 /// # Errors
-/// If it does not have the expected shape.
+/// If the response does not have the expected shape.
 pub fn parse<T: DeserializeOwned>(mut response: Value) -> Result<T, serde_json::Error> {
     fn sanitise(value: &mut Value) {
         match value {

@@ -16,12 +16,12 @@ use ratatui::widgets::{Block, Clear, Paragraph, Row, Sparkline, Table};
 /// Minimum terminal size.
 const COLUMNS_MIN: u16 = 60;
 const ROWS_MIN: u16 = 18;
-/// The ledger's lines and its border.
+/// The height of the ledger's box, including the border.
 const LEDGER_ROWS: u16 = LINES.len() as u16 + 2;
 const LEDGER_COLUMNS: u16 = 44;
 const CHART_ROWS: u16 = 5;
 
-/// Styles, with or without colour.
+/// The screen's styles. The flag says whether colour is used.
 #[derive(Debug, Clone, Copy)]
 struct Theme(bool);
 
@@ -51,7 +51,7 @@ impl Theme {
     }
 }
 
-/// Draws everything.
+/// Draws the whole screen, or a notice if the terminal is too small.
 pub fn draw(frame: &mut Frame, model: &mut Model) {
     let area = frame.area();
     if area.width < COLUMNS_MIN || area.height < ROWS_MIN {
@@ -226,7 +226,7 @@ fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, theme: Theme) {
         .block(block)
         .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED));
     frame.render_stateful_widget(table, area, state);
-    // Only now do we know which rows are visible.
+    // Drawing the table has updated its scroll offset, so the range of visible rows is known only now.
     let first = state.offset().min(last);
     let until = (first + usize::from(area.height.saturating_sub(3))).min(rows.len());
     let place = Rect { x: area.x + 1, y: area.bottom() - 1, width: area.width - 2, height: 1 };

@@ -16,15 +16,15 @@ use metlog_server::Server;
 use metlog_store::Store;
 use std::net::SocketAddr;
 
-/// Runs everything in one process.
+/// Runs `metlog up`: the listener, the compactor, the web UI and SQL in one process.
 ///
 /// # Errors
-/// Exit code 2 if the configuration is invalid, 1 if it cannot start or messages remain in the journal.
+/// Exit code 2 if the configuration is invalid, and 1 if the listener cannot start or messages remain in the journal.
 pub fn run(options: &UpOptions) -> Result<(), Failure> {
     serve_until_stopped(&options.config, &options.addresses, true, options.demo)
 }
 
-/// Runs without SQL.
+/// Runs `metlog listen`, which is `metlog up` without SQL.
 ///
 /// # Errors
 /// Same as [`run`].
@@ -45,7 +45,7 @@ fn serve_until_stopped(
         if config.query.is_distributed {
             tracing::warn!("query.distributed applies only to `metlog serve`, so this process runs its queries alone");
         }
-        // Beside the memory of queries, the saving is not worth more objects.
+        // Sealing segments early saves little memory next to what queries use, and would create more objects.
         config.intake.saves_memory = false;
     }
     let bind = async |config: &Config, warehouse: &Store| {
@@ -77,7 +77,8 @@ fn serve_until_stopped(
 
 async fn add_history(config: &Config, listener: &Listener, library: &Library) -> Result<(), Failure> {
     demo::history::submit(listener).await?;
-    // A made-up incident must notify nobody. And where users log in, a rule needs one of them as its author.
+    // Omit the alert if it would notify real people of a made-up incident. Omit it too if users must log in, since an
+    // alert rule then needs a real user as its author.
     let has_default = config.alert.receivers.iter().any(|receiver| receiver.name == DEFAULT_RECEIVER);
     let has_alert = config.alert.webhook.is_none() && !has_default && !config.requires_authentication();
     demo::saved::create(library, has_alert).await.map_err(Failure::failed)
@@ -88,7 +89,7 @@ fn start_demo(config: &Config, listener: &Listener) -> Result<Demo, Failure> {
     Ok(demo.scraping(listener.submit()))
 }
 
-/// The `--to` that `send` needs, unless the default will do.
+/// Returns the `--to` option that `metlog send` needs to reach this listener, or nothing if the default works.
 fn to(addresses: &[(String, String)]) -> String {
     let metlog = |(name, address): &(String, String)| (name == "metlog").then(|| address.clone());
     let default = SocketAddr::from(([127, 0, 0, 1], PORT_METLOG)).to_string();
@@ -98,7 +99,7 @@ fn to(addresses: &[(String, String)]) -> String {
     }
 }
 
-/// What to try first.
+/// Returns the example commands that end the start-up text.
 fn hints(addresses: &[(String, String)], http: &[SocketAddr], has_sql: bool, is_demo: bool) -> String {
     let mut text = String::new();
     let unusual = http.first().filter(|first| first.port() != config::PORT_QUERY);

@@ -1,4 +1,7 @@
 //! `metlog compact`: one complete pass over the warehouse.
+//!
+//! The work runs in a child process with a memory limit, which reports each step before taking it. If the child aborts
+//! because an allocation failed, the parent starts another child and tells it at which steps the earlier ones crashed.
 use super::{Opened, check, check_losses, failed, limit_memory, open, runtime};
 use crate::arguments::CompactOptions;
 use crate::commands::print;
@@ -16,15 +19,17 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 
-/// Set for the child process that does the work: the file to which it reports its steps, and those at which others aborted.
+/// The environment variable that marks the child process. The value is JSON: the file to which the child reports its
+/// steps, and the steps at which earlier children crashed.
 const CHILD_VARIABLE: &str = "_METLOG_COMPACT_CHILD";
-/// An object that does not fit takes up to four to be found and skipped.
+/// The most crashes after which a new child is started. Finding and skipping one oversized object takes up to four.
 const ATTEMPTS_MAX: usize = 64;
 
-/// Merges, and replaces and expires as configured, in a child process whose memory is limited.
+/// Merges, replaces and expires objects as configured, in a child process whose memory is limited.
 ///
 /// # Errors
-/// Exit code 2 if the configuration is invalid, 1 if anything is lost or was left undone, or if the size cap cannot be met.
+/// Exit code 2 if the configuration is invalid. Exit code 1 if anything is lost or was left undone, or if the size cap
+/// cannot be met.
 pub fn run(options: &CompactOptions) -> Result<(), Failure> {
     if let Ok(text) = std::env::var(CHILD_VARIABLE) {
         let (steps, crashes): (PathBuf, Vec<Step>) = serde_json::from_str(&text).map_err(Failure::failed)?;
@@ -35,11 +40,11 @@ pub fn run(options: &CompactOptions) -> Result<(), Failure> {
         let (status, step) =
             run_child(&crashes).map_err(|error| Failure::failed(format!("cannot run its process: {error}")))?;
         if let Some(code) = status.code() {
-            // It has said all there is to say.
+            // The child has already printed its results and errors.
             std::process::exit(code);
         }
         let problem = ended(status, step.as_ref());
-        // A failed allocation aborts.
+        // Retry only after SIGABRT, which is how a failed allocation ends the child.
         match step.filter(|_| status.signal() == Some(Signal::SIGABRT as i32) && crashes.len() < ATTEMPTS_MAX) {
             Some(step) => crashes.push(step),
             None => return Err(Failure::failed(problem)),
@@ -48,9 +53,9 @@ pub fn run(options: &CompactOptions) -> Result<(), Failure> {
     }
 }
 
-/// Returns how the child ended, and at which step.
+/// Runs one child, and returns its exit status and the last step that it reported.
 fn run_child(crashes: &[Step]) -> io::Result<(ExitStatus, Option<Step>)> {
-    // Unlike those of the standard library, this pipe is inherited.
+    // Unlike the standard library's pipes, this pipe is inherited by the child.
     let (reader, writer) = nix::unistd::pipe()?;
     let task = serde_json::to_string(&(format!("/proc/self/fd/{}", writer.as_raw_fd()), crashes))?;
     let mut child = limited().args(std::env::args_os().skip(1)).env(CHILD_VARIABLE, task).spawn()?;
@@ -68,7 +73,8 @@ fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Resul
         compactor.supervised(crashes, move |step| drop(steps.write_all(Event::Step(step).line().as_bytes())));
     limit_memory(memory_bytes)?;
     match emptiness {
-        // Cron may run before the first listener does, whereas a name on the command line is more likely mistyped.
+        // An empty configured warehouse is fine, since cron may run before the first listener does. An empty warehouse
+        // named on the command line is more likely a typo.
         Some(_) if options.target.warehouse.is_none() => return print("the warehouse is empty\n"),
         Some(failure) => return Err(failure),
         None => (),

@@ -23,7 +23,7 @@ const OUT_OF_REACH: &str = "Not erased:
 const EXAMPLES: usize = 5;
 const VALUE_CHARS_MAX: usize = 100;
 
-/// A condition, and the first rows that matched it.
+/// A row filter that also remembers the first few matching rows, to show as examples.
 struct Matching {
     condition: Condition,
     examples: RefCell<Vec<String>>,
@@ -47,7 +47,7 @@ impl RowFilter for Matching {
     }
 }
 
-/// One line, with the columns that are not empty.
+/// Formats a row as one line, omitting empty columns.
 fn describe_row(rows: &RecordBatch, row: usize) -> Result<String, ArrowError> {
     let mut line = String::new();
     let options = FormatOptions::default();
@@ -63,10 +63,11 @@ fn describe_row(rows: &RecordBatch, row: usize) -> Result<String, ArrowError> {
     Ok(line + "\n")
 }
 
-/// Counts the rows, shows some, asks, and erases them.
+/// Counts the matching rows, shows a few, asks for confirmation, and erases the rows.
 ///
 /// # Errors
-/// Exit code 2 if the condition is invalid, 1 if the place is no warehouse, the user declines, or some rows may be left.
+/// Exit code 2 if the condition is invalid. Exit code 1 if the location is not a warehouse, the user declines, or some
+/// matching rows may be left.
 pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     let table = options.table;
     let condition =
@@ -79,7 +80,7 @@ pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     bar.finish_and_clear();
     let count = result.map_err(failed)?;
     print(&format!("found {} in {}\n", counted(count.erased_rows, "matching row"), table.name()))?;
-    // With `--yes`, the output probably goes to a log, which must not keep what is erased.
+    // With `--yes`, the output probably goes to a log, which must not keep a copy of the erased data.
     if !options.yes {
         print(&filter.examples.borrow().concat())?;
     }
@@ -89,20 +90,21 @@ pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     if count.erased_rows > 0 && !options.yes && !is_confirmed()? {
         return Err(Failure::failed("nothing was erased; answer `yes`, or pass --yes"));
     }
-    // Without matches nobody was asked, so no row may go. An interrupted run may still have left copies or index entries.
+    // Without matches the user was not asked, so no row may be erased. The pass still runs, with a condition that
+    // matches nothing, to remove any copies or index entries that an interrupted run has left.
     let is_approved = options.yes || count.erased_rows > 0;
     let filter = if is_approved { filter } else { Condition::new(table, "false").map_err(Failure::failed)?.into() };
     bar.reset();
     let result = runtime.block_on(compactor.erase(table, &filter));
     bar.finish_and_clear();
-    // Until their listings expire, servers can answer from what they have cached of the earlier objects.
+    // Wait until the servers' cached listings expire. Until then, a query could still return the erased rows.
     if count.erased_rows > 0 || !result.as_ref().is_ok_and(|report| report.erased_rows == 0) {
         std::thread::sleep(metlog_store::LISTING_REUSE_TIME);
     }
     let report = result.map_err(failed)?;
     print(&format!("erased {}\n{OUT_OF_REACH}", counted(report.erased_rows, "row")))?;
     check(&report)?;
-    // The rows of an object that could not be counted were neither shown nor erased.
+    // Without approval, the rows of an object that could not be counted were not erased, so report the count's errors.
     if is_approved { Ok(()) } else { check(&count) }
 }
 

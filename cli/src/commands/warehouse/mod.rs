@@ -1,4 +1,4 @@
-//! The commands that check or change the warehouse, and what they share.
+//! The commands that check or change the warehouse. This file opens the warehouse for them, and reports failed passes.
 pub mod compact;
 pub mod delete;
 pub mod verify;
@@ -18,17 +18,18 @@ use nix::sys::resource::{Resource, setrlimit};
 use std::os::unix::fs::MetadataExt;
 use tokio::runtime::{Builder, Runtime};
 
-/// A pass names no more lost objects.
+/// The most lost objects that are named after a pass.
 const LOSSES_MAX: usize = 20;
 
-/// Makes allocations beyond this many bytes end the process, which `startup::compactor::limited` must have started.
+/// Limits this process's memory, so that an allocation beyond `bytes` aborts the process without a core dump. The
+/// process must have been started with `startup::compactor::limited`.
 fn limit_memory(bytes: u64) -> Result<(), Failure> {
     setrlimit(Resource::RLIMIT_CORE, 0, 0).map_err(Failure::failed)?;
     let (_, ceiling) = nix::sys::resource::getrlimit(Resource::RLIMIT_DATA).map_err(Failure::failed)?;
     setrlimit(Resource::RLIMIT_DATA, bytes.min(ceiling), bytes.min(ceiling)).map_err(Failure::failed)
 }
 
-/// The compactor itself runs on the calling thread; the runtime's threads only serve its requests.
+/// Creates a small runtime. The compactor runs on the calling thread, and the runtime only serves the store's requests.
 fn runtime() -> Result<Runtime, Failure> {
     Builder::new_multi_thread().worker_threads(1).max_blocking_threads(8).enable_all().build().map_err(Failure::failed)
 }
@@ -37,15 +38,16 @@ fn runtime() -> Result<Runtime, Failure> {
 struct Opened {
     compactor: Compactor,
     store: Store,
-    /// `warehouse.memory`
+    /// The value of `warehouse.memory`.
     memory_bytes: u64,
     /// Shows the compactor's progress.
     bar: ProgressBar,
-    /// The error for a command that cannot work on it because it is empty, if it is.
+    /// If the warehouse is empty, the error to return from a command that needs data.
     emptiness: Option<Failure>,
 }
 
-/// Fails, without writing anything, if the place holds something other than a warehouse.
+/// Opens the warehouse that the options name. `writes` says whether the command may change it. Fails, without writing
+/// anything, if the location holds something other than a warehouse.
 fn open(options: &WarehouseOptions, writes: bool, runtime: &Runtime) -> Result<Opened, Failure> {
     let config =
         config::load(options.config.config.as_deref(), options.config.data.as_deref(), &AddressOptions::default())?;
@@ -88,7 +90,7 @@ fn failed(error: metlog_compactor::Error) -> Failure {
     Failure::failed(with_causes(&error))
 }
 
-/// Fails if the pass knows of lost objects, and names them.
+/// Prints the lost objects that the compactor knows of, and fails if there are any.
 fn check_losses(compactor: &Compactor) -> Result<(), Failure> {
     compactor.losses().take(LOSSES_MAX).for_each(|loss| logs::say_failure(&loss.to_string()));
     match compactor.losses().count() as u64 {
@@ -100,7 +102,7 @@ fn check_losses(compactor: &Compactor) -> Result<(), Failure> {
     }
 }
 
-/// Fails if a pass left anything undone.
+/// Prints a pass's errors, and fails if the pass left anything undone.
 fn check(report: &Report) -> Result<(), Failure> {
     report.describe_errors(with_causes).for_each(|line| logs::say_failure(&line));
     match (report.errors.len() as u64, report.unreadable.len() as u64) {

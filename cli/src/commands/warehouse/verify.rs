@@ -1,4 +1,4 @@
-//! `metlog verify`: reads the warehouse, and prints what is wrong with it.
+//! `metlog verify`: checks the warehouse for damaged, missing and doubled objects, and repairs them on request.
 use super::{Opened, failed, open, runtime};
 use crate::arguments::VerifyOptions;
 use crate::commands::print;
@@ -10,14 +10,17 @@ use metlog_model::table::Table;
 use metlog_model::time::{Hour, TIMESTAMP_END};
 use std::ops::Range;
 
+/// Verifies the chosen tables and hours, and prints each finding and a summary.
+///
 /// # Errors
-/// Exit code 2 if the configuration or the range is invalid, 1 if anything is still wrong at the end.
+/// Exit code 2 if the configuration or the range is invalid, and 1 if anything is still wrong at the end.
 pub fn run(options: &VerifyOptions) -> Result<(), Failure> {
     let scope = scope(options)?;
     let runtime = runtime()?;
     let writes = scope.repairs || scope.accepts_losses;
     let Opened { mut compactor, bar, emptiness, .. } = open(&options.target, writes, &runtime)?;
-    // A catalog that has lost all its tables is the worst case, not an empty one.
+    // Do not fail yet if the warehouse looks empty, because it may have lost all its objects. Verify it without
+    // repairs, and report it as empty only if nothing is found missing.
     let emptiness = emptiness.map_or(Ok(()), Err);
     let style = ProgressStyle::with_template("{msg:10} {bar:40} {pos}/{len} hours {elapsed}");
     bar.set_style(style.map_err(Failure::failed)?);
@@ -90,7 +93,7 @@ fn scope(options: &VerifyOptions) -> Result<Scope, Failure> {
     })
 }
 
-/// Two lines: what is wrong with which object, then its hours and rows, the reason and the outcome.
+/// Formats a finding as two lines: the defect and the object's key, then the hours, rows, reason and outcome.
 fn describe(finding: &Finding) -> String {
     let defect = match finding.defect {
         Defect::Missing => "missing",
@@ -113,7 +116,7 @@ fn describe(finding: &Finding) -> String {
     format!("{defect}: {}\n  {extent}{reason}; {outcome}\n", metlog_read::harmless(&finding.key))
 }
 
-/// Of hours within one day.
+/// Formats a range of hours within one day, such as `2026-01-02 03:00 to 05:00 UTC`.
 fn span(hours: &Range<Hour>) -> String {
     let first = hours.start.of_day();
     format!("{} {first:02}:00 to {:02}:00 UTC", hours.start.date(), first + hours.end.0 - hours.start.0)

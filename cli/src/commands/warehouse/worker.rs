@@ -1,5 +1,5 @@
-//! `metlog compact-worker`: the process in which a server merges. It reads its [`Job`] from standard input, reports
-//! each step and pass on standard output, and ends when its input does.
+//! `metlog compact-worker`: the child process in which a server merges. The worker reads its [`Job`] from stdin,
+//! reports each step and pass on stdout, and exits when stdin is closed.
 use super::{limit_memory, runtime};
 use crate::commands::print;
 use crate::failure::Failure;
@@ -11,8 +11,8 @@ use metlog_runtime::error::with_causes;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// A server looks for the jobs of others this many times between two passes, and this many times as often for a while
-/// after it has found some.
+/// Between two passes, a server's worker looks `POLLS` times for merge jobs that other servers have planned. After
+/// finding some, it looks `HASTE` times as often for a while.
 const POLLS: u32 = 30;
 const HASTE: u32 = 10;
 
@@ -26,9 +26,9 @@ pub fn run() -> Result<(), Failure> {
     let job: Job = serde_json::from_str(&line).map_err(Failure::failed)?;
     metlog_listener::yield_to_intake();
     limit_memory(job.config.memory_bytes)?;
-    // This may be forbidden, in which case the process keeps an ordinary score.
+    // Make the kernel's OOM killer choose this process first. If that is forbidden, the ordinary score stays.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    // A pass can be cut off at any point.
+    // Exit as soon as the server closes stdin. That is safe, because a pass may be interrupted at any point.
     std::thread::spawn(|| {
         let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         std::process::exit(0);
@@ -36,7 +36,7 @@ pub fn run() -> Result<(), Failure> {
     let runtime = runtime()?;
     let role = if job.is_server { Role::Server } else { Role::Host };
     let compactor = job.config.compactor_for(open_url(&job.url, &job.options)?, &job.url).with_role(role);
-    // If the server is gone, the end of the pass notices.
+    // Errors in reporting a step are ignored. If the server is gone, the report at the end of the pass fails too.
     let mut compactor = compactor.supervised(&job.crashes, |step| drop(print(&Event::Step(step).line())));
     let interval = job.config.interval;
     loop {
@@ -52,7 +52,8 @@ pub fn run() -> Result<(), Failure> {
     }
 }
 
-/// Only the compactor that has the whole pass records its errors in the warehouse's status.
+/// Returns a pass's first error, unless the error is already in the warehouse's status. Only a compactor that has run
+/// the whole pass writes that status.
 fn unrecorded_error(report: &Report) -> Option<String> {
     report.describe_errors(with_causes).next().filter(|_| report.status.updated_at == 0)
 }
@@ -67,7 +68,7 @@ fn help_until(end: Instant, pause: Duration, compactor: &mut Compactor, runtime:
                 POLLS * HASTE / 5
             }
             Err(error) => {
-                // The planner does those jobs itself, and reports what is wrong with them.
+                // The server that planned those jobs then does them itself, and reports any errors.
                 tracing::debug!("warehouse: cannot merge for another server: {}", with_causes(&error));
                 0
             }

@@ -1,4 +1,4 @@
-//! The requests to Jaeger's and Zipkin's query APIs.
+//! The permission test's requests to Jaeger's and Zipkin's query APIs, each with the expected outcome.
 use super::Expect::{NotTheirs, Nothing, Rows};
 use super::Line;
 

@@ -1,8 +1,8 @@
-//! A new installation: the Rust example of the empty overview, and the demo's history.
+//! Tests a new installation: the Rust example that the empty overview shows, and the demo's history.
 use crate::running::{Running, until};
 use serde_json::json;
 
-/// Runs statements, and returns their source.
+/// Runs the statements and returns their source text, so that a test can compare working code with a page's example.
 macro_rules! run_and_quote {
     ($($code:tt)*) => {{
         $($code)*
@@ -67,7 +67,7 @@ fn demo_has_history_only_in_an_empty_installation() {
     let used = std::mem::replace(&mut used.folder, tempfile::tempdir().unwrap());
     for (folder, store) in [(used, ""), (tempfile::tempdir().unwrap(), &*shared)] {
         let metlog = Running::start(folder, store, &["up", "--demo"]);
-        // History is submitted before the server says that it is up, by a sender of this name.
+        // Any history would have been submitted by now, under this sender's name.
         assert_eq!(metlog.ask("select * from senders where hostname = 'demo' and logger = 'shop.web'"), json!([]));
         assert_eq!(old(&metlog, "messages", "count(*)") > 0, !store.is_empty());
     }

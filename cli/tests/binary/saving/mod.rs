@@ -9,7 +9,7 @@ use serde_json::Value;
 
 const NEW: &str = "/reports/-/new";
 
-/// A user of a server: anonymous if the token is empty.
+/// A server and the token with which a user calls it. An empty token means an anonymous user.
 struct User<'u>(&'u Running, &'u str);
 
 impl User<'_> {
@@ -51,7 +51,8 @@ fn assert_shows(response: &Response, status: u16, texts: &[&str]) {
     }
 }
 
-/// Two servers with these lines in `[sink.parquet]` create, edit and delete one report.
+/// Asserts that two servers share a report as it is created, edited and deleted. `store` has the lines for their
+/// `[sink.parquet]`.
 pub fn assert_servers_share_reports(store: &str) {
     let one = Running::up(store);
     let two = Running::up(store);

@@ -6,7 +6,8 @@ use metlog_server::access::token::hash;
 const REPORT: [(&str, &str); 2] = [("title", "T"), ("sql", "select 1")];
 const SECRET: &str = "hunter2";
 
-/// Configures tokens, each equal to its name, with a role and one logger or all.
+/// Returns the configuration of tokens, each given as a name, a role, and one logger or `None` for all. Each token's
+/// secret equals its name.
 fn tokens(tokens: &[(&str, &str, Option<&str>)]) -> String {
     let entry = |(name, role, logger): &(&str, &str, Option<&str>)| {
         let loggers = logger.map(|logger| format!("loggers = [\"{logger}\"]\n")).unwrap_or_default();
@@ -75,7 +76,7 @@ fn saved_reports_and_alerts_follow_current_permissions() {
     assert_shows(&root.get(&of_ann), 200, &["fine", SECRET]);
     assert!(jo.get(&of_eve).body.contains("fine") && !jo.get(&of_eve).body.contains(SECRET));
 
-    // The payloads that each rule fires for, and its error.
+    // Returns, for each rule, the payloads that the rule fires for and the rule's error.
     let firing = |metlog: &Running| -> Vec<String> {
         let of_rule = |rule: serde_json::Value| {
             let alerts = rule["alerts"].as_array().unwrap().iter().filter(|alert| alert["phase"] == "firing");

@@ -1,4 +1,5 @@
-//! The Services view and message patterns on known data: each number, and the rows that it links to.
+//! Tests the Services view and message patterns on known data: each number shown, and the rows that the number links
+//! to.
 mod page;
 
 use crate::access::{Server, send};
@@ -6,7 +7,7 @@ use crate::running::{flush, until};
 use page::{card, link, rows};
 use serde_json::{Value, json};
 
-/// Everything that has a meaning in SQL, filters, URLs or HTML.
+/// A name with every character that has a special meaning in SQL, filters, URLs or HTML.
 const ODD: &str = "a_%/..\\ \"it's\" <b>&(";
 
 const RULES: [(&str, &str); 3] = [
@@ -22,7 +23,8 @@ struct Shop {
 }
 
 impl Shop {
-    /// `sync` has messages, spans and metrics. `syncer` and `sync.db` start with its name, and `batch` has only metrics.
+    /// Starts a server with known data. The service `sync` has messages, spans and metrics. The names of `syncer` and
+    /// `sync.db` begin with `sync`, and `batch` has only metrics.
     fn start(more: &str) -> Shop {
         let server = Server::with("otlp_http = \"127.0.0.1:0\"\n", more);
         let now = chrono::Utc::now().timestamp();
@@ -83,7 +85,7 @@ impl Shop {
         self.server.running.send("metlog", &message.to_string());
     }
 
-    /// Sends one with the client library, which makes it a known sender.
+    /// Sends a message with the client library, which makes the logger appear among the senders.
     fn numbered_message(&self, logger: &str) {
         let config = metlog::Config::default().logger(logger).statsd(false);
         let client = metlog::Client::new(config.destination(self.server.running.address("metlog").as_str())).unwrap();
@@ -99,7 +101,7 @@ impl Shop {
         }
     }
 
-    /// A view over the time range, as an admin sees it.
+    /// Returns the HTML of a view over the time range, as an admin sees it.
     fn view(&self, path: &str) -> String {
         self.open(&format!("{path}&from={}&to={}", self.end - 1_000, self.end))
     }
@@ -108,7 +110,7 @@ impl Shop {
         self.open_as(url, &self.server.root)
     }
 
-    /// The rows of a link to Explore.
+    /// Follows a link to Explore, and returns the query's rows.
     fn export(&self, url: &str) -> Vec<Value> {
         serde_json::from_str(&self.open(&url.replace("/explore?", "/explore/export?format=json&"))).unwrap()
     }
@@ -186,7 +188,7 @@ fn service_page_counts_its_own_rows_and_links_to_them() {
     let metrics = shop.open(&link(&page[page.find("<main").unwrap()..], "Metrics"));
     assert!(metrics.contains(">sync.db.rows<") && metrics.contains(">http.hits<") && !metrics.contains("syncer.jobs"));
 
-    // A reader of `sync` lands on the same numbers.
+    // A reader of `sync` sees the same numbers on the start page.
     let range = format!("from={}&to={}", shop.end - 1_000, shop.end);
     let own = shop.open_as(&format!("/?{range}"), &shop.server.ann);
     for id in ["summary", "counters", "timers", "slowest-operations", "most-frequent-errors"] {

@@ -1,4 +1,4 @@
-//! The shop's messages and spans in the wire format, as one sender would send them for all of its services.
+//! Encodes the demo shop's messages and spans in the wire format, as a single sender for all of the shop's services.
 use super::shop::{Call, Log, Request, Service, Span, VERSION, WEB};
 use metlog_model::wire::span::{SpanKind, Status, Value};
 use metlog_model::wire::v1::{DoesNotFit, Draft, Encoded, Encoder, SigningKey, SpanDraft};
@@ -7,14 +7,14 @@ pub(super) const DATAGRAM_BYTES: usize = 60_000;
 
 pub(super) struct Datagrams {
     encoder: Encoder,
-    /// The name of this host.
+    /// The name of this host, which is used for services without a host of their own.
     host: String,
     sequence: u64,
     full: Vec<Vec<u8>>,
 }
 
 impl Datagrams {
-    /// `sender` is the host name in the list of senders.
+    /// Creates an empty encoder. `sender` is the host name that the server shows in its list of senders.
     pub(super) fn new(sender: &str, key: Option<SigningKey>) -> Datagrams {
         let encoder = Encoder::new(DATAGRAM_BYTES, rand::random(), std::process::id(), sender, WEB.name, key);
         Datagrams { encoder, host: super::this_host(), sequence: 0, full: Vec::new() }
@@ -29,7 +29,7 @@ impl Datagrams {
     pub(super) fn add_log(&mut self, now: i64, log: &Log) {
         let Log { at: timestamp, service, logger, r#type, severity, ref payload, .. } = *log;
         let mut fields: Vec<(&str, &str)> = log.fields.iter().map(|(key, value)| (*key, value.as_str())).collect();
-        // As with a logging handler, the logger is a module of the service.
+        // If the logger is a module of the service, as with a logging handler, name the service in a field.
         fields.extend((logger != service.name).then_some(("service.name", service.name)));
         self.push(service, |encoder, origin| {
             let draft =
@@ -102,13 +102,13 @@ impl Datagrams {
         self.push(call.service, |encoder, origin| encoder.push_span(now, &SpanDraft { origin, ..draft }));
     }
 
-    /// `push` is given the service's host and process ID.
+    /// Encodes one item with `push`, which gets the service's host and process ID. Starts a new datagram if needed.
     fn push(&mut self, service: Service, push: impl Fn(&mut Encoder, Option<(&str, i64)>) -> Result<(), DoesNotFit>) {
         let attempt =
             |this: &mut Datagrams| push(&mut this.encoder, Some((service.host.unwrap_or(&this.host), service.pid)));
         if attempt(self).is_err() {
             self.finish();
-            // Every item fits into an empty datagram.
+            // Every item fits into an empty datagram, so this attempt cannot fail.
             _ = attempt(self);
         }
     }
@@ -119,7 +119,7 @@ impl Datagrams {
         self.encoder.clear();
     }
 
-    /// All that was added since the last call.
+    /// Returns the datagrams with everything that was added since the last call.
     pub(super) fn take(&mut self) -> Vec<Vec<u8>> {
         if !self.encoder.is_empty() {
             self.finish();

@@ -1,5 +1,5 @@
-//! The demo shop's last two days: one to look at, and one to compare it with. They enter through the listener like any
-//! other data, so the ledger counts them.
+//! Generates the demo shop's last two days: one day to look at, and one for comparison. The history enters through the
+//! listener like any other data, so the ledger counts it.
 use super::datagrams::{DATAGRAM_BYTES, Datagrams};
 use super::hosts;
 use super::shop::{Sample, Shop};
@@ -17,13 +17,14 @@ use std::io::ErrorKind::NotFound;
 use std::path::Path;
 
 const HOURS: i64 = 49;
-/// Up to each age in minutes, the seconds in a window of metrics: no more than in a bucket of a chart that reaches there.
+/// The length of the metric windows by age, as pairs of a maximum age in minutes and a length in seconds. A window is
+/// never longer than a bucket of a chart that reaches back to that age.
 const WINDOWS: [(i64, i64); 5] = [(20, 10), (70, 30), (190, 60), (25 * 60, 300), (i64::MAX, 900)];
 /// The ratio between the bounds of a timer's buckets.
 const BUCKET_RATIO: f64 = 1.1;
 
-/// True if history would be mixed with nothing: the data directory was never used, the warehouse is an empty directory,
-/// and no sink copies rows to another system.
+/// Whether made-up history can be added without mixing with real data: the data directory was never used, the warehouse
+/// is an empty directory, and no sink copies rows to another system.
 pub fn is_wanted(config: &Config, warehouse: Option<&Path>) -> bool {
     let is_empty = |directory: &Path| directory.read_dir().is_ok_and(|mut entries| entries.next().is_none());
     let has_copies = config.sinks.optional().any(|(_, sink)| sink.copies_rows());
@@ -35,7 +36,7 @@ pub fn is_wanted(config: &Config, warehouse: Option<&Path>) -> bool {
 /// Submits the history, and returns once it is in the journal.
 ///
 /// # Errors
-/// If the listener does not accept it.
+/// If the listener does not accept the data.
 pub async fn submit(listener: &Listener) -> Result<(), Failure> {
     let (datagrams, metrics) = generate(super::now());
     let metrics = to_protobuf(Signal::Metrics.request(), metrics.to_string().as_bytes()).map_err(Failure::failed)?;
@@ -60,14 +61,14 @@ fn scrapes(now: i64) -> Vec<i64> {
     times.filter(|time| now - time < HOUR || time % (8 * hosts::INTERVAL) == 0).collect()
 }
 
-/// Every demo has the same history, so that what one person sees in it, another can find. Tests try others.
+/// Returns the random seed. The default is fixed, so that everyone's demo has the same history. Tests try other seeds.
 fn seed() -> u64 {
     std::env::var("METLOG_DEMO_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-/// Messages and spans as datagrams, and metrics as an OTLP request in JSON.
+/// Generates the history: messages and spans as datagrams, and metrics as an OTLP request in JSON.
 fn generate(now: i64) -> (Vec<Vec<u8>>, Value) {
-    // Incidents are judged by the minute, so the same requests must always share one.
+    // Start on a whole minute. Incidents are judged per minute, so every demo must group requests into minutes alike.
     let mut shop = Shop { random: StdRng::seed_from_u64(seed()), start: now - now % (60 * SECOND) };
     let mut datagrams = Datagrams::new("demo", None);
     let mut metrics = Vec::new();
@@ -100,7 +101,7 @@ fn attribute(key: &str, value: &str) -> Value {
     json!({"key": key, "value": {"stringValue": value}})
 }
 
-/// One series in one window.
+/// Builds the OTLP metric for the samples of one series in one window.
 fn metric(samples: &[Sample], start: i64, end: i64) -> Option<Value> {
     let Sample { service, name, is_timer, .. } = *samples.first()?;
     let values = samples.iter().map(|sample| sample.value);
@@ -113,7 +114,7 @@ fn metric(samples: &[Sample], start: i64, end: i64) -> Option<Value> {
     Some(json!({"name": name, kind: {"aggregationTemporality": 1, "isMonotonic": true, "dataPoints": [point]}}))
 }
 
-/// Only the buckets with samples are listed, each after an empty one that sets its lower bound.
+/// Builds an OTLP histogram point. Only buckets with samples are listed, each after a bucket that sets its lower bound.
 fn histogram(values: impl ExactSizeIterator<Item = f64> + Clone, sum: f64) -> Value {
     let mut counts: BTreeMap<i32, u64> = BTreeMap::new();
     for power in values.clone().map(|value| value.log(BUCKET_RATIO).ceil() as i32) {

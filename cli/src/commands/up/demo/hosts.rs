@@ -1,4 +1,4 @@
-//! The demo's samples: what Prometheus would scrape from node_exporter on the shop's hosts, and send by remote write.
+//! Generates the demo's host metrics: what Prometheus would scrape from node_exporter and send by remote write.
 use metlog_formats::otlp::proto::{put_bytes, put_fixed64, put_number};
 use metlog_formats::prometheus::CODE;
 use metlog_listener::{Submit, Unavailable};
@@ -15,7 +15,7 @@ const BOOT: f64 = 1_767_225_600.0;
 /// Submits a scrape of each host at each of these times, in µs.
 ///
 /// # Errors
-/// If the listener does not accept them now.
+/// If the listener cannot accept the samples at the moment.
 pub async fn submit(submit: &Submit, times: &[i64]) -> Result<(), Unavailable> {
     let request = request(times);
     submit.submit_whole(CODE, None, submit.begin(request.len())?, |_| Ok(request)).await.map(drop)

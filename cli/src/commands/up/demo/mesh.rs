@@ -15,7 +15,7 @@ const INTERVAL_SECONDS: i64 = 30;
 const BEFORE_SECONDS: i64 = 20 * 60;
 const PROBES: u64 = 30;
 const PAYLOAD_BYTES: u64 = 64;
-/// Every ten minutes, from the fourth minute to the seventh.
+/// The fault recurs in every cycle of this many minutes, during `FAULT_MINUTES`.
 const CYCLE_MINUTES: i64 = 10;
 const FAULT_MINUTES: std::ops::Range<i64> = 4..7;
 const FAULT_RACK: (&str, &str) = ("eu-2", "b");
@@ -30,7 +30,7 @@ struct Node {
     rack: &'static str,
 }
 
-/// The first node is this host, so that its messages appear next to the network measurements.
+/// Creates the twelve nodes. The first is this host, so that its messages appear next to the network measurements.
 fn nodes() -> Vec<Node> {
     let places = [("eu-1", "a"), ("eu-1", "b"), ("eu-2", "a"), ("eu-2", "b")];
     let all = places.into_iter().flat_map(|(zone, rack)| (1..=3).map(move |number| (zone, rack, number)));
@@ -40,7 +40,7 @@ fn nodes() -> Vec<Node> {
     nodes
 }
 
-/// Sends results until stopped.
+/// Sends the backfill, and then live results until `end` is set.
 pub(super) fn run(socket: &Socket, key: Option<SigningKey>, end: &AtomicBool) {
     let mut random = StdRng::from_rng(&mut rand::rng());
     let mut encoder = Encoder::new(DATAGRAM_BYTES, random.random(), std::process::id(), "demo", "mesh", key);
@@ -118,7 +118,7 @@ fn ping<'n>(at: i64, (source, target): (&'n Node, &'n Node), random: &mut StdRng
     }
 }
 
-/// Round-trip times in µs: within a rack, within a zone, between zones.
+/// Returns the median round-trip time in µs, which depends on whether the nodes share a rack or a zone.
 fn median(source: &Node, target: &Node) -> u64 {
     match (source.zone == target.zone, source.rack == target.rack) {
         (true, true) => 110,

@@ -1,4 +1,5 @@
-//! The demo for `metlog up --demo`: a small shop, and the mesh of its hosts, that send to the listener's sockets.
+//! Runs the live traffic of `metlog up --demo`: a simulated shop, and a simulated mesh of the shop's hosts. Both send
+//! to the listener's real sockets.
 mod datagrams;
 pub mod history;
 mod hosts;
@@ -21,14 +22,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Starter queries.
+/// The example queries that the start-up text suggests.
 pub const QUERIES: [&str; 3] = [
     "select type, logger, count(*) as n from messages group by type, logger order by n desc",
     "select fields['path'] as path, percentile_cont(0.95) within group (order by cast(fields['ms'] as double)) as p95_ms from messages where type = 'page' group by path order by p95_ms desc",
     "select timestamp, name, count, min, max from metrics where name like 'shop.%' order by timestamp desc, name limit 10",
 ];
 
-/// The longest sleep, so that stopping is prompt.
+/// The longest time that a demo thread sleeps or blocks, so that the demo stops promptly.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Why the demo cannot start.
@@ -50,7 +51,8 @@ pub struct Demo {
 }
 
 impl Demo {
-    /// Starts the demo. `addresses` are the listener's bound addresses; `key` is a key it accepts.
+    /// Starts the demo. `addresses` are the listener's bound addresses, and `key` is a signing key that the listener
+    /// accepts.
     ///
     /// # Errors
     /// If there is nowhere to send to, or a thread cannot be started.
@@ -75,12 +77,12 @@ impl Demo {
         Ok(demo)
     }
 
-    /// Adds the samples of its hosts. They need no socket, since `listener.http` is off by default.
+    /// Starts submitting the hosts' metrics. They are submitted directly, since `listener.http` is off by default.
     pub fn scraping(self, submit: Submit) -> Demo {
         let end = Arc::clone(&self.end);
         tokio::spawn(async move {
             while !end.load(Ordering::Relaxed) {
-                // A scrape that is refused leaves a gap.
+                // A refused scrape only leaves a gap in the charts.
                 _ = hosts::submit(&submit, &[now()]).await;
                 tokio::time::sleep(Duration::from_micros(hosts::INTERVAL.unsigned_abs())).await;
             }
@@ -114,7 +116,7 @@ fn connect(bound: &str) -> io::Result<Socket> {
     socket.connect(&address).map(|()| socket)
 }
 
-/// µs since 1970.
+/// Returns the current time in microseconds since the Unix epoch.
 fn now() -> i64 {
     chrono::Utc::now().timestamp_micros()
 }
@@ -124,12 +126,12 @@ fn this_host() -> String {
     if name.trim().is_empty() { "localhost".to_owned() } else { name.trim().to_owned() }
 }
 
-/// Sends each of the shop's requests once it is over, until `end`.
+/// Sends the data of each simulated request when that request ends. Runs until `end` is set.
 fn run(metlog: &Socket, statsd: Option<&Socket>, key: Option<SigningKey>, end: &AtomicBool) {
     let mut shop = Shop { random: StdRng::from_rng(&mut rand::rng()), start: now() };
     let mut datagrams = Datagrams::new(&this_host(), key);
     let mut at = shop.start;
-    // A checkout shows the services behind the shop at once. By chance alone, a minute can pass without one.
+    // Start with a checkout, so that the backend services appear at once. Otherwise that could take over a minute.
     let mut request = shop.request(at, Some(shop::Kind::Checkout));
     while !end.load(Ordering::Relaxed) {
         if now() < request.end {
@@ -144,7 +146,7 @@ fn run(metlog: &Socket, statsd: Option<&Socket>, key: Option<SigningKey>, end: &
         if let Some(statsd) = statsd {
             _ = statsd.send(request.samples.iter().map(statsd_line).collect::<String>().as_bytes());
         }
-        // After the host was suspended, it does not catch up.
+        // Skip ahead after a suspension of the host, instead of sending all missed requests at once.
         at = shop.next(at.max(now() - metlog_model::time::SECOND));
         request = shop.request(at, None);
     }

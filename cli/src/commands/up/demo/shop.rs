@@ -1,5 +1,5 @@
-//! What happens in the demo shop: requests, with the messages, spans and metrics that its four services report for each.
-//! The history and the live traffic both come from here, so that one continues the other.
+//! Simulates the demo shop: requests, with the messages, spans and metrics that the four services report for each. The
+//! history and the live traffic both come from this model, so the live traffic continues the history seamlessly.
 use crate::output::plural::counted;
 use metlog_model::time::{HOUR, SECOND};
 use metlog_model::wire::Severity;
@@ -12,7 +12,8 @@ use std::ops::Range;
 const PEAK_RATE: f64 = 0.6;
 /// When a bad release of the payment service was running, relative to the start.
 const INCIDENT: Range<i64> = -24 * 60 * SECOND..-12 * 60 * SECOND;
-/// When the cache of sessions is slow. It still is when the demo starts, so that the overview has something to explain.
+/// When the session cache is slow, relative to the start. The range includes the start, so that the overview page has a
+/// current problem to explain.
 const SLOW_CACHE: Range<i64> = -7 * 60 * SECOND..15 * 60 * SECOND;
 
 /// The version of all services, and that of the bad release.
@@ -22,7 +23,7 @@ const BAD_VERSION: &str = "2.14.0";
 /// Route, the token of the product event, and median time in ms.
 const PAGES: [(&str, &str, f64); 4] =
     [("/", "visit", 18.0), ("/search", "search", 55.0), ("/product/<id>", "product", 24.0), ("/cart", "cart", 42.0)];
-/// A user's plan and country follow from their number. Repeated entries are more common.
+/// A user's plan and country are picked from these lists by the user's number. Repeating an entry makes it more common.
 const PLANS: [&str; 7] = ["free", "plus", "free", "business", "free", "plus", "free"];
 const COUNTRIES: [&str; 11] = ["US", "DE", "US", "FR", "JP", "US", "DE", "BR", "US", "FR", "DE"];
 const BROWSERS: [&str; 4] = ["firefox", "chrome", "safari", "edge"];
@@ -31,7 +32,7 @@ const BROWSERS: [&str; 4] = ["firefox", "chrome", "safari", "edge"];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Service {
     pub(super) name: &'static str,
-    /// A node of the demo's mesh; `None` for this host.
+    /// The service's host, which is a node of the demo's mesh; `None` for this host.
     pub(super) host: Option<&'static str>,
     pub(super) pid: i64,
 }
@@ -79,7 +80,7 @@ const GATEWAY_ERROR: Exception = Exception {
 #[derive(Debug)]
 pub(super) struct Span {
     pub(super) id: u64,
-    /// 0 for the root.
+    /// The parent span's ID; 0 for the root span.
     pub(super) parent: u64,
     pub(super) service: Service,
     pub(super) method: &'static str,
@@ -87,11 +88,11 @@ pub(super) struct Span {
     pub(super) time: Range<i64>,
     pub(super) status: u16,
     pub(super) exception: Option<&'static Exception>,
-    /// Its resource's `service.version`.
+    /// The `service.version` of the span's resource.
     pub(super) version: &'static str,
 }
 
-/// A database or a cache. It sends nothing itself.
+/// A database or a cache, which appears only in its callers' spans.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Store {
     pub(super) system: &'static str,
@@ -112,7 +113,7 @@ pub(super) struct Call {
     pub(super) time: Range<i64>,
 }
 
-/// A message.
+/// A log message of a service.
 #[derive(Debug)]
 pub(super) struct Log {
     pub(super) at: i64,
@@ -148,15 +149,16 @@ pub(super) struct Request {
     pub(super) calls: Vec<Call>,
     pub(super) logs: Vec<Log>,
     pub(super) samples: Vec<Sample>,
-    /// When its last span ends.
+    /// When the request's last span ends.
     pub(super) end: i64,
     user: u64,
-    /// The ID of the web service's span; those of the services that it calls follow.
+    /// The ID of the web service's span. The other spans' IDs count up from this one.
     root: u64,
 }
 
 impl Request {
-    /// Adds the web service's span, or a call to another service. Its messages follow.
+    /// Adds a span: the root span for the web service, or a child span for any other service. Later calls of `call` and
+    /// `log` refer to this span.
     fn span(&mut self, service: Service, (method, route): (&'static str, &'static str), time: Range<i64>, status: u16) {
         let (id, parent) =
             if service == WEB { (self.root, 0) } else { (self.root + 1 + self.spans.len() as u64, self.root) };
@@ -164,7 +166,7 @@ impl Request {
         self.spans.push(Span { id, parent, service, method, route, time, status, exception: None, version: VERSION });
     }
 
-    /// Adds a call of the last span, which ends shortly before that does.
+    /// Adds a call from the last span to a store. The call takes `micros`, and ends shortly before the span does.
     fn call(&mut self, store: Store, micros: i64) {
         let Some(span) = self.spans.last() else { return };
         let end = span.time.end - 200;
@@ -172,7 +174,7 @@ impl Request {
         self.calls.push(Call { id, parent: span.id, service: span.service, store, time: end - micros..end });
     }
 
-    /// Adds a message of the last span, at its end.
+    /// Adds a message at the end of the last span.
     fn log(&mut self, r#type: &'static str, severity: Severity, payload: String) -> &mut Log {
         let (at, service, id) =
             self.spans.last().map_or((self.end, WEB, 0), |span| (span.time.end, span.service, span.id));
@@ -190,7 +192,7 @@ impl Request {
     }
 }
 
-/// What a customer asks for.
+/// The kind of a customer's request.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
     Page,
@@ -205,11 +207,11 @@ pub(super) struct Shop {
 }
 
 impl Shop {
-    /// The time of the request after the one at `at`. Customers act independently, so some requests cluster.
+    /// Returns the time of the request after the one at `at`. Arrivals are a Poisson process with a daily cycle.
     pub(super) fn next(&mut self, at: i64) -> i64 {
         let of_day = (at - self.start) as f64 / (24 * HOUR) as f64 * std::f64::consts::TAU;
         let rate = PEAK_RATE * (0.08 + 0.92 * f64::midpoint(1.0, of_day.cos()).powi(2));
-        // Those whose payment failed try again.
+        // During the incident, customers whose payment failed try again.
         let rate = if self.is_broken(at) { 1.4 * rate } else { rate };
         at + (-self.random.random_range(f64::EPSILON..1.0).ln() / rate * SECOND as f64) as i64
     }
@@ -229,7 +231,7 @@ impl Shop {
         })
     }
 
-    /// A request of this kind, or else of a random one.
+    /// Simulates a request at `at`. If `kind` is `None`, a random kind is chosen.
     pub(super) fn request(&mut self, at: i64, kind: Option<Kind>) -> Request {
         // A few users visit often: squaring favours low numbers.
         let user = (self.random.random::<f64>().powi(2) * 5_000.0) as u64;
@@ -259,7 +261,7 @@ impl Shop {
         }
     }
 
-    /// A server's latency in µs around a median in ms: log-normal, with a long tail.
+    /// Draws a latency in µs from a log-normal distribution whose median is given in ms.
     fn micros(&mut self, median: f64) -> i64 {
         let radius = self.random.random_range(f64::EPSILON..1.0);
         let angle = self.random.random::<f64>();
@@ -344,7 +346,7 @@ impl Shop {
     }
 }
 
-/// Ends a checkout whose payment, the last span, raised an exception.
+/// Ends a checkout whose payment raised an exception. The payment must be the request's last span.
 fn fail(request: &mut Request, exception: &'static Exception, time: Range<i64>) {
     if let Some(payment) = request.spans.last_mut() {
         payment.exception = Some(exception);

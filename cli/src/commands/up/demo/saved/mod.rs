@@ -1,11 +1,11 @@
-//! The demo's dashboards, reports and alert, saved like those of a user, who can change or delete them.
+//! Creates the demo's dashboards, reports and alert as ordinary saved items, which a user can change or delete.
 use metlog_engine::Permissions;
 use metlog_reports::saved::{Error, Kind, Library};
 
-/// A report's name and file, and the width of its panel in twelfths.
+/// A report's name, its TOML text, and the width of its panel in twelfths.
 type Panel<'t> = (&'t str, &'t str, u8);
 
-/// The first is also the alert.
+/// The panels of the shop's dashboard. The first report also gets the alert.
 const SHOP_PANELS: [Panel<'static>; 5] = [
     ("payment errors", include_str!("payment-errors.toml"), 12),
     ("requests by route", include_str!("requests-by-route.toml"), 6),
@@ -30,7 +30,7 @@ const SHOP: &str =
 const PRODUCT: &str =
     "title = \"Demo product\"\nanswers = \"Who uses the shop? These charts need no SQL.\"\nfrom = \"-24h\"\n";
 
-/// Saves them all.
+/// Saves both dashboards and their reports. The alert is included only if `has_alert` is set.
 ///
 /// # Errors
 /// If the warehouse cannot be written to.
@@ -49,7 +49,7 @@ async fn create_dashboard(library: &Library, name: &str, head: &str, panels: &[P
     let mut dashboard = head.to_owned();
     for (title, text, width) in panels {
         let report = library.create(Kind::Report, title, text, &by).await?;
-        // A narrow panel has only a number.
+        // A narrow panel shows a single number, and so needs less height.
         let height = if *width < 6 { 2 } else { 4 };
         dashboard.push_str(&format!("\n[[panels]]\nreport = \"{report}\"\nwidth = {width}\nheight = {height}\n"));
     }
