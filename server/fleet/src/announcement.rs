@@ -1,4 +1,5 @@
-//! `listeners/<name>.json`: what a listener tells the others through the warehouse. Fields may be added.
+//! Reads and writes `listeners/<name>.json`, the object in the warehouse through which a listener tells the others its
+//! address and state. Later releases may add fields, which readers must ignore.
 use crate::profile::Profile;
 use metlog_model::fleet::{Report, announcement_key};
 use metlog_model::object_path::is_listener_name;
@@ -10,26 +11,27 @@ use object_store::{ObjectMeta, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// An announcement of this age, in µs, is ignored and may be deleted.
+/// An announcement older than this, in µs, is ignored and may be deleted.
 const EXPIRY_MICROS: i64 = 7 * 24 * HOUR;
 const BYTES_MAX: u64 = 16 << 10;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Announcement {
     pub(crate) name: String,
-    /// Random for each process. Another process that gets the listener's port is therefore never mistaken for it.
+    /// A random ID of the process, so that another process on the same port is never mistaken for the listener.
     pub(crate) instance: String,
     pub(crate) address: SocketAddr,
-    /// See [`crate::trust::HOST`].
+    /// The ID of the listener's host; see [`crate::trust::HOST`].
     pub(crate) host: String,
-    /// No unstored row is from before this time, in µs. The listener announces itself again when an older row arrives.
+    /// A lower bound on the times of the unstored rows, in µs. The listener announces itself again when an older row
+    /// arrives.
     pub(crate) oldest: i64,
     pub(crate) stopped: bool,
-    /// False for earlier releases, which accept only the token itself.
+    /// Whether the listener accepts signed calls. Earlier releases accept only the token itself.
     #[serde(default)]
     pub(crate) verifies_signatures: bool,
-    /// Set for a host that forwards to gateways, which announce it. The host is down if it is silent, or behind, for
-    /// longer than this.
+    /// Set only for a forwarding host, which is announced by its gateways. The host counts as down if it is silent, or
+    /// behind, for longer than this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) overdue_seconds: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,7 +75,7 @@ fn path(store: &Store, name: &str) -> Path {
     store.path(&announcement_key(name))
 }
 
-/// The listener whose announcement an object is.
+/// Returns the name of the listener that `object` announces, or `None` if the object is not an announcement.
 pub(crate) fn name_of<'o>(store: &Store, object: &'o ObjectMeta) -> Option<&'o str> {
     let name = object.location.filename()?.strip_suffix(".json")?;
     (is_listener_name(name) && object.location == path(store, name)).then_some(name)
@@ -88,7 +90,7 @@ pub(crate) fn is_expired(written_at: i64) -> bool {
     now().saturating_sub(written_at) > EXPIRY_MICROS
 }
 
-/// µs since 1970.
+/// Returns the current time in microseconds since the Unix epoch.
 pub(crate) fn now() -> i64 {
     chrono::Utc::now().timestamp_micros()
 }

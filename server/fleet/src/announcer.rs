@@ -1,4 +1,10 @@
-//! Keeps a listener's announcement up to date, with few writes.
+//! Keeps a listener's announcement up to date, with few writes to the store.
+//!
+//! The announcement is rewritten:
+//!
+//! - at once if the listener's name or profile changes, or a row arrives that is older than announced;
+//! - after the announce interval if the listener's report has changed;
+//! - otherwise after a third of `gone_after`, as a heartbeat.
 use crate::announcement::{self, Announcement, now};
 use crate::config::Config;
 use crate::member::Member;
@@ -18,9 +24,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-/// How often the listener is checked for rows that are older than it has announced.
+/// How often the listener is checked for rows that are older than its announcement says.
 const TICK: Duration = Duration::from_secs(1);
-/// How often changes are announced in a directory, where that is free, and in a remote store.
+/// The default announce intervals: for a local directory, where writes are free, and for a remote store.
 const INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// The longest wait after a failed write.
 const RETRY_AFTER: Duration = Duration::from_secs(15);
@@ -28,19 +34,19 @@ const RETRY_AFTER: Duration = Duration::from_secs(15);
 const START_WAIT: Duration = Duration::from_secs(1);
 /// The longest that the store can delay a stop.
 const STOP_WAIT: Duration = Duration::from_secs(5);
-/// How often the last announcement is tried within that time.
+/// How often the final announcement is tried within `STOP_WAIT`.
 const STOP_ATTEMPTS: usize = 3;
 
-/// Announces a listener until it is stopped or dropped.
+/// The background task that announces a listener, until this value is stopped or dropped.
 pub struct Announcer {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
 impl Announcer {
-    /// Waits briefly for the first announcement; the store need not be available.
+    /// Starts announcing. Waits briefly for the first announcement, but succeeds even if the store is unavailable.
     pub async fn start(member: Arc<Member>, store: Store, config: &Config) -> Announcer {
-        // Two announcements may fail before the listener counts as gone.
+        // With three heartbeats per `gone_after`, two may fail before the listener counts as gone.
         let heartbeat = config.gone_after / 3;
         let usual = if store.folder.is_some() { INTERVALS.0 } else { INTERVALS.1 };
         let interval = config.announce_interval.unwrap_or(usual).min(heartbeat);
@@ -87,14 +93,14 @@ struct Writer {
     interval: Duration,
     heartbeat: Duration,
     last: Option<(Instant, Announcement)>,
-    /// The time of the oldest row since the last announcement. A row counts even if it is stored by now, because late
-    /// rows tend to keep coming.
+    /// The time of the oldest row seen since the last announcement. A row counts even if it is stored by now, because
+    /// late rows tend to keep coming.
     oldest: i64,
     is_failing: bool,
 }
 
 impl Writer {
-    /// Returns how long to wait before the next step.
+    /// Writes the announcement if one is due, and returns how long to wait before the next step.
     async fn step(&mut self, stopped: bool) -> Duration {
         let outcome = self.announce_if_due(stopped).await;
         if let (Err(error), false) = (&outcome, self.is_failing) {
@@ -104,7 +110,8 @@ impl Writer {
         self.interval.min(if self.is_failing { RETRY_AFTER } else { TICK })
     }
 
-    /// No later announcement makes up for this one: without it, peers take the listener for down.
+    /// Writes the final announcement, with retries. If it is lost, no later one follows, and peers report the listener
+    /// as down.
     async fn announce_stop(&mut self) {
         for _ in 1..STOP_ATTEMPTS {
             if self.announce_if_due(true).await.is_ok() {
@@ -115,8 +122,8 @@ impl Writer {
         self.step(true).await;
     }
 
-    /// Deletes the announcement under the former name, which would look like a listener that is down, unless a twin has
-    /// replaced it.
+    /// Deletes the announcement under the listener's former name, which would look like a listener that is down. The
+    /// object is kept if another process has since announced itself under that name.
     async fn withdraw(&self) {
         if let Ok((found, object)) = Announcement::read(&self.store, &self.name).await
             && found.instance == self.member.instance
@@ -157,7 +164,7 @@ impl Writer {
             profile,
             report,
         };
-        // A write that fails may still have happened.
+        // A write that fails may still have reached the store, so forget what was last announced.
         self.last = None;
         let started = Instant::now();
         announcement.write(&self.store).await?;
@@ -167,7 +174,7 @@ impl Writer {
     }
 }
 
-/// The time of the oldest row; `i64::MAX` if there is none.
+/// Returns a lower bound on the times of the rows, or `i64::MAX` if there are no rows.
 fn oldest(rows: &HotRows) -> i64 {
     // The times in cold segments are unknown until those segments are decoded.
     if !rows.cold.is_empty() {
@@ -179,7 +186,8 @@ fn oldest(rows: &HotRows) -> i64 {
     times.filter_map(arrow::compute::min).min().unwrap_or(i64::MAX)
 }
 
-/// Hosts that come and go would otherwise make every listing longer. A listener need not have permission to do this.
+/// Deletes expired announcements. Otherwise, short-lived hosts would make every listing longer. The caller ignores
+/// failures, since a listener may lack the permission to delete.
 async fn delete_expired(store: Store) -> object_store::Result<()> {
     let mut objects = store.objects.list(Some(&store.path(ANNOUNCEMENTS)));
     while let Some(object) = objects.try_next().await? {

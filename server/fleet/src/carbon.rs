@@ -1,4 +1,13 @@
-//! Where a listener's Graphite sink writes, and whether two sinks write to the same paths of the same carbon.
+//! Describes where a listener's Graphite sink writes, and decides whether two sinks write to the same paths of one
+//! carbon.
+//!
+//! One carbon can be reached under several addresses. For sinks on the hosts 10.0.0.1 and 10.0.0.2:
+//!
+//! | first sink's address | second sink's address | same carbon |
+//! |---|---|---|
+//! | `10.0.0.9:2003` | `10.0.0.9:2004` | yes: these are the default ports of carbon's two protocols |
+//! | `127.0.0.1:2003` | `10.0.0.1:2003` | yes: both lead to the first host |
+//! | `127.0.0.1:2003` | `127.0.0.1:2003` | no: each leads to the sink's own host |
 use crate::trust::{HOST, interface_addresses};
 use metlog_model::carbon::Naming;
 use serde::{Deserialize, Serialize};
@@ -19,7 +28,7 @@ pub struct CarbonTarget {
     address: String,
     /// What `address` resolves to on the listener's host. Empty until a lookup has succeeded.
     resolved: BTreeSet<SocketAddr>,
-    /// Set if carbon is on the listener's loopback interface.
+    /// The listener's host, if carbon is on that host's loopback interface.
     local: Option<LocalHost>,
     /// The start of every path, with `{hostname}` replaced.
     prefix: String,
@@ -33,14 +42,14 @@ pub struct CarbonTarget {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct LocalHost {
-    /// See [`HOST`].
+    /// The host's ID; see [`HOST`].
     id: String,
     /// The addresses at which other hosts may reach the same carbon.
     addresses: BTreeSet<IpAddr>,
 }
 
 impl CarbonTarget {
-    /// `hostname` is the listener's. A name in `address` is not looked up yet.
+    /// Creates the target of the listener on host `hostname`. A host name in `address` is not looked up yet.
     pub fn new(address: &str, naming: &Naming, hostname: &str, is_aggregator: bool) -> CarbonTarget {
         let mut target = CarbonTarget {
             address: address.to_owned(),
@@ -112,7 +121,8 @@ impl CarbonTarget {
         self.local.as_ref().is_some_and(|host| host.addresses.contains(&ip))
     }
 
-    /// The problem and its cure, as the rest of a sentence about this sink's listener. `others` names listeners.
+    /// Describes the conflict and its cure, as the rest of a sentence that begins with this sink's listener. `others`
+    /// names the conflicting listeners.
     pub(crate) fn describe_overwriting(&self, others: &str) -> String {
         let cure = match self.names_host {
             true => "give each its own `listener.hostname`",
@@ -126,7 +136,7 @@ impl CarbonTarget {
     }
 }
 
-/// Connecting to an unspecified address reaches this host too.
+/// Whether `ip` leads to the local host. Connecting to an unspecified address does so too.
 fn is_local(ip: IpAddr) -> bool {
     ip.is_loopback() || ip.is_unspecified()
 }

@@ -1,8 +1,11 @@
 //! Connections to peers, and the calling side of the [protocol](crate::protocol).
 //!
-//! Calls are signed. A listener of an earlier release accepts only the token, and cannot prove who it is. It gets the
-//! token over a connection on which it has responded as such a listener does, unless it may have ended since it last
-//! announced itself.
+//! Calls are signed, so that the fleet's token is never sent. A listener of an earlier release accepts only the token
+//! itself, and cannot prove its identity. The token is sent to such a listener only if both of these hold:
+//!
+//! - On the same connection, the listener has refused a signature in the way that earlier releases do.
+//! - The listener is not *in doubt*: nothing since its last announcement suggests that the process has ended, in which
+//!   case another program could have taken its port.
 use crate::announcement::Announcement;
 use crate::config::{Config, Error, TlsConfig};
 use crate::protocol::{CONTROL_BYTES_MAX, Call, MESSAGE_BYTES_MAX, Request};
@@ -33,17 +36,18 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 
-/// What a peer may send of one response before it is read.
+/// The HTTP/2 flow-control window of one response: how much a peer may send ahead of the reader.
 const WINDOW_BYTES: u32 = 512 << 10;
-/// A peer allows 64 responses on a connection, and those that are not read must not hold up the others.
+/// The flow-control window of a connection. A peer allows 64 responses per connection, and unread responses must not
+/// hold up the others, so there is room for 65.
 const CONNECTION_WINDOW_BYTES: u32 = 65 * WINDOW_BYTES;
-/// How often an open response's connection is checked, and how long the check may take.
+/// The interval and the timeout of HTTP/2 pings on a connection that has an open response.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const IN_DOUBT: &str =
     "it is of an earlier release and was unreachable, so it gets no token until it announces itself again";
 const TOO_OLD: &str = "it is of an earlier release and needs the token itself: upgrade it, or set fleet.send_token";
 
-/// Makes the clients of one server.
+/// Creates the clients with which one server calls its peers, and holds their shared TLS settings.
 pub(crate) struct Dialer {
     pub(crate) config: Config,
     tls: Option<Tls>,
@@ -79,7 +83,8 @@ impl Dialer {
         Ok(Dialer { tls: config.tls.as_ref().map(Tls::load).transpose()?, config })
     }
 
-    /// A channel for signed calls to an address that has been judged. It connects when it is first used.
+    /// Returns a channel for signed calls, which connects on first use. The caller must have checked `address` with
+    /// `trust::judge`.
     pub(crate) fn channel(&self, address: SocketAddr) -> Channel {
         let tls = self.tls.clone();
         let limit = self.config.timeout;
@@ -87,7 +92,8 @@ impl Dialer {
         endpoint().connect_with_connector_lazy(connector)
     }
 
-    /// A client that connects when it is first used; otherwise the reason why there is none.
+    /// Returns a client for an announced listener, which connects on first use. If the address must not be called, the
+    /// error is the verdict of `trust::judge`.
     pub(crate) fn client(&self, announcement: &Announcement) -> Result<Client, Trust> {
         let token = match trust::judge(&self.config, announcement.address, announcement.host == *trust::HOST) {
             Trust::WithToken => self.config.token.clone(),
@@ -109,20 +115,20 @@ impl Dialer {
     }
 }
 
-/// Calls one process.
+/// A client for one process of one listener.
 pub(crate) struct Client {
     listener: String,
     instance: String,
     address: SocketAddr,
     token: Option<Token>,
-    /// True if it does not verify signatures.
+    /// Whether the peer is of an earlier release, which needs the token because it cannot verify signatures.
     needs_token: bool,
     /// See [`Client::set_in_doubt`].
     is_in_doubt: Arc<AtomicBool>,
     tls: Option<Tls>,
     timeout: Duration,
     queries: Slot,
-    /// Tails stay open, so they would use up the calls that one connection allows.
+    /// A separate connection for tails, which stay open and would use up the calls that one connection allows.
     tails: Slot,
 }
 
@@ -130,12 +136,12 @@ trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Client {
-    /// Records whether the process may have ended, so that its address could be another's.
+    /// Records whether the peer's process may have ended, so that another program could now have its address.
     pub(crate) fn set_in_doubt(&self, is_in_doubt: bool) {
         self.is_in_doubt.store(is_in_doubt, Ordering::SeqCst);
     }
 
-    /// The caller must apply a timeout.
+    /// Makes a call with a reader's `permissions`, and returns the response stream. The caller must apply a timeout.
     pub(crate) async fn call(&self, call: Call, permissions: &Permissions) -> Result<Streaming<FlightData>, Status> {
         let (slot, bytes_max) = match call {
             Call::Status | Call::Snapshot => (&self.queries, CONTROL_BYTES_MAX),
@@ -179,7 +185,8 @@ impl Client {
         Arc::clone(slot.get_or_insert_with(|| Arc::new(self.dial())))
     }
 
-    /// Only the judged address is ever connected to: the endpoint's name is not resolved, and there are no proxies.
+    /// Creates a connection to the checked address and no other: the endpoint's name is never resolved, and proxies are
+    /// not used.
     fn dial(&self) -> Connection {
         let address = self.address;
         let tls = self.tls.clone();
@@ -208,12 +215,13 @@ impl Client {
 
 type Slot = Mutex<Option<Arc<Connection>>>;
 
-/// A channel reconnects by itself, possibly to another process. One that may carry the token therefore connects only once.
+/// A gRPC channel to a peer. A channel normally reconnects by itself, possibly to another process. A channel that may
+/// carry the token is therefore allowed to connect only once.
 struct Connection {
     channel: Channel,
-    /// How often such a channel has tried to connect.
+    /// How often the channel has tried to connect. Only counted if the channel may carry the token.
     attempts: Arc<AtomicUsize>,
-    /// True once the other end has refused a signature as a listener of an earlier release does.
+    /// True once the peer has refused a signature in the way that listeners of earlier releases do.
     takes_token: AtomicBool,
 }
 

@@ -1,4 +1,4 @@
-//! The settings of `[fleet]`, and why they may be unusable.
+//! The settings of `[fleet]`, and the errors about unusable settings.
 use crate::token::Token;
 use ipnet::IpNet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -10,9 +10,9 @@ use std::time::Duration;
 pub struct Config {
     /// Where a listener serves its peers.
     pub listen: SocketAddr,
-    /// The address that it announces, if peers cannot reach the bound one.
+    /// The address to announce, if peers cannot reach the listener at `listen`.
     pub advertise: Option<SocketAddr>,
-    /// The shared secret.
+    /// The secret that all members of the fleet share, and sign their calls with.
     pub token: Option<Token>,
     /// The only addresses whose calls are authenticated with the token.
     pub networks: Vec<IpNet>,
@@ -20,7 +20,7 @@ pub struct Config {
     pub tls: Option<TlsConfig>,
     /// The longest wait for a peer's response.
     pub timeout: Duration,
-    /// How often a listener announces changes of its ledger; `None` chooses by the kind of store.
+    /// How often a listener announces changes of its ledger. With `None`, the interval depends on the kind of store.
     pub announce_interval: Option<Duration>,
     /// A listener that has been silent for this long no longer makes results partial.
     pub gone_after: Duration,
@@ -44,16 +44,16 @@ impl Default for Config {
 /// How peers' certificates are verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// PEM: the authorities that may have issued them.
+    /// A PEM file with the authorities that may issue peers' certificates.
     pub ca: PathBuf,
-    /// The name that they must have; without it, each peer's IP address.
+    /// The name that every peer's certificate must have. With `None`, a certificate must name the peer's IP address.
     pub name: Option<String>,
 }
 
 /// Why a fleet cannot be joined.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The authorities or the name cannot be used.
+    /// The file of authorities or the certificate name is unusable.
     #[error("fleet.tls: {0}")]
     Tls(String),
     /// The listener does not know which address to announce.

@@ -1,4 +1,15 @@
-//! The announcements as a server knows them. They are listed only when needed, and read only when they have changed.
+//! A server's cache of the listeners' announcements. The store is listed only when a request needs the peers, and an
+//! announcement is read only if it has changed.
+//!
+//! How long a listing is reused depends on what a new one costs. The first matching row applies:
+//!
+//! | situation | a listing is reused for |
+//! |---|---|
+//! | local directory with up to 100 peers | no time at all |
+//! | listener without peers | 5 s |
+//! | the last listing failed | no time at all |
+//! | more than 100 peers | 10 s, with a background refresh after 5 s |
+//! | otherwise | 1 s |
 use crate::announcement::{self, Announcement, ReadError};
 use crate::client::Dialer;
 use crate::member::Member;
@@ -15,17 +26,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// How long a listing of a remote store is used, and so the longest that a new listener goes unnoticed.
+/// How long a listing of a remote store is reused, which is also the longest that a new listener goes unnoticed.
 pub(crate) const USABLE_TIME: Duration = Duration::from_secs(1);
-/// How long a listener without peers uses a listing. Its queries reuse their other listings for as long.
+/// How long a listener without peers reuses a listing. Queries reuse their listings of data for the same time.
 pub(crate) const USABLE_TIME_ALONE: Duration = Duration::from_secs(5);
-/// How long a large fleet, whose listing is slow, uses one. From half this age on it is refreshed in the background.
+/// How long a large fleet, which is slow to list, reuses a listing. At half this age, a background refresh starts.
 const USABLE_TIME_LARGE: Duration = Duration::from_secs(10);
-/// A fleet with more peers is large. A local directory with up to this many is listed for every request.
+/// A fleet with more peers than this is large. A local directory with up to this many is listed for every request.
 const CHEAP_LISTING_MAX: usize = 100;
-/// Those that have stopped or are gone do not count.
+/// The most listeners that a fleet may have, not counting listeners that have stopped or are gone.
 pub(crate) const LISTENERS_MAX: usize = 10_000;
-/// That limit is checked whenever this many announcements have been read.
+/// `LISTENERS_MAX` is checked after each group of this many announcements has been read.
 const READS_BETWEEN_CHECKS: usize = 1_024;
 const READS_AT_ONCE: usize = 64;
 
@@ -43,17 +54,17 @@ struct ListedPeers {
     peers: BTreeMap<String, Arc<Peer>>,
     /// When the last listing began.
     listed: Option<Instant>,
-    /// Why it failed.
+    /// The error of the last listing, if it failed.
     error: Option<String>,
     /// When the listing that is still running began.
     running: Option<Instant>,
 }
 
-/// What a request does about the last listing, by its age.
+/// The ages at which a request stops relying on the last listing.
 struct AgeLimits {
-    /// From this age on, it starts a new listing.
+    /// From this age on, a request starts a new listing.
     refresh_after: Duration,
-    /// From this age on, it also waits for that listing. `None` means never.
+    /// From this age on, a request also waits for the new listing. `None` means that it never waits.
     wait_after: Option<Duration>,
 }
 
@@ -74,7 +85,7 @@ impl Directory {
             usable_for(Duration::ZERO)
         } else if self.is_alone(known) {
             let is_stuck = known.running.is_some_and(|started| started.elapsed() > self.dialer.config.timeout);
-            // A single host does not wait for a store that has just failed it.
+            // A listener without peers does not make queries wait for a store that has just failed or is hanging.
             let has_failed = is_stuck || known.error.is_some();
             AgeLimits { refresh_after: USABLE_TIME_ALONE, wait_after: (!has_failed).then_some(USABLE_TIME_ALONE) }
         } else if known.error.is_some() {
@@ -86,7 +97,7 @@ impl Directory {
         }
     }
 
-    /// The peers, and why there may be others.
+    /// Returns the peers, refreshing the listing if necessary. The message is set if the list may be incomplete.
     pub(crate) async fn peers(self: &Arc<Self>) -> (Vec<Arc<Peer>>, Option<String>) {
         let mut late = None;
         let limit = self.dialer.config.timeout;
@@ -103,7 +114,8 @@ impl Directory {
             }
         }
         let known = self.known.lock();
-        // A single host need not be allowed to list the directory, and an outage of its store is reported by the scan.
+        // A listener without peers ignores errors. It may lack the permission to list announcements, and the query's
+        // scan reports an outage of the store anyway.
         let error = late.or_else(|| known.error.clone()).filter(|_| !self.is_alone(&known));
         let error = error.map(|why| format!("the listeners of the warehouse cannot be listed: {why}"));
         (known.peers.values().cloned().collect(), error)
@@ -137,13 +149,14 @@ impl Directory {
         });
         let mut listed: BTreeMap<String, Option<ObjectMeta>> = listed.try_collect().await?;
         for (name, peer) in &self.known.lock().peers {
-            // Some file systems omit a file that is replaced during the listing, so a missing one is read to be sure.
+            // Some file systems omit a file that is replaced during the listing, so a known peer that is missing from
+            // the listing is read to be sure.
             let object = listed.entry(name.clone()).or_default();
             if object.is_some() && *object == peer.object {
                 listed.remove(name);
             }
         }
-        // Running listeners announce themselves often. They come first, in case a query cannot wait for all.
+        // Read the newest announcements first, in case a query cannot wait for all. Those belong to running listeners.
         let mut changed = Vec::from_iter(listed);
         changed.sort_by_key(|(_, object)| Reverse(object.as_ref().map_or(i64::MAX, announcement::written_at)));
         for some in changed.chunks(READS_BETWEEN_CHECKS) {
@@ -157,13 +170,14 @@ impl Directory {
         Ok(())
     }
 
-    /// Reads one announcement now. `None` if it no longer exists.
+    /// Reads one announcement again, without waiting for a listing. Returns `None` if the announcement is gone.
     pub(crate) async fn reread(&self, name: &str) -> Option<Arc<Peer>> {
         let _ = timeout(self.dialer.config.timeout, self.read(name.to_owned(), None)).await;
         self.known.lock().peers.get(name).cloned()
     }
 
-    /// `listed` is how a listing describes the object, which may differ from a response's headers.
+    /// Reads one announcement, and updates or removes the peer. `listed` is the object's metadata from the listing.
+    /// That metadata is kept for comparison with later listings, because a response's headers may differ from it.
     async fn read(&self, name: String, listed: Option<ObjectMeta>) {
         let found = Announcement::read(&self.store, &name).await;
         let peers = &mut self.known.lock().peers;
@@ -175,7 +189,8 @@ impl Directory {
                 Some(peer)
             }
             (Err(ReadError::Store(object_store::Error::NotFound { .. })), _) => None,
-            // A peer that responds speaks for itself. Any other whose announcement has changed may have started again.
+            // After a store error, keep what is known if the peer responds to calls, or if no change was listed.
+            // Otherwise the peer may have restarted, so it is marked as unreadable below.
             (Err(ReadError::Store(_)), listed) if previous.is_some_and(|it| listed.is_none() || it.is_expected()) => {
                 return;
             }

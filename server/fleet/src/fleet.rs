@@ -1,4 +1,4 @@
-//! All peers at once: their snapshots and rows for a query, and their status.
+//! Calls all peers together, to collect their snapshots and rows for a query, or their status.
 use crate::announcement::now;
 use crate::carbon::CarbonTarget;
 use crate::client::Dialer;
@@ -23,7 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Status, Streaming};
 
-/// The timeouts that one scan waits for all peers together. By default that leaves time within `query.time_max`.
+/// A scan waits at most this many times `fleet.timeout` for all peers together. With the defaults, that leaves time
+/// within `query.time_max`.
 const SCAN_TIMEOUTS: u32 = 8;
 /// A peer gets one more timeout for each segment that it must decode, up to this many.
 const COLD_TIMEOUTS_MAX: u32 = 4;
@@ -38,11 +39,11 @@ pub struct Fleet {
 /// A peer, and its reply if there was one.
 pub(crate) type CallOutcome = (Arc<Peer>, Option<Reply>);
 
-/// The listeners by name, and why there may be others.
+/// All listeners, sorted by name, and an error message if the list may be incomplete.
 type Survey = (Vec<KnownListener>, Option<String>);
 
 impl Fleet {
-    /// `own` is the listener of this process, if it has one. Nothing is contacted yet.
+    /// Creates the view without contacting anyone. `own` is the listener of this process, if there is one.
     ///
     /// # Errors
     /// If TLS cannot be set up.
@@ -50,7 +51,7 @@ impl Fleet {
         Ok(Fleet { directory: Directory::new(store, own.clone(), Dialer::new(config)?), own })
     }
 
-    /// Reads the announcements now, so that the next query need not wait for that.
+    /// Reads the announcements now, so that the next query need not wait for the listing.
     pub fn refresh(&self) -> impl Future<Output = ()> + use<> {
         Arc::clone(&self.directory).refresh(None)
     }
@@ -59,7 +60,7 @@ impl Fleet {
         &self.directory.dialer.config
     }
 
-    /// Calls these peers side by side. A peer whose announcement turns out to be deleted is left out.
+    /// Calls these peers concurrently. A peer whose announcement turns out to be deleted is left out.
     pub(crate) async fn call(&self, peers: Vec<Arc<Peer>>, call: Call, permissions: &Permissions) -> Vec<CallOutcome> {
         let calls: Vec<_> = peers.into_iter().map(|peer| self.call_one(peer, &call, permissions)).collect();
         join_all(calls).await.into_iter().flatten().collect()
@@ -71,13 +72,15 @@ impl Fleet {
         if reply.is_some() || !was_expected {
             return Some((peer, reply));
         }
-        // The peer may have stopped or restarted since the last listing, or only its connection has ended.
+        // The peer may have stopped or restarted since the last listing, or only the connection may have ended. Read
+        // its announcement again, and retry unless the call timed out.
         let peer = self.directory.reread(&peer.name).await?;
         let reply = if peer.is_slow() { None } else { peer.call(call, permissions, self.config()).await };
         Some((peer, reply))
     }
 
-    /// Why a peer that has not responded makes a result partial; `None` if it does not.
+    /// Explains why a peer that has not responded makes a result partial. Returns `None` if the result is complete
+    /// anyway.
     pub(crate) fn problem(&self, peer: &Peer) -> Option<String> {
         peer.row(false, self.config()).problem
     }
@@ -107,7 +110,7 @@ impl Fleet {
         PeerSnapshot { coverage, rows: Arc::new(Snapshots { of_peers, patience, _open: open.into() }) }
     }
 
-    /// Every listener with its profile, by name, and why there may be others.
+    /// Returns every listener with its profile, sorted by name, and an error message if the list may be incomplete.
     ///
     /// # Errors
     /// If the listener of this process cannot report.
@@ -115,8 +118,8 @@ impl Fleet {
         Box::pin(self.survey(|_| true))
     }
 
-    /// A warning for this process's listener if it overwrites another's points in carbon. A process without a listener
-    /// gets one for each listener that does. Only the listeners concerned are called.
+    /// Returns a warning if this process's listener overwrites another's points in carbon. A process without a listener
+    /// gets a warning for every listener that does so. Only the listeners concerned are called.
     ///
     /// # Errors
     /// If the listener of this process cannot report.
@@ -133,8 +136,8 @@ impl Fleet {
         })
     }
 
-    /// How a listener with this configured name and profile would overwrite the points of those that are running, as
-    /// the rest of a sentence about it.
+    /// Checks whether a listener with this configured name and profile would overwrite the points of running listeners.
+    /// Returns the problem as the rest of a sentence that begins with the listener.
     ///
     /// # Errors
     /// If the listeners cannot be listed.
@@ -154,7 +157,7 @@ impl Fleet {
         })
     }
 
-    /// This process's listener and the wanted peers.
+    /// Collects the status of this process's listener, and of each peer that `is_wanted` accepts.
     async fn survey(&self, is_wanted: impl Fn(&Peer) -> bool) -> Result<Survey, ArrowError> {
         let (mut peers, error) = self.directory.peers().await;
         peers.retain(|peer| is_wanted(peer));
@@ -205,7 +208,7 @@ impl Peers for Fleet {
 struct Snapshots {
     of_peers: Vec<Snapshot>,
     patience: Duration,
-    /// Dropping these responses releases the snapshots. The mutex only makes them `Sync`.
+    /// The open responses, which make the peers keep their snapshots. The mutex is only there to make the type `Sync`.
     _open: parking_lot::Mutex<Vec<Streaming<FlightData>>>,
 }
 

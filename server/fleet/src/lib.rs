@@ -1,13 +1,18 @@
-//! The listeners of one warehouse: how they find each other, and how a server gets the rows that they have not stored.
+//! The *fleet* consists of all listeners of one warehouse. This crate lets them find each other, and lets a server
+//! fetch the rows that other listeners have not stored yet.
 //!
 //! A listener is a [`Member`]. Its [`Announcer`] keeps `listeners/<name>.json` up to date, and [`router`] serves its
 //! unstored rows over Arrow Flight. A server's [`Fleet`] reads the announcements, and contacts those listeners for
-//! queries, the live tail and the status. `docs/reference/fleet.md` is the manual. The [`servers`] that share
-//! queries find and call each other in the same way.
+//! queries, the live tail and the status. The [`servers`] that share queries find and call each other in the same way.
+//! `docs/reference/fleet.md` is the manual.
 //!
-//! **Invariants.** An announcement is untrusted input: `trust` alone decides which addresses are contacted, and which get
-//! signed calls. The token itself goes only to a listener that cannot verify those: see `client`.
-//! Every wait for a peer or the store is bounded. A peer whose rows a query may lack is named in the result.
+//! # Invariants
+//!
+//! - An announcement is untrusted input. `trust` alone decides which addresses are contacted, and which get signed
+//!   calls.
+//! - The token itself is sent only to a listener that cannot verify signatures: see `client`.
+//! - Every wait for a peer or the store is bounded.
+//! - If a query's result may lack a peer's rows, the result names that peer.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 // gRPC handlers return `Status`, which is large.
 #![allow(clippy::result_large_err)]
@@ -44,5 +49,5 @@ pub use tail::TailEvent;
 pub use token::Token;
 pub use trust::reachable_address;
 
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+/// The version of Arrow in this crate's signatures. The version follows DataFusion's, so programs should use this path.
 pub use arrow;

@@ -1,4 +1,4 @@
-//! This process's listener, as the fleet knows it.
+//! Represents this process's own listener in the fleet: its name, address and profile, and access to its rows.
 use crate::profile::Profile;
 use arrow::error::ArrowError;
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
-/// A running listener.
+/// What the fleet needs from the running listener of this process.
 pub trait Local: Hot {
     /// The listener's ledger and lag. May block for a few ms.
     fn report(&self) -> Report;
@@ -18,7 +18,7 @@ pub trait Local: Hot {
     fn tail(&self, parameters: Value, permissions: Permissions) -> Option<BoxStream<'static, Bytes>>;
 }
 
-/// A listener with its identity.
+/// This process's listener, with the identity under which it is announced.
 pub struct Member {
     name: watch::Sender<String>,
     profile: OnceLock<watch::Receiver<Profile>>,
@@ -28,7 +28,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// `name` is the one in its object keys, and `address` is where peers reach it.
+    /// Creates a member with a new random instance ID. `name` is the listener's name in its object keys, and `address`
+    /// is where peers reach the listener.
     pub fn new(name: String, address: SocketAddr, local: Arc<dyn Local>) -> Arc<Member> {
         Arc::new(Member {
             name: watch::Sender::new(name),
@@ -39,7 +40,8 @@ impl Member {
         })
     }
 
-    /// Sets the profile that is announced, and keeps carbon's addresses in it up to date. Only the first call counts.
+    /// Sets the profile to announce, and keeps the profile's addresses of carbon up to date. Later calls have no
+    /// effect.
     pub async fn set_profile(&self, profile: Profile) {
         let followed = profile.follow_carbon(Profile::clone).await;
         self.profile.get_or_init(|| followed);
@@ -49,7 +51,8 @@ impl Member {
         Some(self.profile.get()?.borrow().clone())
     }
 
-    /// The listener's name as of the last observation. The name changes if a twin turns out to store under it.
+    /// The listener's name as of the last observation. The name changes if another listener turns out to store under
+    /// the same name.
     pub(crate) fn name(&self) -> String {
         self.name.borrow().clone()
     }
@@ -60,13 +63,14 @@ impl Member {
         self.name.send_replace(rows.listener.to_string());
         let local = Arc::clone(&self.local);
         let mut report = blocking(move || Ok(local.report())).await?;
-        // A new journal does not start at zero.
+        // A new journal's segment numbers do not start at zero, so report a stored segment only once something is
+        // stored.
         report.stored_segment = rows.first_segment.checked_sub(1).filter(|_| report.ledger.stored > 0);
         Ok((rows, report))
     }
 }
 
-/// Runs work off the threads that serve connections.
+/// Runs `work` on a blocking thread, away from the threads that serve connections.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ArrowError> + Send + 'static,
 ) -> Result<T, ArrowError> {

@@ -1,4 +1,12 @@
-//! Another listener: what it last announced, how the last call to it ended, and its state as a result.
+//! Tracks one other listener: its last announcement, the outcome of the last call, and the state that follows.
+//!
+//! | state | meaning | makes results partial |
+//! |---|---|---|
+//! | `Up` | responded to the call | no |
+//! | `Stopped` | stopped after storing everything | no |
+//! | `Isolated` | runs, but cannot be called from here, so only its stored rows are visible | no |
+//! | `Down` | may hold rows, but does not respond or has an unusable announcement | yes |
+//! | `Gone` | has been silent for longer than `gone_after` | no |
 use crate::announcement::{Announcement, ReadError, now};
 use crate::client::{Client, Dialer, describe};
 use crate::config::Config;
@@ -16,15 +24,16 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
-/// A peer that is not expected to respond gets this fraction of the timeout. The call continues in the background.
+/// A peer that is not expected to respond is awaited for the timeout divided by this number. The call then continues in
+/// the background.
 const IMPATIENCE: u32 = 8;
-/// How often a peer that is gone is tried.
+/// How often a peer that is gone is called again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A listener as of one announcement.
 pub(crate) struct Peer {
     pub(crate) name: String,
-    /// The version of the announcement; `None` if the announcement must be read again.
+    /// The metadata that identifies this version of the announcement; `None` if the announcement must be read again.
     pub(crate) object: Option<ObjectMeta>,
     /// When the announcement was written, in µs.
     pub(crate) announced_at: i64,
@@ -42,7 +51,7 @@ enum Route {
     Blocked(String),
 }
 
-/// What is shared by all announcements of one process.
+/// The client and the call history of one peer process, which outlive the process's individual announcements.
 struct Link {
     client: Client,
     history: Mutex<History>,
@@ -50,7 +59,7 @@ struct Link {
 
 #[derive(Default)]
 struct History {
-    /// When the peer last responded, in µs, and its report then.
+    /// The time of the peer's last response in µs, and the report in that response.
     response: Option<(i64, Report)>,
     /// Set if the last call failed.
     failure: Option<Failure>,
@@ -60,18 +69,18 @@ struct Failure {
     at: Instant,
     why: String,
     is_timeout: bool,
-    /// True if the listener serves no peer at all.
+    /// Whether the listener refuses all peers, because it has no fleet token.
     is_closed: bool,
 }
 
-/// The start of a response.
+/// A response: the summary from the first message, and the stream of the remaining messages.
 pub(crate) struct Reply {
     pub(crate) summary: Summary,
     pub(crate) rest: Streaming<FlightData>,
 }
 
 impl Peer {
-    /// Keeps the connections of `previous` if it is the same process.
+    /// Creates a peer from an announcement. If `previous` is the same process, its connections and history are kept.
     pub(crate) fn new(
         announcement: Announcement,
         object: ObjectMeta,
@@ -107,7 +116,7 @@ impl Peer {
         Peer { name, object: Some(object), announced_at, announcement: Some(announcement), route, progress }
     }
 
-    /// A listener of which only the name is known.
+    /// Creates a peer whose announcement could not be read, so that only the name is known.
     pub(crate) fn unreadable(name: String, object: ObjectMeta, error: &ReadError) -> Peer {
         let route = Route::Blocked(format!("its announcement cannot be read: {error}"));
         let announced_at = crate::announcement::written_at(&object);
@@ -115,7 +124,7 @@ impl Peer {
         Peer { name, object, announced_at, announcement: None, route, progress: Progress::default() }
     }
 
-    /// False if all of the peer's unstored rows are from after this time.
+    /// Whether the peer may hold unstored rows from the time `latest` or earlier.
     pub(crate) fn may_hold(&self, latest: i64) -> bool {
         self.announcement.as_ref().is_none_or(|announcement| announcement.oldest <= latest)
     }
@@ -130,7 +139,9 @@ impl Peer {
         !self.has_stopped() && !self.is_silent(config)
     }
 
-    /// See [`metlog_read::peers::Peers::stored_until`]. A peer that is down makes results partial instead.
+    /// Returns the time up to which an isolated peer has stored its rows; see
+    /// [`metlog_read::peers::Peers::stored_until`]. A peer that is down has no such time, and makes results partial
+    /// instead.
     pub(crate) fn stored_until(&self, config: &Config) -> Option<i64> {
         if !matches!(self.route, Route::Isolated) || self.is_silent(config) {
             return None;
@@ -138,7 +149,8 @@ impl Peer {
         let report = &self.announcement.as_ref()?.report;
         match self.behind() {
             Some((seconds, allowed)) => self.progress.stored_until.filter(|_| seconds <= allowed),
-            // A peer that writes to the store itself announces only changes, so its silence says nothing.
+            // A peer that writes to the store itself mostly announces only changes, so estimate from the present time
+            // rather than from the announcement's.
             None => (report.ledger.held > 0).then(|| progress::estimate(now(), report)),
         }
     }
@@ -176,7 +188,8 @@ impl Peer {
             || self.behind().is_some_and(|(seconds, _)| seconds > config.gone_after.as_secs_f64())
     }
 
-    /// For a forwarding host: the seconds since all of its sealed segments were stored, and the limit on them.
+    /// For a forwarding host, returns how many seconds it is behind with storing its sealed segments, and how many are
+    /// allowed. Returns `None` for any other peer.
     fn behind(&self) -> Option<(f64, f64)> {
         let announcement = self.announcement.as_ref()?;
         let silence = now().saturating_sub(self.announced_at) as f64 / 1e6;
@@ -198,14 +211,14 @@ impl Peer {
             }
             Some(Failure { is_timeout: true, .. }) => config.timeout / IMPATIENCE,
             None if is_silent => config.timeout / IMPATIENCE,
-            // The call has its own timeout.
+            // No extra limit is needed, because `attempt` applies the timeout.
             _ => Duration::MAX,
         };
         let attempt = tokio::spawn(Arc::clone(link).attempt(call.clone(), permissions.clone(), config.timeout));
         timeout(patience, attempt).await.ok()?.ok()?
     }
 
-    /// The peer's row in the fleet's status, after a call to it.
+    /// Returns the peer's row in the fleet's status. `has_responded` is the outcome of the call that was just made.
     pub(crate) fn row(&self, has_responded: bool, config: &Config) -> ListenerRow {
         let (state, problem) = match &self.route {
             _ if has_responded => (State::Up, None),
@@ -217,7 +230,7 @@ impl Peer {
             Route::Isolated => (State::Isolated, None),
             Route::Blocked(why) => (State::Down, Some(why.clone())),
             Route::Call(link) => match &link.history.lock().failure {
-                // Without a fleet token the peer is no member, and must not make every result partial.
+                // A listener without a fleet token has opted out, and must not make every result partial.
                 Some(Failure { is_closed: true, .. }) => (State::Isolated, None),
                 Some(Failure { why, .. }) => (State::Down, Some(why.clone())),
                 None => (State::Down, Some("no response".to_owned())),
@@ -242,11 +255,11 @@ impl Link {
                 *self.history.lock() = History { response: Some((now(), reply.summary.report.clone())), failure: None };
                 return Some(reply);
             }
-            // The message is part of the protocol, because every refusal has the same status code.
+            // Every refusal has the same status code, so the message's text is part of the protocol.
             Ok(Err(status)) => (describe(&status), status.message() == crate::service::CLOSED),
             Err(_) => (no_response(limit), false),
         };
-        // Connecting has a timeout of its own.
+        // Judge by the elapsed time, because a timeout while connecting arrives as an ordinary error.
         let is_timeout = started.elapsed() > limit / 2;
         self.history.lock().failure = Some(Failure { at: Instant::now(), why, is_timeout, is_closed });
         None

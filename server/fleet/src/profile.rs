@@ -1,4 +1,5 @@
-//! What a listener announces about its metrics, and which listeners therefore overwrite each other in carbon.
+//! A listener's *profile*, which announces where its metrics go, and the search for listeners that overwrite each
+//! other's points in carbon.
 use crate::carbon::CarbonTarget;
 use futures::future::BoxFuture;
 use metlog_model::fleet::{ListenerRow, State};
@@ -9,14 +10,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// How often carbon's name is looked up, and how soon after a lookup has failed.
+/// How often carbon's host name is looked up, and how soon a failed lookup is repeated.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(300);
 const LOOKUP_RETRY_AFTER: Duration = Duration::from_secs(15);
 /// The longest that the first lookup may delay a start. A slower lookup's result is announced later.
 const START_WAIT: Duration = Duration::from_millis(500);
-/// The longest that a check waits for its only lookup.
+/// The longest that `metlog check` waits for its single lookup.
 const CHECK_WAIT: Duration = Duration::from_secs(2);
-/// The most other listeners that one problem names.
+/// The most other listeners that one problem's message names.
 const NAMES_MAX: usize = 3;
 
 /// The settings of a listener that decide where its metrics end up.
@@ -24,13 +25,13 @@ const NAMES_MAX: usize = 3;
 #[serde(default)]
 #[non_exhaustive]
 pub struct Profile {
-    /// The host name in its rows of `metrics`.
+    /// The host name in the listener's rows of `metrics`.
     pub hostname: String,
-    /// Its data directory.
+    /// The listener's data directory.
     pub data: String,
-    /// When its process started, in µs since 1970 UTC.
+    /// When the listener's process started, in µs since 1970 UTC.
     pub started_at: i64,
-    /// Where its Graphite sink writes, if it has one.
+    /// Where the listener's Graphite sink writes, if there is one.
     pub carbon: Option<CarbonTarget>,
 }
 
@@ -41,7 +42,7 @@ impl Profile {
         Profile { hostname: hostname.to_owned(), data: data.display().to_string(), started_at, carbon }
     }
 
-    /// Looks carbon's name up once, for a check. If that fails or takes long, the profile stays as it is.
+    /// Looks up carbon's host name once, for a check. If the lookup fails or is slow, the profile stays unchanged.
     pub(crate) async fn resolved(mut self) -> Profile {
         if let Some(carbon) = &mut self.carbon {
             let _ = timeout(CHECK_WAIT, carbon.resolve()).await;
@@ -49,8 +50,8 @@ impl Profile {
         self
     }
 
-    /// Keeps carbon's addresses up to date for as long as the receiver exists. The receiver has the profile in the form
-    /// that `announced` gives it. If the lookup fails or takes long, carbon's name is compared with other listeners'.
+    /// Looks up carbon's host name periodically, for as long as the returned receiver exists. The receiver holds the
+    /// current profile, converted by `announced`. Until a lookup succeeds, listeners compare carbon's configured name.
     pub fn follow_carbon<T: Send + Sync + 'static>(
         mut self,
         announced: fn(&Profile) -> T,
@@ -77,7 +78,7 @@ impl Profile {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct KnownListener {
-    /// Its state.
+    /// The listener's row in the fleet's status.
     pub row: ListenerRow,
     /// `None` if the listener, or its gateway, runs a release that announces no profile.
     pub profile: Option<Profile>,
@@ -99,8 +100,9 @@ impl<'a> RunningSink<'a> {
         Some(RunningSink { name: &row.name, target, started_at: profile.started_at, last_contact: row.last_contact })
     }
 
-    /// An isolated listener that was killed looks alive for a while. To keep its successor from being blamed, each of
-    /// the two must have been heard from since the other started.
+    /// Whether the two sinks overwrite each other's points. Each must have been heard from since the other started,
+    /// because a killed isolated listener looks alive for a while, and would otherwise seem to conflict with its
+    /// successor.
     fn overwrites(&self, other: &RunningSink<'_>) -> bool {
         self.name != other.name
             && self.started_at <= other.last_contact
@@ -139,8 +141,8 @@ pub(crate) fn mark_overwriting(listeners: &mut [KnownListener]) {
     }
 }
 
-/// The problem that a listener with this configured name and profile would have beside the others. It may be running
-/// already, and is then one of them.
+/// Returns the problem that a listener with this configured name and profile would have beside `listeners`. That
+/// listener may already be running, so it is looked for in the list and not counted as a conflict with itself.
 pub(crate) fn predict_overwriting(name: &str, profile: &Profile, listeners: &[KnownListener]) -> Option<String> {
     let mut own = RunningSink { name: "", target: profile.carbon.as_ref()?, started_at: 0, last_contact: i64::MAX };
     for listener in listeners {
@@ -183,7 +185,8 @@ mod tests {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder.enable_time().start_paused(true).max_blocking_threads(1).build().unwrap();
         runtime.block_on(async {
-            // Lookups need the only blocking thread. The paused clock does not move by itself while that is busy.
+            // Occupy the only blocking thread, which lookups need. The paused clock does not advance by itself
+            // meanwhile.
             let (allow_lookups, allowed) = std::sync::mpsc::channel();
             tokio::task::spawn_blocking(move || allowed.recv());
             let mut start = unresolved.clone().follow_carbon(Profile::clone);

@@ -1,28 +1,38 @@
-//! How far in time a forwarding host has stored its rows, as its successive ledgers show.
+//! Works out up to what time a forwarding host's rows are stored, from the ledgers in its successive announcements.
+//!
+//! Messages are stored in the order of arrival. Once `received - held` reaches the `received` of an earlier
+//! announcement, everything from before that announcement is stored:
+//!
+//! | announced at | received | held | stored until |
+//! |---|---|---|---|
+//! | 100 s | 0 | 0 | 99 s |
+//! | 160 s | 5 | 5 | 99 s |
+//! | 220 s | 9 | 9 | 99 s |
+//! | 280 s | 12 | 7 | 159 s |
 use metlog_model::fleet::Report;
 use metlog_model::time::SECOND;
 use std::collections::VecDeque;
 
 /// How long a row is assumed to wait for the store if nothing else is known: the default `roll_after`, and a margin.
 const USUAL_WAIT: i64 = 75 * SECOND;
-/// A ledger is read a moment before its announcement is written.
+/// The assumed time between reading a ledger and writing the announcement that contains it.
 const TRANSIT: i64 = SECOND;
 const AWAITED_MAX: usize = 64;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Progress {
-    /// Everything that it received before this time, in µs, is stored.
+    /// Everything that the host received before this time, in µs, is stored.
     pub(crate) stored_until: Option<i64>,
-    /// Later times, each with the number of messages that it had received by then.
+    /// The announcements that are not wholly stored yet: each one's time, and the number of messages received by then.
     awaited: VecDeque<(i64, u64)>,
 }
 
 impl Progress {
-    /// Takes in an announcement. Segments are stored in order, so the count of messages that have left the journal
-    /// tells which of the earlier announcements are wholly stored.
+    /// Updates the progress with a new announcement. Segments are stored in order, so the number of messages that have
+    /// left the journal tells which earlier announcements are wholly stored.
     pub(crate) fn advance(&mut self, announced_at: i64, report: &Report) {
         let received = report.ledger.received;
-        // A host on a new disk counts from zero.
+        // A host with a new disk counts from zero again, so forget counts that are higher than the current one.
         self.awaited.retain(|(_, earlier)| *earlier <= received);
         self.awaited.truncate(AWAITED_MAX);
         self.awaited.push_back((announced_at - TRANSIT, received));
@@ -32,14 +42,15 @@ impl Progress {
             self.stored_until = Some(*at);
             self.awaited.pop_front();
         }
-        // With rules that seldom run, the announcement before this one may be hours old.
+        // Announcements are read only on demand. If alert rules run seldom, the previous one that this server saw may
+        // be hours old, and the estimate is then better.
         if self.awaited.len() == 1 {
             self.stored_until = self.stored_until.max(Some(estimate(announced_at, report)));
         }
     }
 }
 
-/// What a single report suggests for [`Progress::stored_until`].
+/// Estimates [`Progress::stored_until`] from a single report made at the time `at`.
 pub(crate) fn estimate(at: i64, report: &Report) -> i64 {
     (at - USUAL_WAIT).saturating_sub((report.lag_seconds * 1e6) as i64)
 }

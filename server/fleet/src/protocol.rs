@@ -1,4 +1,5 @@
-//! What peers say to each other: Arrow Flight's `DoGet`, with a [`Request`] in JSON as the ticket. Fields may be added.
+//! The protocol between peers: Arrow Flight's `DoGet`, with a [`Request`] in JSON as the ticket. Later releases may add
+//! fields, which readers must ignore.
 use metlog_model::fleet::Report;
 use metlog_read::Permissions;
 use metlog_read::peers::{Portion, Selection};
@@ -14,10 +15,10 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Request {
-    /// Whom it is meant for, as announced.
+    /// The name and instance ID of the listener that the request is meant for, as announced.
     pub(crate) listener: String,
     pub(crate) instance: String,
-    /// The reader's restriction; `None` for all loggers.
+    /// The loggers that the reader may see; `None` for all loggers.
     pub(crate) loggers: Option<Vec<String>>,
     pub(crate) call: Call,
 }
@@ -28,37 +29,37 @@ impl Request {
     }
 }
 
-/// Except for `Rows`, a response starts with a [`Summary`] in `app_metadata`.
+/// What a request asks for. Except for `Rows`, the response starts with a [`Summary`] in `app_metadata`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Call {
-    /// Nothing follows.
+    /// Asks only for the summary.
     Status,
-    /// The listener keeps the rows that it has now for as long as the response is open.
+    /// Asks the listener to keep its current rows for as long as the response stays open.
     Snapshot,
-    /// The response is a schema and rows of a snapshot, or empty.
+    /// Asks for rows of a snapshot. The response is a schema followed by rows, or is empty.
     Rows {
         snapshot: u64,
         selection: Selection,
         #[serde(default)]
         portion: Portion,
     },
-    /// Lines of the live tail follow, in `app_metadata`. The value has the parameters of `/api/tail`.
+    /// Asks for the live tail, whose lines follow in `app_metadata`. The value has the parameters of `/api/tail`.
     Tail(Value),
 }
 
-/// A listener at one moment.
+/// A listener's state at one moment, which is the first message of a response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Summary {
     /// The number of the snapshot, if one was requested.
     pub(crate) snapshot: u64,
     /// See [`metlog_read::HotRows::first_segment`].
     pub(crate) first_segment: u64,
-    /// The tables of which it may have rows.
+    /// The tables in which the listener may have unstored rows.
     pub(crate) tables: Vec<String>,
-    /// The segments that it must decode before it can send their rows.
+    /// The number of segments that the listener must decode before it can send their rows.
     pub(crate) cold_segments: u32,
-    /// False for a release that sends all selected rows, whatever the [`Portion`].
+    /// Whether the listener honours a [`Portion`]. Earlier releases always send all selected rows.
     #[serde(default)]
     pub(crate) knows_portions: bool,
     pub(crate) report: Report,

@@ -1,4 +1,7 @@
-//! Reads the rows of one scan from many peers, within bounded memory and a bounded wait.
+//! Reads the rows of one table scan from many peers, within bounded memory and a bounded wait.
+//!
+//! Two limits bound the wait. Each peer must send every message within its own `limit`, and all peers together must
+//! finish within the scan's `patience`. A peer that misses a limit is reported as failed, and the scan continues.
 use crate::client::describe;
 use crate::peer::no_response;
 use arrow_flight::FlightData;
@@ -12,11 +15,11 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
-/// Peers whose rows one scan reads at a time. Each takes up to about 1 MiB.
+/// How many peers one scan reads concurrently. Each peer takes up to about 1 MiB of memory.
 const READS_AT_ONCE: usize = 32;
-/// Messages that wait for the query.
+/// How many received messages may wait for the query to take them.
 const PIECES_MAX: usize = 8;
-/// How often within its patience a scan checks whether it is waiting for peers.
+/// The number of slices that a scan's patience is divided into. A slice counts only if the scan was waiting for peers.
 const CHECKS: u32 = 64;
 
 /// What a scan requests from each peer.
@@ -29,13 +32,13 @@ pub(crate) struct Wanted {
 /// A peer's response to a selection.
 pub(crate) type Messages = BoxStream<'static, Result<FlightData, Status>>;
 
-/// One peer, as all scans of a query read it.
+/// One peer as a source of rows, shared by all scans of a query.
 pub(crate) struct Source {
     name: String,
     /// The longest wait for one message.
     limit: Duration,
     open: Box<dyn Fn(Wanted) -> Messages + Send + Sync>,
-    /// Why a scan went on without it. The query's other scans then do not wait for it again.
+    /// Why a scan gave up on this peer. Once set, the query's other scans do not wait for the peer again.
     failure: OnceLock<String>,
 }
 
@@ -51,11 +54,11 @@ enum SourceError {
     Failed { status: Status },
 }
 
-/// The messages of all sources, interleaved. After waiting for them for `patience` in all, it reports those that have not
-/// ended as failed: a limit for each message would not bound many stalled peers, nor one that trickles.
+/// Returns the messages of all sources, interleaved. After a total wait of `patience`, the sources that have not ended
+/// are reported as failed. A limit per message alone would not bound many stalled peers, or one that trickles.
 pub(crate) fn read(sources: Vec<Arc<Source>>, wanted: Wanted, patience: Duration) -> BoxStream<'static, Piece> {
     let (pieces, mut received) = mpsc::channel(PIECES_MAX);
-    // In a task of its own, so that a query that pauses does not make peers seem slow.
+    // Read in a separate task, so that a query that pauses does not make peers seem slow.
     tokio::spawn(async move {
         tokio::select! {
             () = read_all(sources, wanted, patience, pieces.clone()) => (),
@@ -82,7 +85,8 @@ async fn read_all(sources: Vec<Arc<Source>>, wanted: Wanted, patience: Duration,
     }
 }
 
-/// Time does not count while the channel is full, because it is then the peers that wait for the query.
+/// Returns once the scan has waited `patience` for peers. Time does not count while the channel is full, because the
+/// peers are then waiting for the query.
 async fn wait_out(patience: Duration, pieces: mpsc::Sender<Piece>) {
     let mut left = CHECKS;
     while left > 0 {
@@ -100,7 +104,7 @@ impl Source {
         Arc::new(Source { name, limit, open: Box::new(open), failure: OnceLock::new() })
     }
 
-    /// Returns its name once its rows or its failure are sent.
+    /// Sends the peer's rows, or its failure, to `pieces`. Returns the peer's name when done.
     async fn read(self: Arc<Self>, wanted: Wanted, pieces: mpsc::Sender<Piece>) -> String {
         if let Err(why) = self.forward(wanted, &pieces).await {
             self.fail(why.to_string(), &pieces).await;
@@ -116,7 +120,7 @@ impl Source {
         let too_late = |_| SourceError::NoResponse { limit: self.limit };
         while let Some(message) = timeout(self.limit, messages.next()).await.map_err(too_late)? {
             let data = Some(message.map_err(|status| SourceError::Failed { status })?);
-            // If the query has ended, this future is dropped.
+            // Sending fails only if the query has ended, and this future is then dropped anyway.
             let _ = pieces.send(Piece { listener: self.name.clone(), data, failure: String::new() }).await;
         }
         Ok(())

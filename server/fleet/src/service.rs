@@ -1,4 +1,7 @@
 //! A listener's side of the [protocol](crate::protocol): authenticates peers, keeps their snapshots, and sends rows.
+//!
+//! A peer's query first opens a *snapshot*, which pins the rows that are unstored at that moment. Each scan of the
+//! query then requests rows from that snapshot. Closing the snapshot's response releases the rows.
 use crate::config::Config;
 use crate::member::{Member, blocking};
 use crate::protocol::{CONTROL_BYTES_MAX, Call, MESSAGE_BYTES, Request, Summary};
@@ -30,9 +33,10 @@ use tonic::Status;
 use tonic::server::{Grpc, ServerStreamingService};
 use tonic_prost::ProstCodec;
 
-/// Each snapshot keeps rows in memory even after they are stored.
+/// The most open snapshots. A limit is needed because each snapshot keeps rows in memory even after they are stored.
 const SNAPSHOTS_MAX: usize = 256;
-/// Smaller batches are sent together. Every query ends the listener's current batch, so there can be many.
+/// Batches are combined up to this many rows. Every query ends the listener's current batch, so there can be many small
+/// ones.
 const BATCH_ROWS_MIN: usize = 1_024;
 /// The memory for decoding a segment, as a multiple of its size.
 const DECODING_FACTOR: u64 = 3;
@@ -40,7 +44,8 @@ const DECODING_FACTOR: u64 = 3;
 type Batches = BoxStream<'static, Result<RecordBatch, ArrowError>>;
 type Messages = BoxStream<'static, Result<FlightData, Status>>;
 
-/// The route that serves a listener's peers, over HTTP/2. If its readers must authenticate (`is_protected`), so must they.
+/// Returns the route that serves a listener's peers, over HTTP/2. `is_protected` says that the listener's readers must
+/// authenticate, in which case peers must too.
 pub fn router(member: Arc<Member>, config: &Config, is_protected: bool, decoder: Decoder, budget: Budget) -> Router {
     let service = Service {
         member,
@@ -57,9 +62,9 @@ pub fn router(member: Arc<Member>, config: &Config, is_protected: bool, decoder:
 struct Service {
     member: Arc<Member>,
     token: Option<Token>,
-    /// True if it serves anybody while it has no token.
+    /// Whether callers are served without authentication if there is no token.
     is_open: bool,
-    /// Each is owned by the response that announced it.
+    /// The open snapshots by number. Each snapshot is owned by the response that opened it.
     snapshots: Mutex<HashMap<u64, Weak<HotRows>>>,
     decoder: Decoder,
     decoding: Arc<Semaphore>,
@@ -93,13 +98,15 @@ fn internal(error: impl std::fmt::Display) -> Status {
     Status::internal(error.to_string())
 }
 
-/// The refusal of a listener that is not set up to serve any peer.
+/// The refusal message of a listener that is not set up to serve any peer. Callers recognise this exact text.
 pub(crate) const CLOSED: &str = "it requires authentication, and has no fleet.token";
-/// The refusal of a wrong token. Earlier releases refuse a signed call with exactly these words, and this one never does.
+/// The refusal message for a wrong token. Earlier releases refuse a signed call with exactly this text, and the current
+/// release never does, so callers can tell the two apart.
 pub(crate) const OTHER_TOKEN: &str = "it has another fleet.token";
 
 impl Service {
-    /// Lets a signed call pass: `respond` verifies it, once it has the ticket.
+    /// Checks the `authorization` header. A signed call passes here, and is verified in `respond`, which has the
+    /// ticket.
     fn authenticate(&self, headers: &HeaderMap) -> Result<(), Status> {
         let problem = match (&self.token, headers.get(header::AUTHORIZATION)) {
             (Some(token), Some(given)) if token.is_bearer(given.as_bytes()) => return Ok(()),
@@ -137,7 +144,8 @@ impl Service {
             Call::Status => (stream::empty().boxed(), false),
         };
         let (rows, report) = self.member.observe().await.map_err(internal)?;
-        // The caller would leave out a twin's stored rows, and not this listener's.
+        // Refuse if the listener has just been renamed. The caller would otherwise skip the stored rows of the other
+        // listener that uses the old name, instead of this listener's.
         if *rows.listener != request.listener {
             return Err(Status::not_found("it has another name now"));
         }
@@ -188,7 +196,8 @@ impl Service {
         Ok(messages.map_err(Status::from).boxed())
     }
 
-    /// The selected rows of a segment that is only in the journal. One is decoded at a time, within the memory budget.
+    /// Decodes a segment that is only in the journal, and returns the selected rows. Only one segment is decoded at a
+    /// time, within the memory budget.
     async fn select_cold(
         self: Arc<Self>,
         segment: Arc<dyn ColdSegment>,
@@ -209,10 +218,10 @@ impl Service {
     }
 }
 
-/// A batch to send rows of.
+/// A batch from which some or all selected rows are to be sent.
 struct Chosen {
     batch: RecordBatch,
-    /// Which of its selected rows are sent; `None` for all.
+    /// A mask over the batch's selected rows that says which to send; `None` for all.
     rows: Option<BooleanArray>,
 }
 
@@ -226,7 +235,7 @@ impl Chosen {
     }
 }
 
-/// A portion of the selected rows of these batches, computed as they are read.
+/// Returns the requested portion of the selected rows of these batches. The rows are computed as the stream is read.
 fn select(selector: Arc<Selector>, portion: Portion, batches: Vec<RecordBatch>) -> Batches {
     if portion == Portion::All {
         return select_chosen(selector, batches.into_iter().map(|batch| Chosen { batch, rows: None }).collect());
@@ -263,7 +272,7 @@ fn select_chosen(selector: Arc<Selector>, batches: Vec<Chosen>) -> Batches {
     selected.boxed()
 }
 
-/// Keeps a value alive for as long as a stream.
+/// Keeps `value` alive until the stream is dropped.
 fn holding<S: Stream, T>(stream: S, value: T) -> impl Stream<Item = S::Item> {
     stream.inspect(move |_| {
         let _held = &value;

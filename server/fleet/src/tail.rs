@@ -1,4 +1,4 @@
-//! Follows the live tails of all peers, including those that start or return later.
+//! Follows the live tails of all peers, including peers that start or come back later.
 use crate::fleet::Fleet;
 use crate::protocol::Call;
 use arrow_flight::FlightData;
@@ -11,27 +11,29 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tonic::Streaming;
 
-/// How often peers that are not being followed are called.
+/// How often peers that are not being followed yet are called again.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
-/// Events that wait for the reader. Beyond that, peers count what it misses.
+/// How many events may wait for the reader. Once the channel is full, the peers count the messages that the reader
+/// misses.
 const EVENTS_MAX: usize = 4;
 
-/// Something from the peers' tails.
+/// An event in the combined live tail of all peers.
 #[derive(Debug, PartialEq, Eq)]
 pub enum TailEvent {
-    /// What a peer's own `/api/tail` would send.
+    /// Lines from one peer, as that peer's own `/api/tail` would send them.
     Lines {
-        /// The peer.
+        /// The name of the peer.
         listener: String,
         /// Whole lines, which are not validated.
         lines: Bytes,
     },
-    /// Messages are not being shown. Sent once for each outage.
+    /// Some peers' messages are missing, for the given reason. Sent once for each outage.
     Gap(String),
 }
 
 impl Fleet {
-    /// Returns once the peers that respond are being followed. `parameters` are those of `/api/tail`.
+    /// Starts following all peers, and returns once those that respond are being followed. `parameters` are the query
+    /// parameters of `/api/tail`.
     pub async fn tail(&self, parameters: Value, permissions: Permissions) -> mpsc::Receiver<TailEvent> {
         let (events, received) = mpsc::channel(EVENTS_MAX);
         let (started, has_started) = oneshot::channel();
@@ -63,7 +65,7 @@ impl Fleet {
             }
             let (mut peers, error) = self.directory.peers().await;
             peers.retain(|peer| !followed.contains(&peer.name));
-            // By the listener that they concern.
+            // Each gap has the name of its listener, or `None` if the listing failed, so that it is reported only once.
             let mut gaps: Vec<(Option<String>, String)> = error.map(|error| (None, error)).into_iter().collect();
             for (peer, reply) in self.call(peers, call.clone(), &permissions).await {
                 let name = peer.name.clone();
@@ -74,7 +76,7 @@ impl Fleet {
                     gaps.push((Some(name.clone()), format!("messages of the listener {name} are not shown: {why}")));
                 }
             }
-            // Ends the caller's wait.
+            // After the first round of calls, let `tail` return.
             drop(started.take());
             let before = std::mem::replace(&mut reported, gaps.iter().map(|(of, _)| of.clone()).collect());
             for (_, gap) in gaps.into_iter().filter(|(of, _)| !before.contains(of)) {
@@ -85,7 +87,7 @@ impl Fleet {
     }
 }
 
-/// Returns the listener's name when its tail ends.
+/// Forwards one peer's lines to `events`, and returns the listener's name when its tail ends.
 async fn forward(listener: String, mut messages: Streaming<FlightData>, events: mpsc::Sender<TailEvent>) -> String {
     while let Ok(Some(message)) = messages.message().await {
         let _ = events.send(TailEvent::Lines { listener: listener.clone(), lines: message.app_metadata }).await;

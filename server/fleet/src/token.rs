@@ -1,4 +1,8 @@
-//! The fleet's secret, and how a call proves knowledge of it without revealing it.
+//! The fleet's secret, and the signatures with which a call proves knowledge of the secret without revealing it.
+//!
+//! ```text
+//! authorization: Metlog-HMAC-SHA256 <hex of HMAC(key = "Bearer <secret>", "<address>\n<ticket>")>
+//! ```
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 use std::fmt;
@@ -6,7 +10,7 @@ use std::net::SocketAddr;
 use subtle::ConstantTimeEq;
 use tonic::metadata::AsciiMetadataValue;
 
-/// Starts the `authorization` of a signed call.
+/// The prefix of a signed call's `authorization` header.
 pub(crate) const SIGNED: &str = "Metlog-HMAC-SHA256 ";
 
 /// The secret that all hosts of a fleet share.
@@ -17,7 +21,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// `None` unless it has at least 16 characters, all of them visible ASCII.
+    /// Returns `None` unless `secret` has at least 16 characters, all of them visible ASCII.
     pub fn new(secret: &str) -> Option<Token> {
         let mut bearer: AsciiMetadataValue = format!("Bearer {secret}").parse().ok()?;
         bearer.set_sensitive(true);
@@ -25,19 +29,21 @@ impl Token {
         is_valid.then_some(Token { bearer, may_be_sent: true })
     }
 
-    /// The same token for a fleet whose listeners all verify signatures. It is then never sent.
+    /// Returns a token that only signs calls and is never sent itself, for a fleet whose listeners all verify
+    /// signatures.
     #[must_use]
     pub fn never_sent(self) -> Token {
         Token { may_be_sent: false, ..self }
     }
 
-    /// The `authorization` for a listener that does not verify signatures, unless that is forbidden.
+    /// Returns the `authorization` header with the token itself, for a listener that cannot verify signatures. Returns
+    /// `None` if the token must never be sent.
     pub(crate) fn bearer(&self) -> Option<AsciiMetadataValue> {
         self.may_be_sent.then(|| self.bearer.clone())
     }
 
-    /// The `authorization` of one call. The ticket names the process that it is for, and what it may read; the address
-    /// keeps a false announcement from collecting signatures for a process that is elsewhere.
+    /// Returns the `authorization` header of one call. The ticket names the receiving process and what the caller may
+    /// read. The address is signed too, so that a false announcement cannot collect signatures for a process elsewhere.
     pub(crate) fn sign(&self, address: SocketAddr, ticket: &[u8]) -> Option<AsciiMetadataValue> {
         let mut mac = Hmac::<Sha256>::new_from_slice(self.bearer.as_encoded_bytes()).ok()?;
         mac.update(format!("{address}\n").as_bytes());

@@ -1,4 +1,14 @@
-//! Which addresses are contacted, and which get signed calls. Whoever can write to the warehouse chooses the addresses.
+//! Decides which announced addresses are contacted, and which of them get signed calls.
+//!
+//! Anyone who can write to the warehouse can announce any address, so the decision rests on the local configuration.
+//! With a token, and `fleet.networks = ["10.0.0.0/8"]`:
+//!
+//! | announced address | decision |
+//! |---|---|
+//! | `10.1.2.3` | called with signatures |
+//! | `127.0.0.1` on this host | called without credentials |
+//! | `127.0.0.1` on another host | not called |
+//! | `192.0.2.1` | not called |
 use crate::config::{Config, Error};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::LazyLock;
@@ -6,17 +16,18 @@ use std::sync::LazyLock;
 /// What may be done with an announced address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trust {
-    /// The address is in a configured network.
+    /// The address is in a configured network, and gets signed calls.
     WithToken,
     /// The address is on loopback, and gets no credentials.
     Anonymous,
-    /// The address is on the loopback interface of another host.
+    /// The address is on the loopback interface of another host, and so cannot be reached.
     Elsewhere,
     /// The address is never contacted.
     Refused,
 }
 
-/// `is_same_host` is what the announcement claims, so it can only keep an address from being contacted.
+/// Decides how an announced address may be called. `is_same_host` is only the announcement's claim, so it grants no
+/// trust: it merely keeps another host's loopback address from being called here.
 pub(crate) fn judge(config: &Config, address: SocketAddr, is_same_host: bool) -> Trust {
     let ip = address.ip().to_canonical();
     match ip.is_loopback() {
@@ -33,7 +44,8 @@ fn is_in_networks(config: &Config, ip: IpAddr) -> bool {
     config.networks.iter().any(|network| network.contains(&ip))
 }
 
-/// Equal for processes that share a loopback interface: the kernel's boot, and the network namespace.
+/// An ID that is equal for all processes that share a loopback interface. It consists of the kernel's boot ID and the
+/// network namespace.
 pub(crate) static HOST: LazyLock<String> = LazyLock::new(|| {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     let namespace = std::fs::read_link("/proc/self/ns/net").unwrap_or_default();

@@ -1,5 +1,7 @@
-//! `servers/<id>.json`: how a server can be reached. The contents never change, and the object's age shows that the
-//! server still runs. Fields may be added.
+//! Reads and writes `servers/<id>.json`, which tells other servers how to reach a server.
+//!
+//! The content never changes. The server rewrites the object periodically, so the object's age shows whether the server
+//! still runs. Later releases may add fields, which readers must ignore.
 use metlog_model::fleet::ServerRow;
 use metlog_store::Store;
 use metlog_store::checksum::{decode_json, encode_json};
@@ -15,11 +17,11 @@ const ID_DIGITS: usize = 32;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Announcement {
-    /// Random for each process, since replicas may share a name.
+    /// A random ID of the process. The name cannot serve as the ID, since replicas may share a name.
     pub(super) id: String,
     pub(super) name: String,
     pub(super) address: SocketAddr,
-    /// See [`crate::trust::HOST`].
+    /// The ID of the server's host; see [`crate::trust::HOST`].
     pub(super) host: String,
     pub(super) version: String,
     pub(super) build: String,
@@ -63,7 +65,7 @@ fn path(store: &Store, id: &str) -> Path {
     store.path(&format!("{DIRECTORY}/{id}.json"))
 }
 
-/// The server whose announcement an object is.
+/// Returns the ID of the server that `object` announces, or `None` if the object is not an announcement.
 pub(super) fn id_of<'o>(store: &Store, object: &'o ObjectMeta) -> Option<&'o str> {
     let id = object.location.filename()?.strip_suffix(".json")?;
     let is_id = id.len() == ID_DIGITS && id.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));

@@ -1,11 +1,11 @@
-//! The servers of one warehouse that share their queries: how they find each other, and their signed calls.
+//! Lets the servers of one warehouse share queries: how the servers find each other, and their signed calls.
 //!
-//! A server announces itself in `servers/<id>.json`, and lists and probes the others in the background, so that no
-//! query waits for that. A query *borrows* a worker from each usable server, and then its workers call each other under
-//! the ID of that loan. What the calls contain is the business of the [`Lender`].
+//! A server announces itself in `servers/<id>.json`. It lists and probes the other servers in the background, so that
+//! no query waits for discovery. A query *borrows* a worker from each usable server, and the query's workers then call
+//! each other under the ID of that *loan*. The content of the calls is up to the [`Lender`].
 //!
-//! **Invariants.** Every call is signed, with its body and the process that it is for. Every wait is bounded. Only
-//! servers of the same build work together.
+//! **Invariants.** Every call's signature covers the body and the ID of the receiving process. Every wait is bounded.
+//! Only servers of the same build work together.
 mod announcement;
 mod remote;
 mod service;
@@ -37,14 +37,14 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The largest request or reply between servers. A request has the list of a server's objects, some 250 bytes for each.
+/// The largest request or reply between servers. A request lists a server's objects, at about 250 bytes each.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// How often the others are listed and probed, and so the longest that a new or recovered server gets no work.
+/// How often the other servers are listed and probed, which is the longest that a new or recovered server gets no work.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest wait for the store.
 const STORE_WAIT: Duration = Duration::from_secs(5);
-/// Further announcements are ignored.
+/// The most other servers that are tracked. Further announcements are ignored.
 const SERVERS_MAX: usize = 256;
 
 /// The servers that take part in distributed queries, as one process knows them.
@@ -63,14 +63,14 @@ struct Own {
     lender: Arc<dyn Lender>,
 }
 
-/// Keeps a server announced, and its knowledge of the others fresh.
+/// The background task that keeps this server announced, and keeps the list of other servers up to date.
 pub struct Membership {
     servers: Arc<Servers>,
     task: JoinHandle<()>,
 }
 
 impl Servers {
-    /// Nothing is contacted yet.
+    /// Creates an empty list of servers, without contacting anyone.
     ///
     /// # Errors
     /// If TLS cannot be set up.
@@ -80,7 +80,7 @@ impl Servers {
         Ok(Arc::new(Servers { store, dialer, own, others: Mutex::default(), store_error: Mutex::default() }))
     }
 
-    /// Makes this process one of the servers, for the rest of its life. The caller serves the returned routes at
+    /// Makes this process one of the servers for the rest of its life. The caller must serve the returned routes at
     /// `address`, over HTTP/2. Servers work together only if they have the same `build`.
     pub fn join(
         self: &Arc<Self>,
@@ -107,12 +107,12 @@ impl Servers {
         self.others.lock().values().filter(|server| server.problem().is_none()).cloned().collect()
     }
 
-    /// Another server, usable or not.
+    /// Finds another server by its ID, whether or not it is usable.
     pub fn find(&self, id: &str) -> Option<Arc<Server>> {
         self.others.lock().get(id).cloned()
     }
 
-    /// Every server with its current counts.
+    /// Lists and probes all servers now, and returns each one's state and counts.
     #[boxed]
     pub async fn status(&self) -> ServersStatus {
         let error = within_store_wait(self.list()).await.err();
@@ -129,7 +129,7 @@ impl Servers {
         }
         running.extend(others.iter().filter(|server| server.responds()).map(|server| &server.announcement));
         for server in &others {
-            // A server that was killed leaves its announcement behind, also when it has been started again.
+            // A killed server leaves its announcement behind. Hide that row if the server has been started again.
             if server.responds() || !running.iter().any(|other| other.replaces(&server.announcement)) {
                 rows.push(server.row());
             }
@@ -137,13 +137,13 @@ impl Servers {
         ServersStatus::new(rows, error.map(|error| format!("the servers of the warehouse cannot be listed: {error}")))
     }
 
-    /// Why this server should be given no work.
+    /// Returns the reason why this server should be given no work, if any.
     fn own_problem(&self) -> Option<String> {
         self.store_error.lock().as_ref().map(|error| format!("it cannot use the warehouse: {error}"))
     }
 
     async fn keep_fresh(self: Arc<Self>) {
-        // Two announcements may fail before the server counts as gone.
+        // With three heartbeats per `gone_after`, two may fail before the server counts as gone.
         let heartbeat = self.dialer.config.gone_after / 3;
         let mut announced_at: Option<Instant> = None;
         loop {
@@ -175,7 +175,7 @@ impl Servers {
             if age <= self.dialer.config.gone_after {
                 ids.extend(own.is_none_or(|own| own.id != id).then_some(id));
             } else if own.is_some() {
-                // Another server may have been quicker.
+                // Ignore errors, since another server may have deleted the announcement already.
                 let _ = self.store.objects.delete(&object.location).await;
             }
         }
@@ -199,7 +199,7 @@ impl Servers {
 }
 
 impl Membership {
-    /// Withdraws the announcement, so that the others do not report this server as down.
+    /// Withdraws the announcement, so that the other servers do not report this one as down.
     #[boxed]
     pub async fn leave(self) {
         self.task.abort();

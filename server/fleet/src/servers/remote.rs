@@ -1,4 +1,4 @@
-//! Another server: the calling side of the [protocol](super::service), and whether the server can be given work.
+//! The calling side of the [protocol](super::service) between servers. Also tracks whether a server can be given work.
 use super::MESSAGE_BYTES_MAX;
 use super::announcement::Announcement;
 use super::service::{BORROW, CALL, DIGEST, STATUS, Status, digest, signed_text};
@@ -21,18 +21,18 @@ use tower::ServiceExt;
 /// How long a server gets no work after it has failed a query.
 const AVOID_TIME: Duration = Duration::from_secs(30);
 
-/// A worker replies to every call within half a second, but may have to be started first. So a call may take this many
-/// times `fleet.timeout`, and this much longer.
+/// A call may take `CALL_TIMEOUTS` times `fleet.timeout`, plus `CALL_MARGIN`. A worker replies to every call within
+/// half a second, but may have to be started first.
 const CALL_TIMEOUTS: u32 = 2;
 const CALL_MARGIN: Duration = Duration::from_secs(1);
 
-/// The largest status or refusal.
+/// The largest body that is read from a status reply or a refusal.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// Another server.
+/// A client for one other server, with the results of recent probes and queries.
 pub struct Server {
     pub(super) announcement: Announcement,
-    /// How it is called, or why it cannot be.
+    /// The channels to the server, or the reason why the server cannot be called.
     route: io::Result<Route>,
     has_other_build: bool,
     timeout: Duration,
@@ -40,7 +40,8 @@ pub struct Server {
 }
 
 struct Route {
-    /// Calls for rows wait for them, so they would use up the requests that one connection allows.
+    /// A separate channel for calls to workers. Those calls wait for rows, and would use up the requests that one
+    /// connection allows.
     calls: Channel,
     others: Channel,
     token: Token,
@@ -48,21 +49,22 @@ struct Route {
 
 #[derive(Default)]
 struct History {
-    /// The reply to the last probe that had one.
+    /// The reply to the last successful probe.
     status: Option<Status>,
     /// Why the last probe failed.
     silence: Option<String>,
-    /// When it last failed a query, and how.
+    /// When the server last failed a query, and why.
     failure: Option<(Instant, String)>,
 }
 
-/// A worker of another server. Dropping this ends the loan, and all that the worker still does for it.
+/// A worker that is borrowed from another server. Dropping this value ends the loan, and cancels the worker's remaining
+/// work for the loan.
 pub struct Borrowed {
     _open_response: Body,
 }
 
 impl Server {
-    /// `own` is the announcement of this process, if it is a server too.
+    /// Creates a client for an announced server. `own` is this process's announcement, if this process is a server too.
     pub(super) fn new(announcement: Announcement, dialer: &Dialer, own: Option<&Announcement>) -> Server {
         let address = announcement.address;
         let trust = trust::judge(&dialer.config, address, announcement.host == *trust::HOST);
@@ -88,13 +90,14 @@ impl Server {
         &self.announcement.name
     }
 
-    /// Gives the server no work for a while, because it has failed a query.
+    /// Gives the server no work for `AVOID_TIME`, because it has failed a query.
     pub fn avoid(&self, why: &str) {
         tracing::warn!("the server {:?} has failed a query, and gets no work for {AVOID_TIME:?}: {why}", self.name());
         self.history.lock().failure = Some((Instant::now(), why.to_owned()));
     }
 
-    /// Borrows a worker. Returns `None` if the server has none to spare, or fails; it is then [avoided](Server::avoid).
+    /// Borrows a worker. Returns `None` if the server has no worker to spare, or fails. A server that fails is then
+    /// [avoided](Server::avoid).
     #[boxed]
     pub async fn borrow(&self, loan: &str, terms: Bytes) -> Option<Borrowed> {
         match within(self.timeout, self.post(&format!("{BORROW}{loan}"), terms)).await {
@@ -129,7 +132,7 @@ impl Server {
         history.status.is_some() && history.silence.is_none()
     }
 
-    /// Why the server gets no work now.
+    /// Returns the reason why the server gets no work now, if any.
     pub(super) fn problem(&self) -> Option<String> {
         let history = self.history.lock();
         if history.silence.is_some() {

@@ -1,4 +1,4 @@
-//! A server's side of the calls between servers: verifies their signatures, and hands them to the [`Lender`].
+//! The receiving side of the calls between servers: verifies each signature, and passes the call to the [`Lender`].
 //!
 //! | `POST` to | the body is | the response has |
 //! |---|---|---|
@@ -24,23 +24,23 @@ pub(super) const STATUS: &str = "/servers/status";
 pub(super) const BORROW: &str = "/servers/borrow/";
 pub(super) const CALL: &str = "/servers/call/";
 
-/// The header with the body's SHA-256. The signature covers this header, so an unsigned body is never even read.
+/// The header with the body's SHA-256. The signature covers this header, so it can be verified before the body is read.
 pub(super) const DIGEST: &str = "metlog-digest";
 
-/// What a server does for the queries of other servers.
+/// The part of a server that lends its workers to the queries of other servers.
 pub trait Lender: Send + Sync {
     /// Reserves a worker at once, or refuses. The loan lasts until the returned future ends or is dropped.
     ///
     /// # Errors
     /// [`io::ErrorKind::ResourceBusy`] if the server has no worker or no memory to spare.
     fn lend(&self, loan: &str, terms: &[u8]) -> io::Result<BoxFuture<'static, ()>>;
-    /// Passes a request to this server's worker in a loan, and returns its reply.
+    /// Passes a request to the worker that this server has lent under `loan`, and returns the worker's reply.
     fn call(&self, loan: &str, request: Bytes) -> BoxFuture<'static, io::Result<Bytes>>;
-    /// The counts since the server started.
+    /// The counts of distributed work since the server started.
     fn work(&self) -> ServerWork;
 }
 
-/// What a server says about itself. Fields may be added.
+/// A server's reply to a probe. Later releases may add fields, which readers must ignore.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Status {

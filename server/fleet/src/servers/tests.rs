@@ -1,4 +1,4 @@
-//! Servers on loopback with a simulated lender: how they find each other, and which calls they accept.
+//! Tests how servers find each other and which calls they accept, on loopback and with a simulated lender.
 use super::announcement::Announcement;
 use super::service::{CALL, DIGEST, digest, signed_text};
 use super::{Lender, Membership, Servers};
@@ -23,12 +23,12 @@ use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
-/// Long enough for a loaded machine.
+/// A timeout that is long enough for a loaded machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 const SECRET: &str = "0123456789abcdef";
 const OTHER_SECRET: &str = "fedcba9876543210";
 
-/// Replies to each call with its request, and keeps the request.
+/// A lender that records each call's request, and sends the request back as the reply.
 #[derive(Default)]
 struct Echo(Mutex<Vec<Bytes>>);
 
@@ -61,7 +61,7 @@ struct Process {
 }
 
 impl Process {
-    /// Returns once the server is announced.
+    /// Starts a server, and returns once it is announced.
     async fn start(store: &Store, name: &str, secret: &str, build: &str) -> Process {
         let networks = vec!["127.0.0.1/32".parse().unwrap()];
         let config = Config { token: Token::new(secret), networks, timeout: PATIENCE, ..Config::default() };
@@ -80,7 +80,8 @@ impl Process {
         &self.servers.own.get().unwrap().announcement
     }
 
-    /// Waits until the status has these names, each with a part of its problem, or with "ready".
+    /// Waits until the status lists exactly these servers. Each is given as a name and a part of its problem's text, or
+    /// "ready" for no problem.
     async fn sees(&self, expected: &[(&str, &str)]) {
         until(async || {
             let rows = self.servers.status().await.servers;
@@ -147,7 +148,7 @@ async fn a_server_that_fails_is_avoided_but_a_busy_one_is_not() {
 async fn a_killed_server_is_listed_until_it_is_replaced_or_gone() {
     let (store, folder) = warehouse();
     let a = Process::start(&store, "a", SECRET, "1").await;
-    // Both processes had the address that `a` has now, and the first one its name too.
+    // Two killed processes had the address that `a` has now. The first one also had the name `a`.
     for (id, name) in [(1, "a"), (2, "killed")] {
         let killed = Announcement { id: format!("{id:032x}"), name: name.to_owned(), ..a.announcement().clone() };
         killed.write(&store).await.unwrap();

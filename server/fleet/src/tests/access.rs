@@ -1,4 +1,5 @@
-//! Tokens, TLS, readers' restrictions, and announcements that lie. Every address here is one of the test's own servers.
+//! Tests tokens, TLS, readers' restrictions, and false announcements. Every address here is one of the test's own
+//! servers.
 use super::queries::Spy;
 use super::*;
 use crate::{TlsConfig, Token};
@@ -9,7 +10,7 @@ pub(super) fn with_token(secret: &str, network: &str) -> Config {
     Config { token: Token::new(secret), networks: vec![network.parse().unwrap()], ..config() }
 }
 
-/// Why a server with this configuration sees nothing.
+/// Asserts that a server with this configuration sees no rows, and returns the reason why its result is partial.
 pub(super) async fn refusal(warehouse: &Warehouse, config: Config) -> String {
     let (rows, partial) = query(&warehouse.server(config), ALL).await;
     assert_eq!(rows, [""; 0]);

@@ -1,4 +1,4 @@
-//! Discovery in a remote store, where a listing is reused: its requests, and what happens while it is out of date.
+//! Tests discovery in a remote store, where listings are reused: the requests made, and the effects of a stale listing.
 use super::*;
 use crate::directory::{LISTENERS_MAX, USABLE_TIME, USABLE_TIME_ALONE};
 use futures::TryStreamExt;
@@ -10,7 +10,7 @@ fn remote() -> Warehouse {
     Warehouse { store, ..Warehouse::new() }
 }
 
-/// Moves the clock forward. It cannot stay paused, because waiting for a socket would then time out at once.
+/// Moves Tokio's clock forward. The clock cannot stay paused, because waiting for a socket would then time out at once.
 async fn skip(time: Duration) {
     tokio::time::pause();
     tokio::time::advance(time).await;
@@ -100,7 +100,8 @@ async fn stopped_listeners_count_against_no_limit() {
     assert_eq!(complete(&warehouse.engine(fleet, None), ALL).await, ["w1"]);
 }
 
-/// Prints what discovery and fan-out cost, with `--nocapture`. `METLOG_FLEET_LISTENERS` sets the size.
+/// With `--nocapture`, this test prints the cost of discovery and of querying all peers. `METLOG_FLEET_LISTENERS` sets
+/// the number of listeners.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_fleet_is_read_once_and_queried_whole() {
     let count = std::env::var("METLOG_FLEET_LISTENERS").map_or(100, |count| count.parse().unwrap());

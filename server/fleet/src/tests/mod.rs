@@ -1,4 +1,5 @@
-//! A query engine and a fleet over simulated listeners, each with the real announcer and the real service on loopback.
+//! The tests' harness: a query engine and a fleet over simulated listeners. Each listener has the real announcer, and
+//! the real service on loopback.
 mod access;
 mod discovery;
 mod newest;
@@ -35,7 +36,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-/// Long enough for a loaded machine. Tests of slow peers use their own.
+/// A timeout that is long enough for a loaded machine. Tests of slow peers use a shorter one.
 const PATIENCE: Duration = Duration::from_secs(60);
 const ALL: &str = "select payload from messages";
 
@@ -43,7 +44,7 @@ fn config() -> Config {
     Config { timeout: PATIENCE, ..Config::default() }
 }
 
-/// A message: its time and payload. Its logger is the payload's first letter, and its field `k` the payload.
+/// A message, as its time and payload. The logger is the payload's first letter, and the field `k` is the payload.
 type Row = (i64, String);
 
 fn batch(rows: &[Row]) -> RecordBatch {
@@ -69,7 +70,7 @@ fn messages(batches: Vec<RecordBatch>) -> TableMap<Vec<RecordBatch>> {
     tables
 }
 
-/// A segment whose rows are its description.
+/// A simulated journal segment that is not in memory. Its description is the rows themselves, as JSON.
 struct Cold(Vec<Row>);
 
 impl ColdSegment for Cold {
@@ -100,11 +101,11 @@ enum Health {
 
 #[derive(Default)]
 struct Journal {
-    /// The last one is open.
+    /// The rows of each segment. The last segment is open.
     segments: Vec<Vec<Row>>,
-    /// The segments that have receipts.
+    /// How many segments have a receipt from the store.
     stored: usize,
-    /// Unstored segments before this one are not in memory.
+    /// The index of the first segment that is in memory. Earlier unstored segments are cold.
     warm_from: usize,
     health: Health,
 }
@@ -129,7 +130,7 @@ impl Fake {
         self.accept_at(crate::announcement::now(), payload);
     }
 
-    /// Writes the oldest unstored segment, which stays hot until it has a receipt.
+    /// Writes the oldest unstored segment to the store. The listener also keeps serving the segment until its receipt.
     async fn write(&self, store: &Store) {
         let (segment, rows) = {
             let mut journal = self.journal();
@@ -191,7 +192,7 @@ impl Local for Fake {
     }
 }
 
-/// One process of a listener.
+/// One process of a simulated listener, with its announcer.
 struct Process {
     fake: Arc<Fake>,
     announcer: Option<Announcer>,
@@ -205,7 +206,7 @@ impl std::ops::Deref for Process {
     }
 }
 
-/// How a listener is served.
+/// The settings with which a simulated listener serves its peers.
 #[derive(Default)]
 struct Options {
     config: Config,
@@ -234,7 +235,7 @@ impl Warehouse {
         fake
     }
 
-    /// A listener that holds these messages, and announces itself only once.
+    /// Starts a listener that holds these messages, and announces itself only once.
     async fn listener(&self, name: &str, payloads: &[&str]) -> Process {
         Process { announcer: None, ..self.start(Warehouse::fake(name, payloads), Options::default()).await }
     }
@@ -245,14 +246,14 @@ impl Warehouse {
         let routes = router(Arc::clone(&member), &config, is_protected, decoder(), Budget::default());
         tokio::spawn(metlog_listener::serve_grpc(socket, routes, "test", Limits::default(), Budget::default(), tls));
         let announcer = Some(Announcer::start(Arc::clone(&member), self.store.clone(), &config).await);
-        // A loaded machine may need longer than a start waits.
+        // On a loaded machine, the first announcement may come after `Announcer::start` has stopped waiting.
         while self.announcement(&fake.name).await["instance"] != member.instance {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Process { fake, announcer }
     }
 
-    /// Null if there is none.
+    /// Reads a listener's announcement as JSON; `null` if there is none.
     async fn announcement(&self, name: &str) -> Value {
         let found = crate::announcement::Announcement::read(&self.store, name).await;
         found.map(|(announcement, _)| serde_json::to_value(announcement).unwrap()).unwrap_or_default()
@@ -274,13 +275,13 @@ impl Warehouse {
         Engine::new(limits, store.objects, store.prefix, own).unwrap().with_peers(Some(Arc::new(peers)))
     }
 
-    /// A server without a listener.
+    /// Creates the query engine of a server that has no listener of its own.
     fn server(&self, config: Config) -> Engine {
         self.engine(self.fleet(config), None)
     }
 }
 
-/// The first column of a result, sorted, and why the result is partial.
+/// Runs a query, and returns the sorted first column and, if the result is partial, the reason.
 async fn query_as(engine: &Engine, sql: &str, permissions: &Permissions) -> (Vec<String>, Option<String>) {
     let mut rows = engine.query_within(sql, permissions, 10 * PATIENCE, false).await.unwrap();
     let mut values = Vec::new();
@@ -295,7 +296,7 @@ async fn query(engine: &Engine, sql: &str) -> (Vec<String>, Option<String>) {
     query_as(engine, sql, &Permissions::everything()).await
 }
 
-/// The result of a query that must not be partial.
+/// Runs a query, asserts that the result is not partial, and returns the sorted first column.
 async fn complete(engine: &Engine, sql: &str) -> Vec<String> {
     let (values, partial) = query(engine, sql).await;
     assert_eq!(partial, None, "{sql}");

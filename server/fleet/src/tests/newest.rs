@@ -1,4 +1,4 @@
-//! Queries for the newest rows, of which peers send only a portion.
+//! Tests queries for the newest rows, for which peers send only a portion of their rows.
 use super::queries::Spy;
 use super::*;
 use metlog_model::time::MINUTE;

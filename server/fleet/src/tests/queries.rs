@@ -1,4 +1,4 @@
-//! What queries see of peers that are up, down, slow or stopped, and what they request from them.
+//! Tests what queries see of peers that are up, down, slow or stopped, and which rows and columns are transferred.
 use super::*;
 use crate::TailEvent;
 use metlog_engine::ErrorKind;
@@ -95,7 +95,8 @@ async fn old_ranges_contact_only_peers_with_old_rows() {
     assert_eq!(complete(&server, &format!("{ALL} where dt >= '{date}'")).await, ["l0", "l1", "r1"]);
 }
 
-/// Runs a hook between the peers' snapshots and the listing, and records what is requested from peers and what they send.
+/// A wrapper around a fleet that records the messages which peers send. It runs `after_snapshot` between taking the
+/// peers' snapshots and listing the store.
 #[derive(Clone)]
 pub(super) struct Spy {
     pub(super) fleet: Fleet,
@@ -108,7 +109,7 @@ impl Spy {
         Spy { fleet, after_snapshot: Arc::new(|| async {}.boxed()), sent: Arc::default() }
     }
 
-    /// The rows and columns that the only peer has sent since the last call.
+    /// Returns the numbers of rows and columns that the only peer has sent since the last call.
     pub(super) fn transferred(&self) -> (usize, usize) {
         let sent = std::mem::take(&mut *self.sent.lock());
         let batches = arrow_flight::utils::flight_data_to_batches(&sent).unwrap_or_default();
@@ -174,7 +175,7 @@ async fn peers_send_only_the_rows_and_columns_that_can_match() {
         ("payload not like 'a%'", 6),
         ("payload like 'é\\%%'", 1),
         ("try_cast(fields['k'] as double) > 9", 1),
-        // This cannot be sent along.
+        // This condition cannot be passed to the peer, which therefore sends all rows.
         ("logger = 'a' or length(payload) = 2", 9),
     ];
     for (condition, rows) in

@@ -1,5 +1,7 @@
-//! Seeded: every row is seen exactly once while listeners store, fail and restart, and a compactor merges, both between
-//! queries and between a query's snapshots and its listing.
+//! A seeded simulation which checks that every row is seen exactly once.
+//!
+//! Listeners store, fail and restart, and a compactor merges. These steps happen between queries, and also between a
+//! query's snapshots of the peers and its listing of the store.
 use super::queries::Spy;
 use super::*;
 use metlog_compactor::{Compactor, Mode, Settings};
@@ -11,7 +13,7 @@ const QUERIES: usize = 15;
 
 struct World {
     warehouse: Arc<Warehouse>,
-    /// The first is the server's own.
+    /// The simulated listeners. The first belongs to the server that runs the queries.
     listeners: Vec<Arc<Fake>>,
     random: StdRng,
     sent: usize,
@@ -45,7 +47,7 @@ impl World {
         }
     }
 
-    /// The old process fails from now on. The new one has the same journal, but not in memory.
+    /// Restarts a peer. The old process fails from now on, and the new one has the same journal with no rows in memory.
     async fn restart(&mut self, at: usize) {
         if at == 0 {
             return;
@@ -63,7 +65,7 @@ impl World {
         self.listeners[at] = new;
     }
 
-    /// The rows that a query must see, and the listeners that it must name.
+    /// Returns the rows that a query must see, and the listeners that the result must name as missing.
     fn expected(&self) -> (BTreeSet<String>, Vec<String>) {
         let mut rows = BTreeSet::new();
         let mut down = Vec::new();
@@ -97,7 +99,7 @@ async fn run(seed: u64) {
     for number in 0..QUERIES {
         world.lock().await.steps().await;
         let (expected, down) = world.lock().await.expected();
-        // The aggregate is cached from one query to the next.
+        // Every other query aggregates, to exercise the cache of partial aggregates between queries.
         let grouped =
             "select payload || case when count(*) > 1 then ' twice' else '' end from messages group by payload";
         let (rows, partial) = query(&engine, if number % 2 == 0 { ALL } else { grouped }).await;

@@ -1,4 +1,5 @@
-//! What a program that takes over a listener's address receives, and peers from before calls were signed.
+//! Tests that a *successor*, a program that takes over a dead listener's address, receives nothing that it could
+//! misuse. Also tests peers of the releases that did not sign calls.
 use super::access::{SECRET, refusal, with_token};
 use super::*;
 use crate::service::OTHER_TOKEN;
@@ -30,7 +31,7 @@ fn serve(socket: TcpListener, routes: Router) -> JoinHandle<()> {
     })
 }
 
-/// Records calls, and refuses them with this message.
+/// Serves `socket` as a successor, which records every call and refuses it with `message`.
 fn successor(socket: TcpListener, message: &'static str) -> Calls {
     let calls = Calls::default();
     let seen = Arc::clone(&calls);
@@ -51,7 +52,7 @@ async fn free_socket() -> (TcpListener, SocketAddr) {
     (socket, address)
 }
 
-/// Announces a listener `a` at an address, as this release does or as the previous one did.
+/// Announces a listener `a` at `address`: as the current release does, or else as a release without signatures did.
 async fn announce(warehouse: &Warehouse, address: SocketAddr, is_current: bool) -> Arc<Member> {
     let member = Member::new("a".to_owned(), address, Warehouse::fake("a", &["a1"]));
     drop(Announcer::start(Arc::clone(&member), warehouse.store.clone(), &own()).await);
@@ -87,7 +88,7 @@ async fn what_a_successor_receives_opens_no_listener() {
     assert!(!has_token(&calls));
     let (signature, ticket) = calls.lock()[0].clone();
 
-    // The same name again, in another process.
+    // Start another process under the same name, against which the recorded call is replayed.
     warehouse.start(Warehouse::fake("a", &["a1"]), Options { config: own(), ..Options::default() }).await;
     let mut alive = warehouse.announcement("a").await;
     let target: SocketAddr = alive["address"].as_str().unwrap().parse().unwrap();
@@ -97,7 +98,7 @@ async fn what_a_successor_receives_opens_no_listener() {
     assert!(call(target, &signature, renamed.clone().into()).await.unwrap_err().contains("another fleet.token"));
     assert_eq!(call(target, &bearer(), renamed.into()).await, Ok(()), "a server of the previous release");
 
-    // An announcement that puts the living process at the successor's address.
+    // A false announcement puts the running process at the successor's address, to collect a signature for it.
     alive["address"] = address.to_string().into();
     warehouse.announce("a", alive).await;
     refusal(&warehouse, own()).await;
@@ -131,7 +132,7 @@ async fn successor_of_such_a_listener_gets_no_token() {
     refusal(&warehouse, own()).await;
     assert!(!has_token(&calls));
 
-    // One that responds as the listener would, after the address was found unused.
+    // This successor answers exactly as an old listener would, but only after a connection has been refused.
     let (socket, address) = free_socket().await;
     announce(&warehouse, address, false).await;
     drop(socket);
