@@ -1,4 +1,4 @@
-//! Why an address cannot be served.
+//! The errors that can occur when a server binds its addresses.
 use std::net::SocketAddr;
 
 /// Why a server cannot start.
@@ -13,11 +13,11 @@ pub enum BindError {
     /// An address cannot be bound.
     #[error("{key}: cannot listen on {address}")]
     Address {
-        /// The configuration key that names it.
+        /// The configuration key that sets the address.
         key: &'static str,
-        /// The address.
+        /// The address that could not be bound.
         address: SocketAddr,
-        /// The cause.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }

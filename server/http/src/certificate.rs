@@ -1,29 +1,29 @@
-//! When a served certificate is valid, and what an operator is told about that.
+//! Reads the validity period of a served TLS certificate, and reports a certificate that has expired or is about to.
 use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
 use metlog_listener::Tls;
 use metlog_runtime::exposition::Exposition;
 use yasna::tags::TAG_UTCTIME;
 
-/// How long before its end a certificate is reported.
+/// How long before its expiry a certificate causes a warning.
 const NOTICE: TimeDelta = TimeDelta::days(14);
 
-/// The time in which all certificates of a chain are valid.
+/// The period in which all certificates of a chain are valid.
 #[derive(Debug, Clone, Copy)]
 pub struct Validity {
-    /// The section of the configuration that names it.
+    /// The configuration table that names the certificate, such as `access.tls`.
     table: &'static str,
     from: DateTime<Utc>,
     until: DateTime<Utc>,
 }
 
 impl Validity {
-    /// That of the chain which is served now; `None` if it has no readable dates.
+    /// Reads the validity of the chain that `tls` serves now. Returns `None` if the chain has no readable dates.
     pub fn new(table: &'static str, tls: &Tls) -> Option<Validity> {
         let (starts, ends): (Vec<_>, Vec<_>) = tls.chain().iter().filter_map(|der| dates(der)).unzip();
         Some(Validity { table, from: starts.into_iter().max()?, until: ends.into_iter().min()? })
     }
 
-    /// Says so if it is not valid now.
+    /// Returns an error message if the certificate has expired or is not valid yet.
     pub fn problem(&self) -> Option<String> {
         let state = match Utc::now() {
             now if now > self.until => format!("expired at {}", self.until),
@@ -33,14 +33,14 @@ impl Validity {
         Some(format!("{}: the certificate {state}, so clients that verify it cannot connect", self.table))
     }
 
-    /// Says so if it expires soon.
+    /// Returns a warning if the certificate expires soon.
     pub fn warning(&self) -> Option<String> {
         let is_soon = (TimeDelta::zero()..NOTICE).contains(&(self.until - Utc::now()));
         is_soon.then(|| format!("{}: the certificate expires at {}: renew it", self.table, self.until))
     }
 }
 
-/// Their ends in Prometheus's text format, if there are any.
+/// Formats the certificates' expiry times as Prometheus metrics. Returns `None` if there are no certificates.
 pub(crate) fn metrics_text(certificates: &[Validity]) -> Option<String> {
     let mut page = Exposition::default();
     let ends = certificates.iter().map(|it| (Some(("setting", it.table)), it.until.timestamp()));
@@ -51,7 +51,7 @@ pub(crate) fn metrics_text(certificates: &[Validity]) -> Option<String> {
 /// A certificate's `notBefore` and `notAfter` (RFC 5280, section 4.1).
 fn dates(certificate: &[u8]) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
     let signed = members(members(certificate)?.first()?)?;
-    // Their place depends on the version, but no other member is a pair of times.
+    // The position of the validity depends on the certificate's version, but no other member is a pair of times.
     signed.iter().find_map(|member| match &members(member)?[..] {
         [from, until] => time(from).zip(time(until)),
         _ => None,

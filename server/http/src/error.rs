@@ -5,29 +5,30 @@ use axum::response::{IntoResponse, Response};
 use metlog_read::Permissions;
 use serde_json::{Value, json};
 
-/// An error of this kind.
+/// Builds an error response. `kind` is the category that programs can match on, such as `request` or `forbidden`.
 pub fn response(status: StatusCode, kind: &str, message: &str) -> Response {
     (status, Json(json!({"error": {"kind": kind, "message": message}}))).into_response()
 }
 
-/// An error in the form of Iceberg's REST API.
+/// Builds an error response in the form of Iceberg's REST API.
 pub(crate) fn for_iceberg(status: StatusCode, exception: &str, message: &str) -> Response {
     (status, Json(json!({"error": {"type": exception, "code": status.as_u16(), "message": message}}))).into_response()
 }
 
-/// An invalid request; `details` is an object with more fields for programs.
+/// Builds a 400 response for an invalid request. `details` is an object with more fields for programs.
 pub fn bad_request(message: &str, mut details: Value) -> Response {
     details["kind"] = "request".into();
     details["message"] = message.into();
     (StatusCode::BAD_REQUEST, Json(json!({ "error": details }))).into_response()
 }
 
-/// The user lacks a permission.
+/// Builds a 403 response for a user who lacks a permission.
 pub fn forbidden(error: &metlog_read::Error) -> Response {
     (StatusCode::FORBIDDEN, Json(error.to_json())).into_response()
 }
 
-/// Rejects users restricted to some loggers, since totals cover all loggers.
+/// Returns a 403 response if the user is restricted to some loggers. Routes with totals use this, since totals cover
+/// all loggers.
 pub fn reject_restricted(permissions: &Permissions) -> Option<Response> {
     let message =
         "these counts cover all loggers, and this user is restricted to some of them: use /api/senders or SQL";

@@ -27,11 +27,11 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tower::ServiceExt;
 
-/// The description of this file's routes.
+/// The OpenAPI description of this file's routes.
 pub(crate) const OPENAPI: Description = Description::new(include_str!("fleet.json"));
 
 const KEY: &str = "fleet.listen";
-/// The sink whose lag is the listener's.
+/// The sink whose lag is reported as the listener's lag.
 const STORE_SINK: &str = "parquet";
 
 /// The address at which a listener serves its peers, bound but not yet served.
@@ -64,7 +64,7 @@ impl PeerPort {
         Ok(PeerPort { socket, address, tls, config: config.clone(), profile: None })
     }
 
-    /// Has the listener announce this profile.
+    /// Sets the profile that the listener announces.
     #[must_use]
     pub fn with_profile(self, profile: Profile) -> PeerPort {
         PeerPort { profile: Some(profile), ..self }
@@ -80,13 +80,13 @@ impl PeerPort {
         self.address
     }
 
-    /// Serves routes that authenticate their callers themselves, for as long as the runtime lives.
+    /// Serves `routes` for as long as the runtime lives. The routes must authenticate their callers themselves.
     pub fn serve(self, routes: Router, budget: Budget) {
         tokio::spawn(metlog_listener::serve_grpc(self.socket, routes, KEY, Limits::default(), budget, self.tls));
     }
 
-    /// Serves a listener's unstored rows for as long as the runtime lives, and announces it under its name in the
-    /// warehouse. `is_protected` is true if its readers must authenticate.
+    /// Serves a listener's unstored rows for as long as the runtime lives, and announces the listener as `name` in the
+    /// warehouse. `is_protected` is true if the listener's readers must authenticate.
     pub async fn join(
         self,
         listener: &Listener,
@@ -98,7 +98,7 @@ impl PeerPort {
         self.join_following(listener, name, warehouse, watch::channel(is_protected).1, budget).await
     }
 
-    /// Joins the fleet with a listener whose readers can come to need authentication while it runs.
+    /// Like `join`, but `is_protected` can change while the listener runs, as when a reload adds the first user.
     pub async fn join_following(
         self,
         listener: &Listener,
@@ -126,7 +126,8 @@ impl PeerPort {
     }
 }
 
-/// Serves the `open` routes, and their responses in progress, only while `is_protected` is false.
+/// Serves the `open` routes while `is_protected` is false, and the `protected` routes otherwise. Open responses that
+/// are in progress are cut off at the change.
 fn open_until(is_protected: watch::Receiver<bool>, open: Router, protected: Router) -> Router {
     Router::new().fallback(move |request: Request| async move {
         let mut is_protected = is_protected;
@@ -158,7 +159,7 @@ impl Local for HotListener {
     }
 }
 
-/// The routes.
+/// Returns the routes that report on the fleet.
 pub(crate) fn routes(fleet: Fleet) -> Router {
     let routes = [("/api/fleet", get(status)), ("/api/fleet/overwriting", get(overwriting))];
     OPENAPI.register(Router::new(), Router::route, routes).with_state(fleet)

@@ -1,5 +1,5 @@
-//! The Iceberg export as a read-only REST catalog. It serves each table's newest metadata; engines then read the
-//! objects from the store, with credentials of their own.
+//! Serves the Iceberg export as a read-only REST catalog. The catalog only provides each table's newest metadata.
+//! Engines then read the objects from the store, with their own credentials.
 use crate::error;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, Request, State};
@@ -20,13 +20,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The description of this file's routes.
+/// The OpenAPI description of this file's routes.
 pub const OPENAPI: Description = Description::new(include_str!("iceberg.json"));
 
-/// The only namespace. DuckDB gives `main` a meaning of its own, and `default` is a keyword.
+/// The only namespace. The usual names are unsuitable: `main` is special in DuckDB, and `default` is a keyword.
 const NAMESPACE: &str = "warehouse";
 
-/// Clients that understand this list attempt nothing else.
+/// The endpoints that the catalog advertises. Clients that understand this list attempt nothing else.
 const ENDPOINTS: [&str; 6] = [
     "GET /v1/{prefix}/namespaces",
     "GET /v1/{prefix}/namespaces/{namespace}",
@@ -74,7 +74,7 @@ impl IntoResponse for Error {
     }
 }
 
-/// The catalog of this warehouse.
+/// Returns the routes of the catalog for this warehouse.
 pub fn routes(store: Store) -> Router {
     let routes = [
         ("/iceberg/v1/config", get(config)),
@@ -87,7 +87,7 @@ pub fn routes(store: Store) -> Router {
     OPENAPI.register(Router::new(), Router::route, routes).route_layer(from_fn(guard)).with_state(store)
 }
 
-/// Refuses restricted readers, and gives HEAD the status that clients expect.
+/// Refuses restricted readers, and answers a successful HEAD with the 204 that clients expect.
 async fn guard(permissions: Permissions, request: Request, next: Next) -> Result<Response, Error> {
     if permissions.is_restricted() {
         return Err(Error::Restricted);
@@ -102,20 +102,21 @@ async fn refuse() -> Error {
     Error::ReadOnly
 }
 
-/// The store's address is a default, since a client may reach the store under another name than the server does.
+/// Returns the catalog's configuration. The store's address is only a default and not an override, since a client may
+/// reach the store under a different name than the server does.
 async fn config(State(store): State<Store>) -> Json<Value> {
     let defaults = address(&store.objects).map(store_properties).unwrap_or_default();
-    // Older Java clients would post a report after every scan.
+    // Without this setting, older Java clients would post a report after every scan.
     let overrides = json!({"rest-metrics-reporting-enabled": "false"});
     Json(json!({"defaults": defaults, "overrides": overrides, "endpoints": ENDPOINTS}))
 }
 
-/// A store's address as Iceberg's properties. Java's client and PyIceberg have different names for some.
+/// Converts a store's address to Iceberg's properties. The Java client and PyIceberg name some properties differently.
 fn store_properties(address: Address) -> BTreeMap<&'static str, String> {
     let properties = match address {
         Address::S3 { endpoint, region, is_virtual_hosted } => vec![
             ("s3.path-style-access", endpoint.as_ref().map(|_| (!is_virtual_hosted).to_string())),
-            // With a host for each bucket, the endpoint names the bucket, which engines would add once more.
+            // A virtual-hosted endpoint already contains the bucket's name, which engines would add once more.
             ("s3.endpoint", endpoint.filter(|_| !is_virtual_hosted)),
             ("s3.region", region.clone()),
             ("client.region", region),
@@ -146,7 +147,7 @@ async fn load_namespace(namespace: Result<Path<String>, PathRejection>) -> Resul
     Ok(Json(json!({"namespace": [NAMESPACE], "properties": {}})))
 }
 
-/// Lists only the exported tables, since some engines load all that are listed.
+/// Lists only the exported tables, since some engines load every table that is listed.
 async fn list_tables(
     State(store): State<Store>,
     namespace: Result<Path<String>, PathRejection>,
@@ -167,7 +168,8 @@ async fn load_table(
     names: Result<Path<(String, String)>, PathRejection>,
 ) -> Result<Json<Value>, Error> {
     let Path((namespace, name)) = names?;
-    // Spark first asks for `messages.files` as a table, and takes it for a metadata table only after this error.
+    // An unknown namespace must give `NoTable` too. Spark first asks for `messages.files` as an ordinary table, and
+    // treats it as a metadata table only after that error.
     let table = Table::ALL.into_iter().find(|table| namespace == NAMESPACE && table.name() == name);
     let table = table.ok_or_else(|| Error::NoTable(format!("{namespace}.{name}")))?;
     let Some(stored) = read_metadata(&store, table).await? else { return Err(Error::NotExported(name)) };
@@ -176,7 +178,8 @@ async fn load_table(
     Ok(Json(json!({"metadata-location": location, "metadata": metadata, "config": {}})))
 }
 
-/// Clients notice a new version by its location, so that must not be the one of the copy that is overwritten.
+/// Returns the location of the metadata's versioned file. Clients detect a new version by a new location, so the
+/// location of the copy that is overwritten in place would not do.
 fn versioned_location(metadata: &Value) -> Option<String> {
     let version = metadata["current-snapshot-id"].as_u64()?;
     Some(format!("{}/metadata/v{version}.metadata.json", metadata["location"].as_str()?))

@@ -1,5 +1,5 @@
-//! What a listener serves without SQL: authentication, its status, the live tail, and its unstored rows for peers.
-//! Servers add the readiness check and the Iceberg catalog.
+//! The HTTP routes that need no SQL: authentication, a listener's status, the live tail, and the unstored rows that
+//! peers read. The crate also has the readiness check and the Iceberg catalog, which only servers with SQL add.
 //!
 //! **Invariant.** Every route on an address that exposes data is behind [`access`].
 #![cfg_attr(test, allow(clippy::unwrap_used))]

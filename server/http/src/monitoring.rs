@@ -1,4 +1,5 @@
-//! The routes that monitoring systems poll: `/health`, `/api/warehouse` and Prometheus's `/metrics`; and `/api/reload`.
+//! The routes that monitoring systems poll: `/health`, `/api/warehouse` and Prometheus's `/metrics`. The route
+//! `/api/reload` is registered here too.
 use crate::certificate;
 use crate::error::reject_restricted;
 use crate::reload::{self, Pending, Reloading};
@@ -16,33 +17,33 @@ use metlog_runtime::openapi::Description;
 use serde_json::json;
 use std::sync::Arc;
 
-/// The description of this file's routes.
+/// The OpenAPI description of this file's routes.
 pub const OPENAPI: Description = Description::new(include_str!("monitoring.json"));
 
 /// What a process reports besides its listener's state.
 pub trait Process: Send + Sync + 'static {
-    /// What the last pass of a compactor found, and how merging is doing.
+    /// Returns the warehouse's status from a compactor's last pass, and the progress of merging.
     fn warehouse(&self) -> (WarehouseStatus, MergeStatus);
 
-    /// More metrics, in Prometheus's text format.
+    /// Returns additional metrics for `/metrics`, in Prometheus's text format.
     fn metrics_text(&self) -> Option<String> {
         None
     }
 
-    /// One more warning for `/health`.
+    /// Returns an additional warning for `/health`.
     fn warning(&self) -> Option<String> {
         None
     }
 }
 
-/// What runs in this process.
+/// The components of this process that the routes report on.
 #[derive(Clone)]
 struct Monitored {
     listener: Option<Listener>,
     process: Arc<dyn Process>,
 }
 
-/// The routes.
+/// Returns the monitoring routes. `listener` is `None` for a server that receives no messages.
 pub fn routes(listener: Option<Listener>, process: Arc<dyn Process>) -> Router {
     let routes = [
         ("/health", get(health)),
@@ -65,12 +66,13 @@ async fn health(
     let without_listener = || Health { ok: true, problems: Vec::new(), warnings: Vec::new() };
     let mut health = monitored.listener.as_ref().map_or_else(without_listener, Listener::health);
     let is_stopping = health.is_stopping();
-    // Like any other dead input, a certificate leaves `ok` alone: a restart would not renew it.
+    // An invalid certificate does not clear `ok`, just like any other dead input: a restart would not renew it.
     for certificate in reloading.iter().flat_map(|process| process.certificates()) {
         health.problems.extend(certificate.problem());
         health.warnings.extend(certificate.warning());
     }
-    // A refused file leaves `ok` alone: the process works, and would not start again.
+    // A refused configuration file does not clear `ok` either. The process works, and a restart with that file would
+    // fail.
     let Pending { problems, warning } = reloading.map(|process| process.pending()).unwrap_or_default();
     health.problems.extend(problems);
     health

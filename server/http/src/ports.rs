@@ -19,18 +19,18 @@ use tokio::task::JoinSet;
 /// The configuration key of the HTTP addresses, which names them in errors and logs.
 pub const HTTP_KEY: &str = "query.listen";
 const FLIGHT_KEY: &str = "query.flight";
-/// How the paths of the APIs that read rows begin.
+/// The path prefixes of the APIs that read rows, whose requests `hold_queries_until` delays.
 const QUERY_PATHS: [&str; 9] =
     ["/api/", "/explore/export", "/iceberg/", "/jaeger/", "/metrics/", "/prometheus/", "/render", "/tags", "/zipkin/"];
-/// Those among them that show how far the input has come.
+/// The paths below `QUERY_PATHS` that are never delayed, because they show the progress of the input.
 const PROGRESS_PATHS: [&str; 2] = ["/api/files", "/api/tail"];
 
-/// Where a server listens, and for whom.
+/// The addresses and access settings of a server.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// HTTP addresses, at least one.
     pub listen: Vec<SocketAddr>,
-    /// Flight SQL addresses; empty if it is not served.
+    /// Flight SQL addresses; empty if Flight SQL is not served.
     pub flight: Vec<SocketAddr>,
     /// Who has access.
     pub access: AccessConfig,
@@ -40,10 +40,11 @@ pub struct Config {
     pub budget: Budget,
 }
 
-/// Given a client's address and the server's, true if the client runs under an account that is served. It may block.
+/// A check whether a client runs under a permitted local account, given the client's and the server's address. The
+/// check may block.
 type AccountCheck = Arc<dyn Fn(SocketAddr, SocketAddr) -> bool + Send + Sync>;
 
-/// Ends when the server has all its rows.
+/// A future that completes when the server has read all of its input.
 type Completion = Shared<BoxFuture<'static, ()>>;
 
 /// Addresses that are bound but not yet served.
@@ -75,23 +76,23 @@ impl Ports {
         Ok(ports)
     }
 
-    /// Lets admins reload the process, and `/health` report on that.
+    /// Enables `/api/reload` for admins, and makes `/health` report the state of reloads.
     pub fn reload_with(&mut self, process: Arc<dyn Reload>) {
         self.reload = Some(process);
     }
 
-    /// Serves only the clients that pass a check of their address and the server's, which may block.
+    /// Serves only clients that pass `check`, which gets the client's and the server's address, and may block.
     pub fn check_accounts(&mut self, check: impl Fn(SocketAddr, SocketAddr) -> bool + Send + Sync + 'static) {
         self.account_check = Some(Arc::new(check));
     }
 
-    /// Makes requests to the APIs wait until the server has all its rows. A page says that it is partial, but a script
-    /// would not notice.
+    /// Makes requests to the query APIs wait until `completion` says that the server has all its rows. Pages are not
+    /// delayed, because a page shows that it is partial, whereas a script would not notice.
     pub fn hold_queries_until(&mut self, completion: impl Future<Output = ()> + Send + 'static) {
         self.completion = Some(completion.boxed().shared());
     }
 
-    /// The certificate of all addresses.
+    /// The certificate that all addresses serve, if TLS is configured.
     pub fn tls(&self) -> Option<Tls> {
         self.tls.clone()
     }
@@ -111,13 +112,13 @@ impl Ports {
         &self.access
     }
 
-    /// What it was bound with.
+    /// The configuration that the addresses were bound with.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// Serves the routes behind authentication until the returned value is dropped. Without routes for Flight SQL, its
-    /// addresses are closed.
+    /// Serves the routes behind authentication until the returned value is dropped. If `flight` is `None`, the Flight
+    /// SQL addresses are closed.
     pub fn serve(self, http: &Router, flight: Option<&Router>) -> JoinSet<()> {
         let Ports { tls, access, reload, account_check, completion, config: Config { budget, .. }, .. } = self;
         let http = reload.into_iter().fold(http.clone(), |routes, process| routes.layer(Extension(process)));
@@ -144,7 +145,7 @@ impl Ports {
         servers
     }
 
-    /// Passwords should not cross a network in plain text.
+    /// Warns if passwords and tokens would cross a network unencrypted.
     fn warn_of_plain_text(&self) {
         let is_open = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
         let is_encrypted = self.tls.is_some() || !self.config.access.trusted_proxies.is_empty();

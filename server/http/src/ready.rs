@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
-/// The description of this file's route.
+/// The OpenAPI description of this file's route.
 pub const OPENAPI: Description = Description::new(include_str!("ready.json"));
 
 const STORE_WAIT: Duration = Duration::from_secs(3);
-/// Anyone may ask, so a check of the store is reused for this long.
+/// How long the result of a store check is reused. Anyone may call the route, and must not be able to flood the store.
 const REUSE_TIME: Duration = Duration::from_secs(1);
 
 struct Check {
@@ -32,7 +32,7 @@ struct Readiness {
     last: Mutex<Option<Check>>,
 }
 
-/// The route of a server with this warehouse.
+/// Returns the readiness route of a server with this warehouse.
 pub fn routes(store: Store, listener: Option<Listener>) -> Router {
     let readiness = Arc::new(Readiness { store, listener, last: Mutex::default() });
     OPENAPI.register(Router::new(), Router::route, [("/health/ready", get(ready))]).with_state(readiness)
@@ -58,7 +58,8 @@ impl Readiness {
         if let Some(check) = last.as_ref().filter(|check| check.ended_at.elapsed() < REUSE_TIME) {
             return check.problem.clone();
         }
-        // Only a listing tells a missing bucket from a missing object. Queries need this one, which is usually empty.
+        // Use a listing, since only a listing tells a missing bucket from a missing object. Queries need this
+        // particular listing too, and it is usually empty.
         let mut listing = self.store.objects.list(Some(&self.store.path(MISSING_KEY)));
         let problem = match metlog_store::timeout(STORE_WAIT, listing.try_next()).await {
             Ok(outcome) => outcome.err().map(|error| format!("the warehouse cannot be read: {error}")),

@@ -8,18 +8,18 @@ use metlog_read::Permissions;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The route's path.
+/// The path of the reload route, which `metlog reload` posts to.
 pub const PATH: &str = "/api/reload";
 
 /// A process that can read its configuration file again.
 pub trait Reload: Send + Sync + 'static {
-    /// Applies the file. It blocks.
+    /// Reads the configuration file and applies the changes. This blocks the thread.
     ///
     /// # Errors
     /// If the file cannot be used; nothing has changed then.
     fn reload(&self) -> Result<Reloaded, NotReloaded>;
 
-    /// How the file differed from what is in force, when it was last read.
+    /// Returns what the last reload could not put into force.
     fn pending(&self) -> Pending;
 
     /// The certificates that are in force.
@@ -28,15 +28,15 @@ pub trait Reload: Send + Sync + 'static {
     }
 }
 
-/// What a reload did.
+/// The outcome of a successful reload.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Reloaded {
     /// The keys that have changed, and are in force now.
     pub applied: Vec<String>,
-    /// The keys that keep their value from the start.
+    /// The keys that have changed, but keep their old value until a restart.
     pub needs_restart: Vec<String>,
-    /// What the changes do that may not be meant.
+    /// Warnings about effects of the changes that may be unintended.
     pub warnings: Vec<String>,
 }
 
@@ -45,16 +45,16 @@ pub struct Reloaded {
 #[error("{0}")]
 pub struct NotReloaded(pub String);
 
-/// What of the file is not in force, as `/health` says it.
+/// The parts of the configuration file that are not in force, as `/health` reports them.
 #[derive(Debug, Clone, Default)]
 pub struct Pending {
     /// Why the last reload was refused.
     pub problems: Vec<String>,
-    /// The settings that wait for a restart.
+    /// A warning that names the settings which wait for a restart.
     pub warning: Option<String>,
 }
 
-/// Absent if the process has no file.
+/// The request extension with the process's reloader, which is absent if the process has no configuration file.
 pub(crate) type Reloading = Option<Extension<Arc<dyn Reload>>>;
 
 pub(crate) async fn reload(permissions: Permissions, reloading: Reloading) -> Response {

@@ -6,8 +6,8 @@ use metlog_fleet::Fleet;
 use metlog_listener::Listener;
 use std::sync::Arc;
 
-/// The routes of monitoring, of the listener's state if there is one, and of the fleet's. The live tail has the
-/// messages of the listener and of `tailed`.
+/// Returns the routes for monitoring, for the state of `listener` and `fleet`, and for the live tail. The tail shows
+/// the messages of `listener` and of the peers in `tailed`.
 pub fn router(
     listener: Option<&Listener>,
     fleet: Option<Fleet>,

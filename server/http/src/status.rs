@@ -12,10 +12,10 @@ use metlog_runtime::openapi::Description;
 use serde::Deserialize;
 use serde_json::json;
 
-/// The description of [`routes`].
+/// The OpenAPI description of [`routes`].
 pub const OPENAPI: Description = Description::new(include_str!("status.json"));
 
-/// The listener's routes.
+/// Returns the routes that report on this listener.
 pub fn routes(listener: Listener) -> Router {
     let routes = [
         ("/api/ledger", get(ledger)),
@@ -30,7 +30,7 @@ pub fn routes(listener: Listener) -> Router {
 
 /// A bounded sample of rejected input, newest first.
 async fn rejected(permissions: Permissions, State(listener): State<Listener>) -> Response {
-    // There is no telling whose bytes these are.
+    // Only admins may see rejected input, because it cannot be attributed to any logger.
     if let Err(error) = permissions.require_admin() {
         return forbidden(&error);
     }
@@ -49,7 +49,7 @@ async fn ledger(permissions: Permissions, State(listener): State<Listener>) -> R
 #[serde(deny_unknown_fields)]
 struct SendersQuery {
     sender: Option<String>,
-    /// Also lists that sender's sequence numbers from here on that are on disk.
+    /// If set, the response also lists the sender's sequence numbers from this one on that are synced to disk.
     synced_from: Option<u64>,
 }
 
@@ -81,7 +81,7 @@ async fn senders(
     Json(rows).into_response()
 }
 
-/// This listener's bound addresses, so that a sender knows whose counts it is comparing against.
+/// Lists this listener's bound addresses, so that a sender can check that it is asking the right server for counts.
 async fn addresses(_: Permissions, State(listener): State<Listener>) -> Response {
     let bound = listener.addresses().into_iter();
     let bound: Vec<_> = bound.map(|(name, address)| json!({"name": name, "address": address})).collect();

@@ -1,7 +1,15 @@
-//! `GET /api/tail`: messages as they arrive at any listener, filtered there, as JSON lines.
+//! `GET /api/tail`: streams messages as JSON lines, as they arrive at any listener. Each listener applies the filter.
 //!
-//! Each line is a message, unless it has one of the keys below. A slow reader misses messages and is told how many.
-//! With `rate`, at most that many messages are sent per second, and a line each second reports how many there were.
+//! A line is a message unless it has the key `missed_batches` or `live`:
+//!
+//! ```text
+//! {"missed_batches": 3, "missed_messages": 120}
+//! {"missed_batches": 0, "gap": "messages of the listener web_2 are not shown: no response"}
+//! {"live": {"received": 900, "matched": 40, "shown": 10, "missed": 0}}
+//! ```
+//!
+//! A slow reader misses messages, and is told how many. With `rate`, at most that many messages are sent per second,
+//! and a `live` line reports the counts each second.
 use crate::error::bad_request;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -30,22 +38,23 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-/// The description of this file's route.
+/// The OpenAPI description of this file's route.
 pub(crate) const OPENAPI: Description = Description::new(include_str!("tail.json"));
 
-/// Key of a non-message line: the number of row batches, from any table, that came too fast for this reader.
+/// The key of a line that reports missed rows: the number of batches, from any table, that came too fast for the
+/// reader.
 pub const MISSED: &str = "missed_batches";
-/// On the same line: how many messages they contained, before filtering. Omitted for readers restricted to some
-/// loggers.
+/// A further key of a `missed_batches` line: how many messages the batches contained, before filtering. Omitted for
+/// readers who are restricted to some loggers.
 pub const MISSED_MESSAGES: &str = "missed_messages";
-/// On the same line, with no batches missed: which listener's messages are not being shown, and why.
+/// A further key of a `missed_batches` line whose count is 0: which listener's messages are not shown, and why.
 pub const GAP: &str = "gap";
 /// The key of a line that counts messages received, matched, shown and missed.
 pub const COUNTS: &str = "live";
 
 /// Maximum `rate`, in messages per second.
 const RATE_MAX: u32 = 1_000;
-/// The rate is enforced over fractions of a second, so that the output keeps moving.
+/// The rate is enforced in this many parts of each second, so that the output flows instead of coming in bursts.
 const PARTS_OF_SECOND: u32 = 4;
 
 /// The parameters of `/api/tail`; all that are given must match.
@@ -83,12 +92,12 @@ impl TailQuery {
     }
 }
 
-/// The route, for the messages of this process's listener and of its peers.
+/// Returns the route that tails this process's listener and its peers.
 pub(crate) fn routes(listener: Option<Listener>, fleet: Option<Fleet>) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/api/tail", get(tail))]).with_state((listener, fleet))
 }
 
-/// This listener's part of another server's tail; `None` if the parameters are invalid.
+/// Returns this listener's lines for a tail that runs on another server, or `None` if the parameters are invalid.
 pub(crate) fn for_peer(
     listener: &Listener,
     parameters: Value,
@@ -130,7 +139,7 @@ async fn tail(
 struct Counts {
     /// All messages the reader may see, except missed ones.
     received: u64,
-    /// Those that match the filter.
+    /// The received messages that match the filter.
     matched: u64,
     /// Matching messages that were sent.
     shown: u64,
@@ -138,14 +147,14 @@ struct Counts {
     missed: u64,
 }
 
-/// What tells a peer's other lines from its messages.
+/// The keys that distinguish a peer's status lines from its messages.
 #[derive(Deserialize)]
 struct PeerLine {
     live: Option<Counts>,
     missed_batches: Option<u64>,
 }
 
-/// How many more may be sent.
+/// Enforces `rate` by tracking how many more messages may be sent in the current part of a second.
 struct Budget {
     rate: u32,
     tick: Interval,
@@ -170,11 +179,11 @@ impl Budget {
     }
 }
 
-/// One reader.
+/// The state of one reader's tail.
 struct Tail {
     live: Option<Live>,
     peers: Option<mpsc::Receiver<TailEvent>>,
-    /// What each peer last reported.
+    /// The counts that each peer last reported, from which the increases are computed.
     peer_counts: HashMap<String, Counts>,
     permissions: Permissions,
     filter: Filter,
@@ -236,7 +245,8 @@ impl Tail {
         }
     }
 
-    /// The peer has applied the permissions and the filter. Its counts join this reader's, and the rate holds for the sum.
+    /// Returns the lines of a peer that are to be shown. The peer has already applied the permissions and the filter.
+    /// The peer's counts are added to this reader's, and the rate applies to all listeners together.
     fn peer_lines(&mut self, peer: &str, lines: &[u8]) -> Vec<u8> {
         let mut shown = Vec::new();
         for text in lines.split_inclusive(|byte| *byte == b'\n').filter(|text| text.ends_with(b"}\n")) {
@@ -257,7 +267,7 @@ impl Tail {
         shown
     }
 
-    /// How many of these matching messages may be shown now.
+    /// Returns how many of this number of matching messages may be shown now, and counts those as shown.
     fn allow(&mut self, mut messages: usize) -> usize {
         if let Some(budget) = &mut self.budget {
             messages = messages.min(budget.left);
@@ -267,7 +277,8 @@ impl Tail {
         messages
     }
 
-    /// Restricted readers must not learn how much others send.
+    /// Returns the line that reports missed rows. A restricted reader gets no message count, which would reveal how
+    /// much other loggers send.
     fn missed(&mut self, batches: u64, messages: u64) -> Vec<u8> {
         if self.permissions.is_restricted() {
             return line(&json!({ MISSED: batches }));
@@ -331,7 +342,7 @@ mod tests {
         assert_eq!(tail.peer_lines("a", b"not json}\n{\"pid\":1}\n{\"pid\":"), b"{\"pid\":1}\n");
         let more = b"{\"pid\":2}\n{\"pid\":3}\n{\"missed_batches\":1}\n";
         assert_eq!(tail.peer_lines("b", more), b"{\"pid\":2}\n{\"missed_batches\":1}\n");
-        // The last two are from a new connection to `a`.
+        // The last two reports are from a new connection to `a`, whose counts start at zero again.
         for (peer, matched) in [("a", 1), ("b", 5), ("a", 3), ("a", 0), ("a", 2)] {
             assert_eq!(tail.peer_lines(peer, &counts(matched)), b"");
         }

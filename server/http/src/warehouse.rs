@@ -5,7 +5,7 @@ use metlog_model::time::SECOND;
 use metlog_model::warehouse_status::{TableStatus, WarehouseStatus};
 use metlog_runtime::exposition::Exposition;
 
-/// The metrics at `now`, in µs.
+/// Formats the status in Prometheus's text format. `now` is the current time in µs.
 pub fn metrics_text(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> String {
     let mut page = Exposition::default();
     for (name, help, value) in [
@@ -22,7 +22,7 @@ pub fn metrics_text(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -
     let mut by_name = |name: &str, help: &str, value: &dyn Fn(&str) -> Option<String>| {
         let name = format!("metlog_warehouse_{name}");
         page.help(&name, help);
-        // The names come from the store, so only known ones become labels.
+        // Table names in the status come from the store and are untrusted, so only known names become labels.
         let tables = Table::ALL.iter().map(|table| table.name());
         page.metric(&name, tables.filter_map(|table| Some((Some(("table", table)), value(table)?))));
     };

@@ -1,15 +1,15 @@
-//! Who has access, and how they authenticate.
+//! The settings of `[access]`: who has access, and how clients authenticate.
 use ipnet::IpNet;
 use metlog_read::Permissions;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Who has access.
+/// The users, tokens and authentication settings of a server.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AccessConfig {
-    /// People, and programs with passwords.
+    /// The people and programs that authenticate by name and password, or through a proxy.
     pub users: Vec<User>,
-    /// Programs.
+    /// The API tokens, which programs send as bearer tokens.
     pub tokens: Vec<Token>,
     /// True if anyone who can reach a non-loopback address may read everything.
     pub insecure: bool,
@@ -25,39 +25,39 @@ pub struct AccessConfig {
     pub tls: Option<TlsFiles>,
 }
 
-/// Certificate files.
+/// The files of a TLS certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// PEM: the certificate, followed by its chain.
+    /// A PEM file with the certificate, followed by its chain.
     pub certificate: PathBuf,
-    /// PEM: its private key.
+    /// A PEM file with the certificate's private key.
     pub key: PathBuf,
 }
 
 /// A named user.
 #[derive(Clone, PartialEq)]
 pub struct User {
-    /// The user name.
+    /// The name that the user logs in with, or that a proxy sends.
     pub name: String,
     /// An argon2id hash; `None` for users authenticated by a proxy.
     pub password: Option<String>,
-    /// What they may see.
+    /// What the user may see and do.
     pub permissions: Permissions,
 }
 
-/// A program's secret.
+/// An API token. Only the token's hash is kept.
 #[derive(Clone, PartialEq)]
 pub struct Token {
     /// The token's SHA-256.
     pub sha256: [u8; 32],
-    /// Seconds since 1970 UTC; `None` if it never expires.
+    /// When the token expires, in seconds since 1970 UTC; `None` if it never expires.
     pub expires: Option<i64>,
     /// What the bearer may see; the token's name serves as the user name.
     pub permissions: Permissions,
 }
 
 impl Token {
-    /// True until it expires.
+    /// Whether the token has not expired yet.
     pub(super) fn is_valid(&self) -> bool {
         self.expires.is_none_or(|expires| chrono::Utc::now().timestamp() < expires)
     }
@@ -82,8 +82,8 @@ impl AccessConfig {
         !self.users.is_empty() || !self.tokens.is_empty()
     }
 
-    /// What the user or unexpired token with this name may see; if there are both, what both may see. Without
-    /// authentication, everyone sees everything.
+    /// Returns the permissions of the user or unexpired token with this name. If both exist, the result has only the
+    /// loggers that both may see. Without authentication, everyone sees everything.
     pub fn permissions_of(&self, name: &str) -> Option<Permissions> {
         if !self.is_required() {
             return Some(Permissions::everything());

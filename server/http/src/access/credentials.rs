@@ -1,4 +1,4 @@
-//! The credentials in a request.
+//! Reads the credentials in a request's `Authorization` header and session cookie, and builds that cookie.
 use axum::http::{HeaderMap, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,18 +9,18 @@ pub const COOKIE_TLS: &str = "__Host-metlog";
 /// Name of the session cookie without TLS.
 pub const COOKIE: &str = "metlog_session";
 
-/// The `Authorization` header.
+/// The parsed value of an `Authorization` header.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Authorization {
-    /// A user and a password.
+    /// A user name and a password.
     Basic(String, String),
-    /// A token.
+    /// An API token, or the ID of a Flight SQL session.
     Bearer(String),
-    /// Something else.
+    /// An unknown scheme or a malformed value.
     Unreadable,
 }
 
-/// Parses the header, if present.
+/// Parses the `Authorization` header, if present.
 pub fn authorization(headers: &HeaderMap) -> Option<Authorization> {
     let value = headers.get(header::AUTHORIZATION)?;
     Some(value.to_str().ok().and_then(parse).unwrap_or(Authorization::Unreadable))
@@ -49,7 +49,7 @@ pub fn session(headers: &HeaderMap, is_tls: bool) -> Option<&str> {
     pairs.into_iter().find(|(name, _)| *name == wanted).map(|(_, value)| value)
 }
 
-/// The header that sets the cookie; an empty session removes it.
+/// Returns the value of a `Set-Cookie` header for a session. An empty session with 0 seconds removes the cookie.
 pub fn set_cookie(session: &str, is_tls: bool, seconds: u64) -> String {
     let (name, secure) = if is_tls { (COOKIE_TLS, "; Secure") } else { (COOKIE, "") };
     format!("{name}={session}; Path=/; HttpOnly; SameSite=Strict; Max-Age={seconds}{secure}")

@@ -1,4 +1,4 @@
-//! Ends a streamed response, such as a live tail, once its reader may no longer see it.
+//! Ends a streamed response, such as a live tail, once the reader has lost access to it.
 use axum::body::{Body, Bytes, HttpBody};
 use axum::response::Response;
 use futures::future::BoxFuture;
@@ -6,9 +6,10 @@ use hyper::body::Frame;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// The response, whose body fails as soon as `revoked` is ready. A failure tells the reader that it is incomplete.
+/// Wraps a response so that its body fails as soon as `revoked` completes. A failure, unlike a normal end, tells the
+/// reader that the body is incomplete.
 pub(crate) fn when(revoked: BoxFuture<'static, ()>, response: Response) -> Response {
-    // A body of known size was complete while its reader had access.
+    // A body of known size was fully produced while the reader still had access.
     if response.body().size_hint().exact().is_some() {
         return response;
     }
@@ -17,7 +18,7 @@ pub(crate) fn when(revoked: BoxFuture<'static, ()>, response: Response) -> Respo
 
 struct CutOff {
     body: Body,
-    /// `None` once it is cut off.
+    /// Completes when access is revoked. `None` once the body has been cut off.
     revoked: Option<BoxFuture<'static, ()>>,
 }
 

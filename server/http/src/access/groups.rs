@@ -1,4 +1,4 @@
-//! The permissions that a trusted proxy gives by naming a user's groups.
+//! Derives a user's permissions from the groups that a trusted proxy names in a request header.
 use axum::http::HeaderMap;
 use metlog_read::Permissions;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Groups {
     /// The header that lists a user's groups, in lower case.
     pub header: String,
-    /// What the members of each group may see, by its name.
+    /// The permissions of each group's members, by the group's name.
     pub permissions: BTreeMap<String, Permissions>,
 }
 
@@ -19,20 +19,20 @@ impl Groups {
         self.permissions.is_empty()
     }
 
-    /// What the groups in a proxy's request give together; `None` if none of them has access.
+    /// Returns the combined permissions of the groups that a proxy's request names, or `None` if none is configured.
     pub(super) fn of_request(&self, user: &str, headers: &HeaderMap) -> Option<Permissions> {
         let names = headers.get_all(&self.header).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
         let known = names.filter_map(|name| self.permissions.get(str::from_utf8(name.trim_ascii()).ok()?));
         together(user, &known.collect::<Vec<_>>())
     }
 
-    /// The most that a user can get.
+    /// Returns the combined permissions of all groups, which is the most that a user can get through groups.
     pub(super) fn of_all(&self, user: &str) -> Option<Permissions> {
         together(user, &self.permissions.values().collect::<Vec<_>>())
     }
 }
 
-/// The highest role, and the loggers of all.
+/// Combines the permissions of groups into the highest role and the union of the loggers.
 fn together(user: &str, groups: &[&Permissions]) -> Option<Permissions> {
     let loggers: Option<Vec<&BTreeSet<String>>> = groups.iter().map(|group| group.loggers()).collect();
     let loggers = loggers.map(|loggers| loggers.into_iter().flatten().cloned().collect());

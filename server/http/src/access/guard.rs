@@ -1,4 +1,8 @@
-//! The layer around all routes of an address.
+//! The middleware in front of all routes of an address. For each request, it:
+//!
+//! 1. checks the `Host` and the origin, to keep other sites' pages out;
+//! 2. authenticates the sender, and attaches the sender's permissions;
+//! 3. ends the response early if a reload changes those permissions.
 use super::{Access, AuthError, Caller, credentials, cut_off, login, origin};
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
@@ -15,18 +19,18 @@ use tokio::task::unconstrained;
 /// Public paths: the health checks and login.
 const OPEN_PATHS: [&str; 4] = ["/health", "/health/ready", "/login", "/logout"];
 
-/// The page's assets, which are the same for everyone.
+/// The path prefix of the web UI's assets, which are public because they are the same for everyone.
 const OPEN_FOLDER: &str = "/assets/";
 
-/// How requests reach a router.
+/// The properties of the address at which requests arrive.
 #[derive(Debug, Clone, Copy)]
 struct Endpoint {
     is_loopback: bool,
     is_tls: bool,
 }
 
-/// Guards the routes served at `address`: passes authorised requests through, each with its sender's
-/// [`metlog_read::Permissions`].
+/// Guards the routes served at `address`, and adds the login routes. Only authorised requests get through, each with
+/// its sender's [`metlog_read::Permissions`].
 pub fn protect(access: &Arc<Access>, routes: Router, address: SocketAddr, is_tls: bool) -> Router {
     let endpoint = Endpoint { is_loopback: address.ip().to_canonical().is_loopback(), is_tls };
     let access = Arc::clone(access);
@@ -51,7 +55,7 @@ pub fn protect(access: &Arc<Access>, routes: Router, address: SocketAddr, is_tls
     }))
 }
 
-/// Serves a request for as long as its sender has access.
+/// Serves a request for as long as the sender has access.
 async fn respond(
     access: &Arc<Access>,
     request: Request,
@@ -62,14 +66,15 @@ async fn respond(
     let response = tokio::select! {
         biased;
         () = &mut revoked => None,
-        // The handler may have started a session just after the change.
+        // Check again afterwards, because the handler may have started a session just after access changed.
         response = next.run(request) => Some(response).filter(|_| (&mut revoked).now_or_never().is_none()),
     };
     let changed = || rejection(StatusCode::UNAUTHORIZED, "forbidden", "access has changed during the request");
     Ok(cut_off::when(revoked, response.ok_or_else(changed)?))
 }
 
-/// Also returns what is ready once the sender's permissions change.
+/// Checks and authenticates a request. Returns the request with permissions attached, and a future that completes when
+/// those permissions change.
 async fn admit(
     access: &Arc<Access>,
     mut request: Request,
@@ -82,7 +87,7 @@ async fn admit(
     let uri = request.uri();
     let headers = request.headers();
     let is_trusted = policy.is_trusted(peer);
-    // A proxy forwards other hosts' requests, under any name.
+    // A trusted proxy forwards requests from other hosts, under any name, so its requests do not count as local.
     let is_local = endpoint.is_loopback && !is_trusted;
     if is_local && !origin::is_for_us(uri, headers, &policy.hosts) {
         let message = "unknown Host header for a server on loopback: add the name to `hosts` in [access]";
@@ -98,10 +103,11 @@ async fn admit(
     let is_open = OPEN_PATHS.contains(&uri.path()) || uri.path().starts_with(OPEN_FOLDER);
     let caller = Caller { headers: headers.clone(), peer, is_tls };
     let authenticated = access.authenticate(&policy, &caller).await;
-    // Whoever reloads must learn the outcome, even if it is that they have no access any more.
+    // A reload request is never cut off. Its sender must learn the outcome, even if the reload removes that sender.
     let revoked = match authenticated.clone() {
         Ok(permissions) if !is_open && uri.path() != crate::reload::PATH => {
-            // A busy task would otherwise be told to wait, and take that for "not revoked".
+            // Tokio's cooperative scheduling could otherwise return `Pending` to a busy task, which would read as "not
+            // revoked".
             unconstrained(Arc::clone(access).revoked(Arc::clone(&policy), caller, permissions)).boxed()
         }
         _ => pending().boxed(),
@@ -123,7 +129,7 @@ async fn admit(
     Ok((request, revoked))
 }
 
-/// The error in gRPC form: headers that double as trailers.
+/// Converts a rejection to gRPC's form: headers that double as trailers.
 fn in_grpc(rejected: &Response) -> Response {
     let (code, message) = match rejected.status() {
         StatusCode::UNAUTHORIZED => ("16", "missing, invalid or expired credentials"),
@@ -134,7 +140,7 @@ fn in_grpc(rejected: &Response) -> Response {
     headers.into_response()
 }
 
-/// The error in the form that Iceberg's clients can show.
+/// Converts a rejection to the JSON form that Iceberg's clients can show.
 async fn in_iceberg(rejected: Response) -> Response {
     let (parts, body) = rejected.into_parts();
     let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
@@ -152,8 +158,8 @@ fn rejection(status: StatusCode, kind: &str, message: &str) -> Box<Response> {
     Box::new(crate::error::response(status, kind, message))
 }
 
-/// Redirects people to the login page and tells programs what is missing. The page's scripts get no challenge, which
-/// would make the browser open its own password dialog.
+/// Redirects a browser to the login page, and tells a program what is missing. Requests from the web UI's scripts get
+/// no Basic challenge, which would make the browser open its own password dialog.
 fn unauthenticated(request: &Request, error: AuthError) -> Box<Response> {
     let headers = request.headers();
     let wants_page = headers.get(header::ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
 
-/// The description of this file's routes.
+/// The OpenAPI description of this file's routes.
 pub const OPENAPI: Description = Description::new(include_str!("login.json"));
 
 /// What the login page shows.
@@ -30,10 +30,10 @@ pub struct LoginForm<'f> {
 /// Renders the login page.
 pub type LoginPage = fn(&LoginForm<'_>) -> Response;
 
-/// How a request arrived.
+/// A request extension that says how the request arrived.
 #[derive(Debug, Clone, Copy)]
 pub struct Connection {
-    /// Over TLS, at least as far as the proxy.
+    /// Whether the client used TLS, either to this server or to a trusted proxy.
     pub is_tls: bool,
 }
 
@@ -43,7 +43,7 @@ pub fn routes(access: &Arc<Access>) -> Router {
     OPENAPI.register(Router::new(), Router::route, routes).with_state(Arc::clone(access))
 }
 
-/// Where to redirect afterwards.
+/// The query parameter with the path to redirect to after the login.
 #[derive(Debug, Default, Deserialize)]
 struct Next {
     #[serde(default)]
@@ -115,7 +115,8 @@ fn with_cookie(response: Redirect, cookie: &str) -> Response {
     response
 }
 
-/// A path on this server, never anything a browser would interpret as another server.
+/// Returns `next` if it is a path on this server, and otherwise `/`. A redirect must never lead to anything that a
+/// browser would interpret as another server.
 fn path_of(next: &str) -> &str {
     let second = next.chars().nth(1);
     let is_ours =

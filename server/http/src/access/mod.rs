@@ -39,11 +39,11 @@ use tokio::sync::watch;
 /// Why a request is not served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AuthError {
-    /// It has no credentials.
+    /// The request has no credentials.
     Missing,
-    /// Its credentials are wrong or have expired.
+    /// The credentials are wrong or have expired.
     Wrong,
-    /// A proxy names a user who is not configured, and no group that is.
+    /// A proxy names a user who is not configured, and none of the user's groups is configured either.
     Unknown,
     /// Too many password checks are in progress.
     TooMany,
@@ -71,7 +71,7 @@ pub struct Access {
     login_page: LoginPage,
 }
 
-/// What a request's sender is known by.
+/// The parts of a request that identify its sender.
 struct Caller {
     headers: HeaderMap,
     peer: IpAddr,
@@ -79,7 +79,7 @@ struct Caller {
 }
 
 impl Access {
-    /// Builds it from the configuration.
+    /// Creates the state from the configuration, with no groups and no sessions.
     pub fn new(config: &AccessConfig, hostname: &str, login_page: LoginPage) -> Arc<Access> {
         let policy = watch::Sender::new(Arc::new(Policy::new(config, &Groups::default(), hostname)));
         let passwords = Arc::new(Passwords::new());
@@ -93,16 +93,16 @@ impl Access {
         })
     }
 
-    /// Makes logins hold on all servers of this warehouse that have the same users. It needs a runtime.
+    /// Makes logins valid on all servers of this warehouse that have the same users. Needs a Tokio runtime.
     pub fn share_sessions(&self, warehouse: Store) {
         self.shared_sessions.get_or_init(|| SharedSessions::new(warehouse));
     }
 
     /// Changes who has access. The sessions of a removed credential end, and so does every response in progress whose
-    /// reader would now get other permissions.
+    /// reader would now get different permissions.
     pub fn replace(&self, config: &AccessConfig, groups: &Groups) {
         let next = Policy::new(config, groups, &self.hostname);
-        // Whoever sees the new policy also sees its sessions.
+        // Update the sessions under the policy's lock, so that nobody sees the new policy with the old sessions.
         self.policy.send_modify(|policy| {
             self.sessions.update(|session| next.carry_over(policy, session));
             if let Some(shared) = self.shared_sessions.get() {
@@ -118,7 +118,7 @@ impl Access {
         policy.is_required() || policy.config.insecure
     }
 
-    /// What the author of a saved rule may see now; `None` if they no longer have access.
+    /// Returns what the author of a saved rule may see now, or `None` if the author no longer has access.
     pub fn permissions_of(&self, author: &str) -> Option<Permissions> {
         self.policy().of_author(author)
     }
@@ -131,7 +131,7 @@ impl Access {
         Arc::clone(&self.policy.borrow())
     }
 
-    /// Authenticates a request.
+    /// Authenticates a request, which may involve a password check or a request to the store.
     async fn authenticate(&self, policy: &Policy, caller: &Caller) -> Result<Permissions, AuthError> {
         let authorization = credentials::authorization(&caller.headers);
         let session = match &authorization {
@@ -147,7 +147,8 @@ impl Access {
         self.identify(policy, caller)
     }
 
-    /// The permissions of a caller whose password, if it has sent one, is known to be right.
+    /// Returns a caller's permissions without any waiting. A password is not checked here, and must already be known to
+    /// be right.
     fn identify(&self, policy: &Policy, Caller { headers, peer, is_tls }: &Caller) -> Result<Permissions, AuthError> {
         if !policy.is_required() {
             return Ok(Permissions::everything());
@@ -170,7 +171,7 @@ impl Access {
         self.by_session_under(policy, session).ok_or(AuthError::Missing)
     }
 
-    /// Waits until a caller who got `permissions` under the policy `then` would get others, or none.
+    /// Waits until a caller who got `permissions` under the policy `then` would get different permissions, or none.
     async fn revoked(self: Arc<Access>, then: Arc<Policy>, caller: Caller, permissions: Permissions) {
         let holds = |now: &Arc<Policy>| {
             let has_same_password = match credentials::authorization(&caller.headers) {
@@ -179,7 +180,7 @@ impl Access {
             };
             has_same_password && self.identify(now, &caller).is_ok_and(|found| found == permissions)
         };
-        // The sender lives as long as `self`.
+        // Waiting cannot fail, because the channel's sender lives as long as `self`.
         let _ = self.policy.subscribe().wait_for(|now| !Arc::ptr_eq(now, &then) && !holds(now)).await;
     }
 
@@ -195,7 +196,7 @@ impl Access {
         }
     }
 
-    /// Starts a user's session; returns it with its lifetime in seconds.
+    /// Checks the password and starts a session. Returns the session's ID and its lifetime in seconds.
     async fn log_in(&self, user: &str, password: &str) -> Result<(String, u64), AuthError> {
         let then = self.policy();
         let permissions = self.by_password(&then, user, password).await?;
@@ -204,7 +205,7 @@ impl Access {
         {
             return Ok((session, then.config.session_time.as_secs()));
         }
-        // The user may have been removed while the password was checked, but not while this is borrowed.
+        // The user may have been removed during the password check. Borrowing the policy blocks further changes.
         let now = self.policy.borrow();
         Ok(self.start_session_under(&now, now.carry_over(&then, &permissions).ok_or(AuthError::Wrong)?))
     }
@@ -232,7 +233,7 @@ impl Access {
         session.is_some_and(|session| self.by_session(session).is_some())
     }
 
-    /// Starts a session; returns it with its lifetime in seconds.
+    /// Starts a session that only this process knows. Returns the session's ID and its lifetime in seconds.
     pub fn start_session(&self, permissions: Permissions) -> (String, u64) {
         self.start_session_under(&self.policy(), permissions)
     }

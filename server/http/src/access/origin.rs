@@ -3,12 +3,12 @@
 use axum::http::{HeaderMap, Method, Uri, header};
 use std::net::IpAddr;
 
-/// The beginnings of the paths at which a POST only reads, and answers as a GET does: Prometheus's and Graphite's.
-/// Dashboards post long queries there through their own server, which passes the browser's `Origin` on.
+/// The path prefixes of Prometheus's and Graphite's APIs, where a POST only reads, like a GET. Dashboards post long
+/// queries there through their own server, which passes on the browser's `Origin`.
 const QUERY_PATHS: [&str; 6] =
     ["/prometheus/api/v1/", "/render", "/metrics/", "/tags/findSeries", "/tags/autoComplete/", "/events/get_data"];
 
-/// The request's host in lower case, without the port; `None` if absent.
+/// Returns the request's host, including any port, from the `Host` header or else from the URI.
 fn host<'r>(uri: &'r Uri, headers: &'r HeaderMap) -> Option<&'r str> {
     let named = headers.get(header::HOST).map(|host| host.to_str().unwrap_or("?"));
     named.or_else(|| uri.authority().map(|authority| authority.as_str()))
@@ -21,8 +21,8 @@ fn without_port(host: &str) -> &str {
     }
 }
 
-/// True if the request's host is an IP address, `localhost` or one of `hosts`. A page under any other name that
-/// resolves here belongs to someone else.
+/// Whether the request's host is an IP address, `localhost` or one of `hosts`. Any other name that resolves to this
+/// server may belong to an attacker's page.
 pub fn is_for_us(uri: &Uri, headers: &HeaderMap, hosts: &[String]) -> bool {
     let Some(host) = host(uri, headers) else { return true };
     let name = without_port(host).trim_end_matches('.').to_ascii_lowercase();
@@ -30,8 +30,8 @@ pub fn is_for_us(uri: &Uri, headers: &HeaderMap, hosts: &[String]) -> bool {
     name.parse::<IpAddr>().is_ok() || name == "localhost" || name.ends_with(".localhost") || hosts.iter().any(is_known)
 }
 
-/// True for a cross-site browser request. Programs send no such headers and are trusted; links and bookmarks may open
-/// read-only pages.
+/// Whether this is a cross-site request from a browser. Programs send none of the headers checked here, and so pass.
+/// Links and bookmarks from other sites may still open read-only pages.
 pub fn is_of_another_site(method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let only_reads = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);

@@ -1,4 +1,4 @@
-//! Password hashing with argon2id, limited to the resources that intake can spare.
+//! Hashes and verifies passwords with argon2id. Few checks run at once, so that logins cannot starve message intake.
 use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
 use argon2::{Algorithm, Argon2, Params, Version};
 use parking_lot::Mutex;
@@ -22,7 +22,7 @@ pub const PASSWORD_BYTES_MAX: usize = 1_024;
 /// Maximum memory cost of a configured hash, in KiB.
 const MEMORY_KIB_MAX: u32 = 1 << 20;
 
-/// Dummy hash for unknown users, so that checking them takes just as long.
+/// A dummy hash for unknown users, so that their check takes as long as a known user's.
 static DUMMY_HASH: LazyLock<Option<String>> = LazyLock::new(|| hash("nobody's").ok());
 
 /// Hashes a password for the configuration: argon2id with 19 MiB, 2 passes (OWASP's first choice).
@@ -38,7 +38,7 @@ pub fn hash(password: &str) -> Result<String, String> {
 /// Validates a configured hash.
 ///
 /// # Errors
-/// Describes what is wrong with it.
+/// If the text is not an argon2id hash, or its memory cost is too high.
 pub fn check_hash(hash: &str) -> Result<(), String> {
     let refused = || "must be an argon2id hash, as printed by `metlog password`".to_owned();
     let parsed = PasswordHash::new(hash).map_err(|_| refused())?;
@@ -98,8 +98,8 @@ impl Passwords {
         digest.finalize().into()
     }
 
-    /// Verifies a password against the named user's hash, if there is one. Takes equally long either endpoint; a previously
-    /// verified pair succeeds immediately.
+    /// Verifies a password against the user's `hash`, which is `None` for an unknown user. The check takes equally long
+    /// in both cases, so that timing does not reveal who exists. A pair that was verified before succeeds immediately.
     pub async fn compare(self: &Arc<Passwords>, user: &str, hash: Option<&str>, password: &str) -> PasswordCheck {
         if password.len() > PASSWORD_BYTES_MAX {
             return PasswordCheck::Wrong;

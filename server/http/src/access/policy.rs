@@ -1,4 +1,4 @@
-//! Who has access at one moment, and what becomes of a login when that changes.
+//! An immutable snapshot of who has access, and the rules for carrying sessions over to the next snapshot at a reload.
 use super::config::{AccessConfig, Token, User};
 use super::groups::Groups;
 use super::token;
@@ -37,17 +37,17 @@ impl Policy {
         self.user(user)?.password.as_deref()
     }
 
-    /// `None` if the token is unknown or has expired.
+    /// Returns a token's permissions, or `None` if the token is unknown or has expired.
     pub fn by_token(&self, token: &str) -> Option<Permissions> {
         let hash = token::hash(token);
-        // Compare all tokens, regardless of which one matches.
+        // Compare with all tokens, so that the time taken does not reveal which one matches.
         let tokens = self.config.tokens.iter();
         let found =
             tokens.fold(None, |found, known| if known.sha256.ct_eq(&hash).into() { Some(known) } else { found });
         found.filter(|known| known.is_valid()).map(|known| known.permissions.clone())
     }
 
-    /// An IPv4-mapped IPv6 address counts as IPv4.
+    /// Whether `peer` is a trusted proxy. An IPv4-mapped IPv6 address counts as IPv4.
     pub fn is_trusted(&self, peer: IpAddr) -> bool {
         self.config.trusted_proxies.iter().any(|network| network.contains(&peer.to_canonical()))
     }
@@ -58,7 +58,8 @@ impl Policy {
         self.is_trusted(peer).then(|| str::from_utf8(name.as_bytes()).unwrap_or_default())
     }
 
-    /// A listed user's own permissions, and otherwise those of the groups that the proxy names.
+    /// Returns a configured user's own permissions. Any other user gets the permissions of the groups that the proxy
+    /// names.
     pub fn by_proxy(&self, user: &str, headers: &HeaderMap) -> Option<Permissions> {
         match self.user(user) {
             Some(known) => Some(known.permissions.clone()),
@@ -67,7 +68,8 @@ impl Policy {
         }
     }
 
-    /// What the author of a saved rule may see. Only the proxy knows whether one who is not listed is still in a group.
+    /// Returns what the author of a saved rule may see. An author who is not configured gets the permissions of all
+    /// groups, because only the proxy knows which groups the author is still in.
     pub fn of_author(&self, name: &str) -> Option<Permissions> {
         if self.groups.is_empty() || self.user(name).is_some() || self.token_named(name).is_some() {
             return self.config.permissions_of(name);
@@ -79,8 +81,8 @@ impl Policy {
         self.config.tokens.iter().find(|token| token.permissions.user() == Some(name))
     }
 
-    /// What a session that began under the policy `before` may see now; `None` if it ends. A session knows only a name, so
-    /// it ends if any credential that can have begun it is gone.
+    /// Returns the new permissions of a session that began under the policy `before`, or `None` if the session must
+    /// end. A session records only a name, so it ends if any credential that could have started it is gone.
     pub fn carry_over(&self, before: &Policy, session: &Permissions) -> Option<Permissions> {
         let name = session.user()?;
         let token = before.token_named(name);

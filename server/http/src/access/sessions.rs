@@ -1,4 +1,5 @@
-//! Sessions that only this process knows: Flight SQL's, and logins that cannot be shared.
+//! Keeps the sessions that only this process knows: those of Flight SQL, and logins that cannot be shared through the
+//! warehouse.
 use metlog_read::Permissions;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
@@ -13,7 +14,7 @@ struct Session {
     until: Instant,
 }
 
-/// All sessions, keyed by the hash of the cookie value, so reading this memory reveals no cookie.
+/// All sessions, keyed by the hash of the cookie value, so that reading this memory reveals no cookie.
 #[derive(Default)]
 pub struct Sessions {
     sessions: Mutex<HashMap<[u8; 32], Session>>,
@@ -45,7 +46,7 @@ impl Sessions {
         self.sessions.lock().remove(&key(id));
     }
 
-    /// Gives each session the permissions that `next` returns for its present ones, and ends it if there are none.
+    /// Replaces each session's permissions with the result of `next`, and ends the session if that result is `None`.
     pub fn update(&self, next: impl Fn(&Permissions) -> Option<Permissions>) {
         self.sessions
             .lock()

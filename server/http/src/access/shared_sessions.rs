@@ -1,8 +1,15 @@
-//! Logins that hold on every server of a warehouse.
+//! Login sessions that are valid on every server of a warehouse.
 //!
-//! A session needs two things. Its cookie is signed with the salted hash of the user's password, so whoever can only
-//! write to the warehouse cannot make one, and a made-up cookie costs no request. And the warehouse has an empty object
-//! that is named after the cookie's hash, which a logout deletes for all servers.
+//! A session needs both a signed cookie and an empty object in the warehouse:
+//!
+//! ```text
+//! cookie: <user in hex>.<expiry>.<random>.<HMAC>
+//! object: .sessions/<expiry>-<SHA-256 of the cookie>
+//! ```
+//!
+//! The cookie is signed with the salted hash of the user's password. Write access to the warehouse is therefore not
+//! enough to forge a session, and a made-up cookie is refused without a request to the store. A logout deletes the
+//! object, which ends the session on all servers.
 use super::policy::Policy;
 use super::sessions::SESSIONS_MAX;
 use futures::TryStreamExt;
@@ -22,20 +29,21 @@ use tokio::time::{sleep, timeout};
 const DIRECTORY: &str = ".sessions";
 /// The longest that a request waits for the store.
 const STORE_WAIT: Duration = Duration::from_secs(3);
-/// How long a store that has failed is left alone.
+/// After the store has failed, how long known sessions are accepted without asking, and the pause between attempts to
+/// delete a session.
 const RETRY_WAIT: Duration = Duration::from_secs(10);
 
-/// What a valid cookie says.
+/// The content of a valid cookie.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Session {
     user: String,
-    /// In ms since 1970.
+    /// When the session expires, in ms since 1970.
     until: i64,
     cookie_hash: [u8; 32],
 }
 
 impl Session {
-    /// `None` if it has expired, or was not signed for the user's present password.
+    /// Verifies a cookie. Returns `None` if it has expired, or was not signed for the user's current password.
     fn from_cookie(cookie: &str, policy: &Policy) -> Option<Session> {
         let (claims, signature) = cookie.rsplit_once('.')?;
         let mut parts = claims.split('.');
@@ -61,11 +69,11 @@ fn now() -> i64 {
 #[derive(Clone, Copy, PartialEq)]
 enum Status {
     Open,
-    /// It was ended here, though its object may still exist.
+    /// The session was ended on this server, although its object may still exist.
     Ended,
 }
 
-/// What this server goes by while the store fails.
+/// The sessions that this server has seen, which it relies on while the store is failing.
 #[derive(Default)]
 struct CachedSessions {
     sessions: HashMap<Session, Status>,
@@ -84,7 +92,7 @@ impl SharedSessions {
         SharedSessions { store, runtime: Handle::current(), known: Mutex::default() }
     }
 
-    /// Starts a session and returns its cookie; `None` if it cannot be shared.
+    /// Starts a session and returns its cookie. Returns `None` if the session cannot be shared.
     pub async fn start(&self, user: &str, policy: &Policy) -> Option<String> {
         if self.forget_expired() >= SESSIONS_MAX {
             return None;
@@ -100,12 +108,12 @@ impl SharedSessions {
             return None;
         }
         self.known.lock().sessions.insert(session, Status::Open);
-        // If this fails, the next login makes up for it.
+        // If this clean-up fails, the next login repeats it.
         self.runtime.spawn(delete_expired(self.store.clone()));
         Some(cookie)
     }
 
-    /// Learns from the store whether another server has started or ended this session.
+    /// Asks the store whether another server has started or ended this session.
     pub async fn refresh(&self, cookie: &str, policy: &Policy) {
         let Some(session) = Session::from_cookie(cookie, policy) else { return };
         let has_failed = self.known.lock().store_failed_at.is_some_and(|at| at.elapsed() < RETRY_WAIT);
@@ -132,7 +140,7 @@ impl SharedSessions {
         Some(policy.user(&session.user)?.permissions.clone())
     }
 
-    /// Ends a session here at once, and on the other servers as soon as the store allows.
+    /// Ends a session on this server at once, and on the other servers as soon as the store allows.
     pub async fn end(&self, cookie: &str, policy: &Policy) {
         let Some(session) = Session::from_cookie(cookie, policy) else { return };
         let before = self.known.lock().sessions.insert(session.clone(), Status::Ended);
@@ -141,7 +149,7 @@ impl SharedSessions {
         }
     }
 
-    /// Ends the sessions of passwords that are gone, so that they do not return if that change is undone.
+    /// Ends the sessions whose password has changed or was removed, so that undoing the change does not revive them.
     pub fn end_revoked(&self, before: &Policy, next: &Policy) {
         for (session, status) in &mut self.known.lock().sessions {
             if *status == Status::Open && before.password(&session.user) != next.password(&session.user) {
@@ -151,7 +159,7 @@ impl SharedSessions {
         }
     }
 
-    /// Tries for as long as the session would last.
+    /// Deletes the session's object in the background, and retries until the session would have expired.
     fn delete(&self, session: &Session) -> JoinHandle<()> {
         let objects = self.store.objects.clone();
         let path = session.path(&self.store);
@@ -166,7 +174,7 @@ impl SharedSessions {
         })
     }
 
-    /// Returns how many sessions are left.
+    /// Removes expired sessions from the cache, and returns how many sessions are left.
     fn forget_expired(&self) -> usize {
         let now = now();
         let mut known = self.known.lock();

@@ -1,12 +1,12 @@
-//! Tokens for programs: 256 random bits, whose SHA-256 is in the configuration. That is too many to guess, so no slower
-//! hash is needed.
+//! Generates and hashes API tokens. A token has 256 random bits, and the configuration holds its SHA-256. That many
+//! bits cannot be guessed, so a slow password hash is not needed.
 use chrono::{DateTime, NaiveDate};
 use sha2::{Digest, Sha256};
 
 /// The prefix of every token, so that people and secret scanners recognise it.
 const PREFIX: &str = "metlog_";
 
-/// A new token.
+/// Generates a random token: the prefix followed by 64 hexadecimal digits.
 pub fn generate() -> String {
     format!("{PREFIX}{}", hex::encode(rand::random::<[u8; 32]>()))
 }

@@ -1,4 +1,4 @@
-//! The HTTP API description at `/api`, which is put together from those of the routers.
+//! Serves the OpenAPI description at `/api`, which is merged from the descriptions of all routers.
 use axum::Router;
 use axum::http::header;
 use axum::routing::get;
@@ -9,7 +9,7 @@ use serde_json::Value;
 /// The title, tags and shared components of the OpenAPI 3.1 document, and the route that serves it.
 const BASE: Description = Description::new(include_str!("base.json"));
 
-/// The descriptions of this crate's routers, then `more`, then the intake's.
+/// Returns all descriptions in order: this crate's routers, then `more`, then the listener's intake routes.
 pub fn parts(more: &[Description]) -> Vec<Description> {
     let own = [BASE, crate::access::OPENAPI, crate::monitoring::OPENAPI, crate::status::OPENAPI];
     let live = [crate::fleet::OPENAPI, crate::tail::OPENAPI, filter::OPENAPI];
@@ -23,7 +23,7 @@ pub fn parts(more: &[Description]) -> Vec<Description> {
     .concat()
 }
 
-/// One document of all [`parts`], as JSON.
+/// Merges all [`parts`] into one JSON document.
 pub fn document(more: &[Description]) -> String {
     let mut whole = Value::Null;
     for part in parts(more) {
@@ -32,7 +32,7 @@ pub fn document(more: &[Description]) -> String {
     whole.to_string()
 }
 
-/// Merges in another description's object members and list elements.
+/// Merges `more` into `whole`: objects recursively, and lists by appending. Any other value is replaced.
 fn merge(whole: &mut Value, more: Value) {
     match (whole, more) {
         (Value::Object(whole), Value::Object(more)) => {
@@ -45,7 +45,7 @@ fn merge(whole: &mut Value, more: Value) {
     }
 }
 
-/// The route that serves a document, which is made when somebody asks for it.
+/// Returns the route `/api`. `document` is a function, so that the text is not built before the first request.
 pub fn routes(document: fn() -> &'static str) -> Router {
     let show = move |_: Permissions| async move { ([(header::CONTENT_TYPE, "application/json")], document()) };
     BASE.register(Router::new(), Router::route, [("/api", get(show))])
