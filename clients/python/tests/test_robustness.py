@@ -151,6 +151,28 @@ def test_look_up_neither_blocks_the_caller_nor_loses_messages(thread, monkeypatc
         assert read(server.recv(65_536))[1][0]["payload"] == "early"
 
 
+def test_a_moved_name_is_followed_during_a_pause(monkeypatch):
+    address, real = ["127.0.0.2"], _outlet._socket.getaddrinfo
+    monkeypatch.setattr(_outlet._socket, "getaddrinfo", lambda _, *rest: real(address[0], *rest))
+    assert _outlet.LOOK_UP_AGAIN_AFTER == 5
+    monkeypatch.setattr(_outlet, "LOOK_UP_AGAIN_AFTER", 0.05)
+    with socket.socket(type=socket.SOCK_DGRAM) as old, socket.socket(type=socket.SOCK_DGRAM) as new:
+        old.bind(("127.0.0.2", 0))
+        port = old.getsockname()[1]
+        new.bind(("127.0.0.3", port))
+        old.settimeout(30)
+        new.settimeout(30)
+        client = patient.Client(destinations=[], statsd_destination=f"moving.invalid:{port}")
+        client.incr("before")
+        assert old.recv(100) == b"before:1|c"
+        until(lambda: client._pipe.asleep)
+        address[0] = "127.0.0.3"
+        until(lambda: client._pipe.lines.outlet._found[1][0] == "127.0.0.3")
+        client.incr("after")
+        assert new.recv(100) == b"after:1|c"
+        client.close()
+
+
 def test_span_too_large(sent):
     client = patient.Client(destinations=sent, statsd=False, datagram_bytes=1_432)
     parent = metlog.Context(1, 2, 1, "a=" + "s" * 4_000)

@@ -63,7 +63,7 @@ def init(
         hostname = …                          # defaults to the system's hostname
         datagram_bytes = None                 # a hard limit; None: batches of 1432, a long message up to 65507
         statsd_datagram_bytes = 1432
-        queue_messages = 10000                # messages beyond this are dropped and counted
+        queue_messages = 10000                # at this many, callers help to send, or else drop and count
         key_id, key = …                       # datagrams of messages are signed
         disabled_timers = []                  # names, or ["*"]
         filters = {}                          # severity_max, type_blacklist, type_whitelist, type_severity_max

@@ -18,7 +18,7 @@ from . import _config, _lines, _messages, _severity, _spans, _switch, _values, _
 from ._lines import Number, Tags
 from ._messages import VARINTS, VERSION
 from ._outcome import DROPPED, FILTERED, OFF, OVERSIZE, QUEUED, SAMPLED_OUT, Outcome, Stats
-from ._pipe import Pipe
+from ._pipe import STRETCH, Pipe
 from ._process import chance
 from ._stderr import complain
 from ._timer import Timer
@@ -57,6 +57,7 @@ class Client:
             ConfigError: if an option is invalid. The old configuration stays in effect.
         """
         settings = _config.settings(config)
+        _values.prepare()
         self.close()
         self._settings = settings
         self._all_timed = not settings.disabled_timers
@@ -366,7 +367,7 @@ class Client:
 
 def _enqueue(pipe: Any, queue: Any, limit: int, item: Any) -> Outcome:
     """Appends an item to a queue. The hottest calls inline this to save a function call."""
-    if len(queue) >= limit:
+    if len(queue) >= limit and not pipe.make_room(queue, limit * STRETCH):
         pipe.count_dropped()
         return DROPPED
     queue.append(item)
@@ -404,7 +405,7 @@ class _Off:
 
     messages: "tuple[()]" = ()
     values: "tuple[()]" = ()
-    limit = plain_limit = values_limit = body_max = long_body_max = name_max = 0
+    limit = plain_limit = values_limit = body_max = long_body_max = name_max = dropped = 0
     field_counts = VARINTS
     mine = b"\1"
     asleep = False

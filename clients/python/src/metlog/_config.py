@@ -5,11 +5,11 @@ All metlog clients share these options and variables: see ``schemas/clients.md``
 
 from __future__ import annotations
 
+import _socket
 import importlib
 import ipaddress
 import os
 import re
-import socket
 import threading
 from typing import Any, Dict, FrozenSet, List, Mapping, NamedTuple, Optional, Tuple, Union
 
@@ -246,7 +246,7 @@ def _expand(text: str) -> str:
 
 def _hostname() -> str:
     try:
-        return socket.gethostname() or "localhost"
+        return _socket.gethostname() or "localhost"
     except OSError:
         return "localhost"
 

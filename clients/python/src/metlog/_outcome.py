@@ -10,7 +10,7 @@ class Outcome(str, enum.Enum):
     - ``QUEUED``: it will be sent, unless the sender thread finds that it is too large; that is counted
     - ``FILTERED``: a configured filter rejected it
     - ``SAMPLED_OUT``: its sample rate left it out this time
-    - ``DROPPED``: the queue was full, or an argument was invalid; counted
+    - ``DROPPED``: the queue was full and could not be sent, or an argument was invalid; counted
     - ``OVERSIZE``: larger than a datagram may be; counted as dropped
     - ``OFF``: sending is turned off: no ``init``, ``statsd = false`` or a disabled timer
     """

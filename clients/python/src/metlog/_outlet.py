@@ -10,7 +10,7 @@ import _socket
 import errno
 import ipaddress
 import time
-from typing import Any, List, Optional, Tuple
+from typing import Any, Callable, List, Optional, Tuple
 
 from . import _native, _wire
 from ._moves import Moves
@@ -19,7 +19,8 @@ from ._moves import Moves
 REOPEN_UDP_AFTER = 5.0
 REOPEN_UNIX_AFTER = 0.1
 #: Seconds between DNS lookups. The last good address stays in use until a new one is found.
-LOOK_UP_AGAIN_AFTER = 60.0
+LOOK_UP_AGAIN_AFTER = 5.0
+NEVER = float("inf")
 #: How long to wait for a full socket by default, once per episode of congestion, in seconds.
 CONGESTION_WAIT = 0.02
 
@@ -127,13 +128,18 @@ class Outlet:
 
     __slots__ = (
         "destination",
+        "is_waiting",
+        "look_up_at",
+        "may_wait",
         "moves",
         "_socket",
         "_address",
         "_opened_at",
-        "_looked_up_at",
+        "_found",
+        "_is_named",
         "_look_up",
         "_congested",
+        "_was_full",
         "_is_steady",
         "_timeout",
     )
@@ -142,22 +148,39 @@ class Outlet:
         self.destination = destination
         #: Set if its datagrams are numbered.
         self.moves: Optional[Moves] = None
+        #: False while an application's thread sends.
+        self.may_wait = True
+        #: True while a thread waits for the socket.
+        self.is_waiting = False
+        #: The monotonic time of the next DNS lookup, once there has been one.
+        self.look_up_at = NEVER
         self._timeout = timeout
         self._socket: Any = None
         self._address: Optional[Tuple[int, Any]] = None
         self._opened_at: Optional[float] = None
-        self._looked_up_at: Optional[float] = None
+        family = None if destination.host is None else _literal(destination.host)
+        self._is_named = destination.host is not None and family is None
+        #: The address for the next datagram: the numeric one, or the latest answer of DNS.
+        self._found: Optional[Tuple[int, Any]] = None
+        if family is not None:
+            self._found = (family, (destination.host, destination.port))
         self._look_up: Optional[LookUp] = None
         self._congested = False
+        #: True if the last datagram found the socket full, and was not allowed to wait.
+        self._was_full = False
         #: True while the socket is open and its address needs no DNS.
         self._is_steady = False
+
+    def is_prompt(self) -> bool:
+        """True if a datagram is unlikely to need a wait. Unix sockets and streams fill up if their reader lags."""
+        return self.destination.path is None and self.destination.framing is None and not self._was_full
 
     def send(self, datagram: bytes) -> bool:
         """Returns False if the datagram was refused, and so lost."""
         if self._is_steady:
             try:
                 self._socket.send(datagram)
-                self._congested = False
+                self._congested = self._was_full = False
                 return True
             except OSError:
                 pass  # tried again below, where it is looked at
@@ -165,7 +188,7 @@ class Outlet:
             self.destination.captured.datagrams.append(datagram)
             return True
         try:
-            self._look_up_when_due()
+            self._move_to_found()
             if not self._open():
                 return False
             try:
@@ -180,18 +203,19 @@ class Outlet:
                         return False
                 self._try(datagram)
         except BlockingIOError:
-            self._congested = True
+            self._congested = self._congested or self.may_wait
+            self._was_full = not self.may_wait
             return False
         except OSError as error:
             if error.errno != errno.EMSGSIZE:
                 self.close()
             return False
-        self._congested = False
+        self._congested = self._was_full = False
         return True
 
     def resolve(self, until: float) -> bool:
         """Starts the DNS lookup and waits for it until a monotonic time. Returns False while it is still running."""
-        self._look_up_when_due()
+        self.follow_name()
         return self._look_up is None or self._look_up.wait(until - time.monotonic())
 
     def abandon(self) -> None:
@@ -210,9 +234,17 @@ class Outlet:
             except OSError as error:
                 if error.errno not in _FULL:
                     raise
-                if self._congested or time.monotonic() >= give_up_at:
+                if self._congested or not self.may_wait or time.monotonic() >= give_up_at:
                     raise BlockingIOError(error.errno, "no room") from None
-                _native.original("time", "sleep")(0.001)
+                self._wait_for(_native.original("time", "sleep"), 0.001)
+
+    def _wait_for(self, operation: Callable[..., Any], *arguments: Any) -> Any:
+        """Runs an operation that may block, while ``is_waiting`` tells callers not to wait for this thread."""
+        try:
+            self.is_waiting = True
+            return operation(*arguments)
+        finally:
+            self.is_waiting = False
 
     def close(self) -> None:
         """Closes the socket; the next datagram opens another one."""
@@ -238,29 +270,23 @@ class Outlet:
 
     def _connect(self, family: int, address: Any) -> None:
         self._socket = connected(family, _socket.SOCK_DGRAM, address, 0.0)
-        self._is_steady = self.destination.path is not None or self._looked_up_at == float("inf")
+        self._is_steady = not self._is_named
 
-    def _look_up_when_due(self) -> None:
-        host = self.destination.host
-        if host is None:
-            return
-        if self._address is None:
-            literal = _literal(host)
-            if literal is not None:
-                self._address = (literal, (host, self.destination.port))
-                self._looked_up_at = float("inf")
-                return
+    def follow_name(self) -> None:
+        """Collects the answer of a DNS lookup, and starts the next one when it is due. The sender thread calls this
+        even with nothing to send, so that the first datagram after a pause does not go to an old address."""
+        if self._look_up is not None and self._look_up.wait(0):
+            self._found = self._look_up.address or self._found
+            self._look_up = None
         now = time.monotonic()
-        if self._look_up is None:
-            is_first = self._looked_up_at is None
-            wait = LOOK_UP_AGAIN_AFTER if self._address is not None else REOPEN_UDP_AFTER
-            if not is_first and now - (self._looked_up_at or 0.0) < wait:
-                return
-            self._looked_up_at = now
-            self._look_up = LookUp(host, self.destination.port, self.destination.family)
-        if not self._look_up.wait(0):
-            return
-        found, self._look_up = self._look_up.address, None
+        host = self.destination.host
+        if self._is_named and host is not None and (self.look_up_at == NEVER or self.look_up_at <= now):
+            self.look_up_at = now + LOOK_UP_AGAIN_AFTER
+            self._look_up = self._look_up or LookUp(host, self.destination.port, self.destination.family)
+
+    def _move_to_found(self) -> None:
+        self.follow_name()
+        found = self._found
         if found is not None and found != self._address:
             if self.moves is not None:
                 self.moves.note(self._address, found)

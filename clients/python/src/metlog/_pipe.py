@@ -3,9 +3,10 @@
 Queues, sequence, sender ID, sockets and thread belong to the process that created them. A forked child creates
 its own on its first call, and never touches its parent's.
 
-Callers only append to a deque, so no lock can be held across a fork or signal. The sender thread polls every
-:data:`TICK` while there is traffic, and sleeps otherwise. In a process that ``multiprocessing`` may terminate without
-warning, callers send directly while calls are infrequent, and the thread only sends heartbeats.
+Callers append to a deque, without a lock. The sender thread polls every :data:`TICK` while there is traffic, and sleeps
+otherwise. It gets the GIL too rarely to keep up with a loop of calls, so a caller that finds its queue full makes room:
+see :meth:`Pipe.make_room`. In a process that ``multiprocessing`` may terminate without warning, callers send directly
+while calls are infrequent, and the thread only sends heartbeats.
 """
 
 from __future__ import annotations
@@ -13,17 +14,19 @@ from __future__ import annotations
 import os
 import time
 from collections import deque
-from typing import Any, Deque, Dict, List, Optional, Tuple
+from typing import TYPE_CHECKING, Any, Deque, Dict, List, Optional, Tuple
 
 from . import _messages, _native, _process, _switch, _wire, _workers
 from ._config import Filters, Settings
 from ._frames import FRAME_OVERHEAD, Frames
-from ._jaeger import Agent
 from ._moves import Moves
-from ._outlet import Outlet, is_numeric_udp
+from ._outlet import NEVER, Destination, Outlet, is_numeric_udp
 from ._statsd import Lines
-from ._stderr import complain, warn_once
+from ._stderr import complain, warn_of_drops, warn_once
 from ._values import as_text
+
+if TYPE_CHECKING:
+    from ._jaeger import Agent
 
 #: The sender thread's polling interval, in seconds.
 TICK = 0.02
@@ -38,6 +41,13 @@ _INLINE_AGE_MAX = 100_000_000
 _DIRECT_DATAGRAMS = 1_000
 #: Seconds between checks for a due heartbeat while callers send directly.
 _DIRECT_POLL = 1.0
+#: How many items a caller sends when it finds its queue full.
+SHARE = 64
+#: While sending waits for DNS or a socket, a queue may grow to this many times its limit.
+STRETCH = 10
+#: A caller leaves the GIL to the sender for this many seconds at a time, and gives up after so many such pauses.
+_PAUSE = 0.0002
+_PAUSES_MAX = 1_000
 
 
 class Pipe:
@@ -77,13 +87,9 @@ class Pipe:
         self._outlets = [Outlet(where, timeout) for where in settings.destinations if not where.is_jaeger]
         for outlet in self._outlets:
             outlet.moves = Moves(self.datagrams)
-        self._agents = [
-            Agent(Outlet(destination, timeout), settings.logger, settings.hostname, self.pid, settings.service_version)
-            for destination in settings.destinations
-            if destination.is_jaeger
-        ]
+        self._agents = [self._agent(where) for where in settings.destinations if where.is_jaeger]
         #: Packs statsd values.
-        self.lines = Lines(settings, self.count_dropped)
+        self.lines = Lines(settings, self.count_dropped, self._warn_of_loss)
         self.dropped = self.oversize = self.filtered = 0
         self.refused = self.sequence = self.thread_restarts = 0
         room = self.datagrams.body_bytes_max
@@ -101,6 +107,8 @@ class Pipe:
         self._inline_since = 0
         #: When to stop holding the queue back for the first DNS lookups; 0 once they are over.
         self._resolve_until: Optional[float] = None
+        #: Set when a caller has paused for the sender in vain, so that the next ones do not.
+        self._is_stalled = False
         self._was_busy = False
         self._announced = 0
         self._next_heartbeat: Optional[Tuple[float, int]] = None
@@ -111,6 +119,13 @@ class Pipe:
                 "`destinations` moves only messages, so statsd values still go to 127.0.0.1:8125; "
                 "set `host` to move both, or `statsd_destination`, or `statsd = false`"
             )
+
+    def _agent(self, where: Destination) -> Agent:
+        from ._jaeger import Agent
+
+        settings = self.settings
+        outlet = Outlet(where, settings.send_timeout)
+        return Agent(outlet, settings.logger, settings.hostname, self.pid, settings.service_version)
 
     # Called by application threads, off the fast path.
 
@@ -145,10 +160,61 @@ class Pipe:
         with self._counting:
             self.dropped += 1
             self.oversize += is_oversize
+        self._warn_of_loss()
+
+    def _warn_of_loss(self) -> None:
+        """Only the datagrams of messages tell the listener of losses, and the statsd facades send none."""
+        if not self.settings.destinations:
+            warn_of_drops()
+
+    def make_room(self, queue: "Deque[Any]", length_max: int) -> bool:
+        """Returns whether a full queue may take one more item. Never waits for I/O.
+
+        The caller sends the oldest :data:`SHARE` items itself. If another thread is sending, or a socket could make the
+        caller wait, it pauses instead until the sender has taken an item. If the sender is waiting for I/O, the queue
+        grows, up to ``length_max``.
+        """
+        length = len(queue)
+        outlets = self._all_outlets()
+        sleep = _native.original("time", "sleep")
+        for _ in range(_PAUSES_MAX):
+            if self.is_closed or self._is_stalled:
+                return False
+            if all(outlet.is_prompt() for outlet in outlets) and self._send_share(queue, outlets):
+                return True
+            if self._resolve_until or any(outlet.is_waiting for outlet in outlets):
+                if length < length_max and length % SHARE == 0:
+                    sleep(0)  # the waiting thread needs the GIL to go on
+                return length < length_max
+            self.wake()
+            sleep(_PAUSE)
+            if len(queue) < length or not queue:
+                return True
+        self._is_stalled = True
+        return False
+
+    def _send_share(self, queue: "Deque[Any]", outlets: List[Outlet]) -> bool:
+        """Packs and sends the oldest items. Returns False if another thread is sending, or an address is missing."""
+        acquired: List[bool] = []
+        try:
+            # One step, so that an exception from a signal handler cannot come between locking and noting it.
+            acquired.extend(map(self._draining.acquire, [False]))
+            if acquired != [True] or (self._resolve_until != 0 and not self._resolve(0.0)):
+                return False
+            for outlet in outlets:
+                outlet.may_wait = False
+            packer = self.lines if queue is self.values else self.frames
+            packer.take(queue, min(SHARE, len(queue)))
+            if not self.messages:
+                self._long_bytes = 0
+            return True
+        finally:
+            if acquired == [True]:
+                self._draining.release()
 
     def reserve_long(self, size: int) -> bool:
         """Returns whether a long message may be queued: together they get the memory of a full queue of short ones."""
-        if self._long_bytes >= self.limit * self.body_max:
+        if self._long_bytes >= self.limit * self.body_max and not self.make_room(self.messages, 0):
             return False
         self._long_bytes += size
         return True
@@ -271,16 +337,15 @@ class Pipe:
                 complain("error in the sender thread", error)
 
     def _sleep(self) -> None:
-        """Waits for traffic or for the next heartbeat."""
+        """Waits for traffic, the next heartbeat or the next DNS lookup."""
         self.asleep = True
         if self.messages or self.values or self.is_closed:
             self.asleep = False
             return
-        due = self._next_heartbeat
-        if due is None:
-            self._wake.acquire()
-        else:
-            self._wake.acquire(True, max(0.001, due[0] - time.monotonic()))
+        due = min((outlet.look_up_at for outlet in self._all_outlets()), default=NEVER)
+        if self._next_heartbeat is not None:
+            due = min(due, self._next_heartbeat[0])
+        self._wake.acquire(True, -1 if due == NEVER else max(0.001, due - time.monotonic()))
         self.asleep = False
 
     def _drain(self, seconds: float, is_asked: bool) -> bool:
@@ -300,6 +365,9 @@ class Pipe:
                 self._send_datagram(time.time_ns() // 1_000, b"")
             self._was_busy = self.sequence + self.lines.sent != before
             self._beat(is_asked)
+            if not self.is_closed:
+                for outlet in self._all_outlets():
+                    outlet.follow_name()
             return True
         finally:
             self._draining.release()
@@ -317,6 +385,9 @@ class Pipe:
 
     def _take(self) -> None:
         """Encodes the items queued so far. Later ones wait for the next round, so that this one terminates."""
+        self._is_stalled = False
+        for outlet in self._all_outlets():
+            outlet.may_wait = True
         if self.values:
             self.lines.take(self.values, len(self.values))
         self._long_bytes = 0

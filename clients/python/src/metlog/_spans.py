@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import contextvars
 import functools
-import inspect
 import struct
-import traceback
 from collections.abc import Mapping
 from time import perf_counter_ns, time_ns
 from typing import Any, Callable, Dict, List, Optional, Tuple, TypeVar, Union
 
 from . import _messages, _process, _values, _wire
+from ._timer import is_coroutine_function
 from .propagation import SAMPLED, Context
 
 #: The innermost frames of an exception that its span keeps.
@@ -235,7 +234,7 @@ class Span:
         def again() -> Span:
             return Span(self._client, self.name, self.kind, *self._options)
 
-        if inspect.iscoroutinefunction(function):
+        if is_coroutine_function(function):
 
             @functools.wraps(function)
             async def spanned_coroutine(*args: Any, **kwargs: Any) -> Any:
@@ -320,9 +319,13 @@ def _stack(error: BaseException) -> str:
 
 
 def _frames(error: BaseException) -> str:
-    frames = list(traceback.walk_tb(error.__traceback__))[-_FRAMES_MAX:]
-    lines = (f'  File "{frame.f_code.co_filename}", line {line}, in {frame.f_code.co_name}' for frame, line in frames)
-    return "\n".join(("Traceback (most recent call last):", *lines))
+    lines = []
+    entry = error.__traceback__
+    while entry is not None:
+        code = entry.tb_frame.f_code
+        lines.append(f'  File "{code.co_filename}", line {entry.tb_lineno}, in {code.co_name}')
+        entry = entry.tb_next
+    return "\n".join(("Traceback (most recent call last):", *lines[-_FRAMES_MAX:]))
 
 
 def _holds_sql(error: BaseException) -> bool:

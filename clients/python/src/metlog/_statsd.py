@@ -15,13 +15,14 @@ class Lines:
     """Consumes queue items: a bare name to increment, or ``(kind, name, value, rate)``. If ``rate`` is ``None``,
     ``kind`` is a function that formats the lines."""
 
-    def __init__(self, settings: Settings, count_dropped: Callable[..., None]) -> None:
+    def __init__(self, settings: Settings, count_dropped: Callable[..., None], on_refusal: Callable[[], None]) -> None:
         where = settings.statsd_destination
         self.outlet: Optional[Outlet] = outlet_of(where, settings.send_timeout) if where is not None else None
         #: Values that were taken, datagrams that were sent or refused, values in refused ones.
         self.taken = self.sent = self.refused = self.lost = 0
         self._prefix, self._room = settings.statsd_prefix, settings.statsd_datagram_bytes
         self._count_dropped = count_dropped
+        self._on_refusal = on_refusal
         self._packed: List[bytes] = []
         self._packed_bytes = 0
         #: Caches of ``<prefix><name>:``, and of whole increment lines.
@@ -113,3 +114,4 @@ class Lines:
         if self.outlet is not None and not self.outlet.send(b"\n".join(packed)):
             self.refused += 1
             self.lost += len(packed)
+            self._on_refusal()

@@ -27,6 +27,11 @@ def warn_once(warning: str) -> None:
         _write(warning)
 
 
+def warn_of_drops() -> None:
+    """For the facades, whose users look at no outcome."""
+    warn_once("values or messages were dropped; the client's `stats()` counts them, and this warning is not repeated")
+
+
 def _write(text: str) -> None:
     try:
         sys.stderr.write(f"metlog: {text}\n")

@@ -18,30 +18,41 @@ STREAM_WAIT = 1.0
 class StreamOutlet(Outlet):
     """One stream and its connection, opened when it is first needed."""
 
-    __slots__ = ("_is_prefixed",)
+    __slots__ = ("_is_prefixed", "_stream_timeout")
 
     def __init__(self, destination: Destination, timeout: Optional[float]) -> None:
         super().__init__(destination, timeout)
         #: Blocks have a 4-byte little-endian length prefix, as Datadog's agent expects, instead of a final newline.
         self._is_prefixed = destination.framing == "lengths"
+        self._stream_timeout = STREAM_WAIT if timeout is None else timeout
 
     def send(self, datagram: bytes) -> bool:
         """Returns False if the block was not written completely."""
         try:
-            self._look_up_when_due()
+            self._move_to_found()
             if not self._open():
                 return False
             block = len(datagram).to_bytes(4, "little") + datagram if self._is_prefixed else datagram + b"\n"
-            self._socket.sendall(block)
+            self._write(block)
         except OSError:
             # A partial write would corrupt everything after it on this connection.
             self.close()
             return False
         return True
 
+    def _write(self, block: bytes) -> None:
+        """Tries without waiting first, so that ``is_waiting`` is set only if the connection is full."""
+        self._socket.settimeout(0.0)
+        try:
+            written = self._socket.send(block)
+        except BlockingIOError:
+            written = 0
+        if written < len(block):
+            self._socket.settimeout(self._stream_timeout)
+            self._wait_for(self._socket.sendall, block[written:])
+
     def _connect(self, family: int, address: Any) -> None:
-        timeout = STREAM_WAIT if self._timeout is None else self._timeout
-        self._socket = connected(family, _socket.SOCK_STREAM, address, timeout)
+        self._socket = self._wait_for(connected, family, _socket.SOCK_STREAM, address, self._stream_timeout)
 
 
 class EitherOutlet(StreamOutlet):

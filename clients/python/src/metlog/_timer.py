@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-import inspect
+import sys
 from time import perf_counter_ns
 from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
 
@@ -13,6 +13,19 @@ if TYPE_CHECKING:
     from ._client import Client
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
+#: The flag of the code of an ``async def``.
+_CO_COROUTINE = 0x80
+
+
+def is_coroutine_function(function: Any) -> bool:
+    """``inspect.iscoroutinefunction``, without the cost of importing ``inspect``."""
+    check = getattr(sys.modules.get("inspect"), "iscoroutinefunction", None)
+    if check is not None:
+        return bool(check(function))
+    # Mocks and plain functions can be marked as coroutine functions only once ``inspect`` is loaded.
+    while isinstance(inner := getattr(function, "__func__", function), functools.partial):
+        function = inner.func
+    return bool(getattr(getattr(function, "__code__", None), "co_flags", 0) & _CO_COROUTINE)
 
 
 class Timer:
@@ -40,7 +53,7 @@ class Timer:
     def __call__(self, function: _Function) -> _Function:
         client, name, rate = self._client, self._name, self._rate
         tags = self._tags
-        if inspect.iscoroutinefunction(function):
+        if is_coroutine_function(function):
 
             @functools.wraps(function)
             async def timed_coroutine(*args: Any, **kwargs: Any) -> Any:

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import math
-import traceback
 from collections.abc import Mapping
-from decimal import Decimal
 from itertools import islice
-from typing import Any, Dict, Iterator, List, Optional, Tuple
+from typing import Any, Callable, Dict, Iterator, List, Optional, Tuple
 
 #: Containers nested deeper than this are converted with ``str``.
 DEPTH_MAX = 16
@@ -18,6 +16,20 @@ CYCLE = "<cycle>"
 #: The field of an exception's traceback.
 STACK = "exception.stacktrace"
 _SCALARS = frozenset((str, int, float, bool, bytes, type(None)))
+
+
+#: Set by :func:`prepare`.
+_format_exception: Optional[Callable[..., List[str]]] = None
+
+
+def prepare() -> None:
+    """Imports what calls may need. A call cannot do that: in a signal handler, during interpreter shutdown or without
+    a free file descriptor, an import may fail."""
+    global _format_exception
+    import tokenize  # noqa: F401 - from Python 3.13 on, `traceback` would import it for its first line of source
+    from traceback import format_exception
+
+    _format_exception = format_exception
 
 
 def as_text(value: Any) -> str:
@@ -75,7 +87,9 @@ def _container(value: Any) -> "Optional[List[Any] | Dict[Any, Any]]":
 
 def _stack(error: BaseException, frames: Any) -> str:
     """An exception's traceback, with those of its causes, and without local variables."""
-    return "".join(traceback.format_exception(type(error), error, frames or error.__traceback__)).rstrip("\n")
+    if _format_exception is None:
+        return ""  # no client was configured, so nothing is sent
+    return "".join(_format_exception(type(error), error, frames or error.__traceback__)).rstrip("\n")
 
 
 def exception_fields(error: BaseException, frames: Any = None) -> Dict[str, str]:
@@ -92,7 +106,14 @@ def decimal(value: float) -> str:
     text = repr(value)
     if text.endswith(".0"):
         return text[:-2]
-    return format(Decimal(text), "f") if "e" in text else text
+    if "e" not in text:
+        return text
+    mantissa, _, exponent = text.lstrip("-").partition("e")
+    sign = "-" if value < 0 else ""
+    digits = mantissa.replace(".", "")
+    # ``repr`` uses an exponent only if the point lies outside of the digits.
+    point = int(exponent) + 1
+    return sign + digits.ljust(point, "0") if point > 0 else f"{sign}0.{'0' * -point}{digits}"
 
 
 def flat(fields: Mapping[Any, Any]) -> "List[Tuple[str, str]]":

@@ -5,8 +5,6 @@ Does no I/O. Strings are encoded as UTF-8, with U+FFFD for lone surrogates.
 
 from __future__ import annotations
 
-import hashlib
-import hmac
 import struct
 from typing import Any, AnyStr, Dict, Optional
 
@@ -116,11 +114,18 @@ def frame(content: bytes) -> Optional[bytes]:
 class Key:
     """A signing key: the name that the listener knows it by, and the secret."""
 
-    __slots__ = ("id", "secret")
+    __slots__ = ("_hmac", "id", "secret")
 
     def __init__(self, key_id: str, secret: bytes) -> None:
+        import hmac
+
+        self._hmac = hmac.new
         self.id = key_id
         self.secret = secret
+
+    def signature(self, unsigned: bytes) -> bytes:
+        """The HMAC-SHA256 of a datagram."""
+        return self._hmac(self.secret, unsigned, "sha256").digest()
 
 
 class Datagrams:
@@ -159,4 +164,4 @@ class Datagrams:
     def _signed(self, unsigned: bytes) -> bytes:
         if self._key is None:
             return unsigned
-        return unsigned + hmac.new(self._key.secret, unsigned, hashlib.sha256).digest()
+        return unsigned + self._key.signature(unsigned)

@@ -5,8 +5,6 @@ While the server does not answer, no new trace is sampled, and requests cost alm
 
 from __future__ import annotations
 
-import http.client
-import json
 import os
 import time
 import urllib.parse
@@ -127,9 +125,15 @@ def _number(value: Any) -> float:
 class Remote:
     """Polls ``http://host:port/sampling?service=…`` on a background thread, starting with the first trace."""
 
-    __slots__ = ("_due", "_lock", "_pid", "_service", "_timeout", "_url", "strategy")
+    __slots__ = ("_connection", "_due", "_loads", "_lock", "_pid", "_service", "_timeout", "_url", "strategy")
 
     def __init__(self, url: str, service: str, timeout: float = 2.0) -> None:
+        # Not on the polling thread: a fork during its import would leave the module locked in the child.
+        import http.client
+        import json
+
+        self._connection = http.client.HTTPConnection
+        self._loads = json.loads
         self.strategy = NOTHING
         self._timeout = timeout
         self._url = urllib.parse.urlsplit(url)
@@ -172,13 +176,13 @@ class Remote:
         """Polls once, and returns the decoded JSON."""
         query = "service=" + urllib.parse.quote(self._service, safe="")
         path = (self._url.path or "/sampling") + "?" + query
-        connection = http.client.HTTPConnection(self._url.hostname or "", self._url.port or 5778, timeout=self._timeout)
+        connection = self._connection(self._url.hostname or "", self._url.port or 5778, timeout=self._timeout)
         try:
             connection.request("GET", path, headers={"Accept": "application/json"})
             response = connection.getresponse()
             body = response.read(_ANSWER_BYTES_MAX)
             if response.status != 200:
                 raise ValueError(f"HTTP {response.status}")
-            return json.loads(body)
+            return self._loads(body)
         finally:
             connection.close()

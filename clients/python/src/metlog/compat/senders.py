@@ -12,6 +12,7 @@ from typing import Any, Callable, Iterable, List, Mapping, Optional, Tuple
 
 from .. import _records
 from .._client import follower
+from .._stderr import warn_of_drops
 
 
 class NoSendSender:
@@ -47,6 +48,8 @@ class MetlogSender:
                 logger=message.get("logger"),
                 severity=message.get("severity"),
             )
+        if self.client._pipe.dropped:
+            warn_of_drops()
 
 
 def _name(message: Mapping[str, Any], name: str) -> str:

@@ -184,7 +184,7 @@ class QueuedClient(StatsClientBase):
 
 
 class StatsClient(QueuedClient):
-    """A UDP client. The hostname is resolved in the background, and again every minute."""
+    """A UDP client. The hostname is resolved in the background, and again every five seconds."""
 
     def __init__(
         self,
