@@ -31,7 +31,7 @@ const client = new (require('./js').Client)({ destinations: process.argv[1], sta
 require('node:readline').createInterface({ input: process.stdin }).on('line', async (line) => {
   address = line
   client.send(['a'], 'b')
-  client.pipe.outlets[0].lookedUpAt = -Infinity
+  client.pipe.outlets[0].lookUp()
   console.log(await client.flush(30_000))
 })
 """

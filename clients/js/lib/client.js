@@ -8,7 +8,7 @@ const { environmentStopsStatsd, passes, settings: check } = require('./config.js
 const { Outcome } = require('./outcome.js')
 const { Pipe, now } = require('./pipe.js')
 const { severityOf } = require('./severity.js')
-const { Span, VERSION, current } = require('./spans.js')
+const { VERSION, current, spanClass } = require('./tracing.js')
 const {
   asText, cleanMember, cleanName, decimal, flat, isError, isRecord, number, propertiesOf, tagSection,
 } = require('./values.js')
@@ -100,6 +100,7 @@ class Client {
 
   /** Starts a child of `parent`, or else of the current span. `end()` sends it. */
   span(name, options) {
+    const Span = spanClass()
     return new Span(this, name, options)
   }
 

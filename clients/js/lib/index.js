@@ -9,8 +9,8 @@
 
 const { Client, DefaultClient, Outcome } = require('./client.js')
 const { Captured, ConfigError, overEnvironment } = require('./config.js')
-const { Span, currentContext, traceFields } = require('./spans.js')
 const { shared } = require('./shared.js')
+const { Span, currentContext, traceFields } = require('./tracing.js')
 
 /** The default client, one per process or worker thread. */
 const client = shared('default client', new DefaultClient())

@@ -1,16 +1,19 @@
 /**
  * Sends datagrams to one destination. Failed sends are not retried: the listener sees a gap in the sequence.
  *
- * The socket is connected, so sending needs no DNS lookup. Hostnames are resolved again every minute.
+ * The socket is connected, so sending needs no DNS lookup. Hostnames are resolved again every five seconds, even while
+ * nothing is sent, so that the first datagram after a pause does not go to an old address.
  */
 'use strict'
 
-const { dgram, dns } = require('./builtins.js')
+const { dgram, dns, timers } = require('./builtins.js')
 const { isExiting } = require('./shutdown.js')
 const { ThreadLookup, knownToWorker, shareWithWorkers } = require('./thread_lookup.js')
 
-const LOOK_UP_AGAIN_AFTER_MS = 60_000
+/** How long until a hostname is looked up again, or a failed socket is replaced. */
 const REOPEN_AFTER_MS = 5_000
+/** A lookup that is this late suggests a job that does not return to the event loop. */
+const LATE_MS = 500
 /** Errors that a new socket would not cure. */
 const PASSING_ERRORS = ['ECONNREFUSED', 'EMSGSIZE', 'ENOBUFS', 'EAGAIN']
 /**
@@ -43,7 +46,11 @@ class Outlet {
     this.bytes = 0
     this.address = destination.family ? destination.host : undefined
     this.family = destination.family
+    /** When a lookup last began or answered. */
     this.lookedUpAt = -Infinity
+    this.nextLookup = undefined
+    /** @type {ThreadLookup | undefined} stands in for `nextLookup` while the event loop is blocked */
+    this.lateLookup = undefined
     this.reopenedAt = -Infinity
     /** Set while waiting to try again after a failed lookup or connect. */
     this.retry = undefined
@@ -77,12 +84,13 @@ class Outlet {
       this.destination.captured.datagrams.push(datagram)
       return
     }
-    this.refresh()
     if (this.isConnected) this.pass(datagram)
     else if (this.bytes < this.bytesMax + ACCEPTED_BYTES_MAX && !this.isClosed) {
       this.bytes += datagram.length
       this.waiting.push(datagram)
     } else this.onError()
+    // Only now, because the notice of a move counts this datagram as sent.
+    this.refresh()
   }
 
   /** Resolves to whether the queue emptied in time. */
@@ -95,6 +103,7 @@ class Outlet {
   close() {
     this.isClosed = true
     clearTimeout(this.retry)
+    timers.clearTimeout(this.nextLookup)
     this.disconnect()
     for (const datagram of this.waiting.splice(0)) {
       this.bytes -= datagram.length
@@ -201,17 +210,34 @@ class Outlet {
     this.retry.unref?.()
   }
 
+  /** Follows the hostname during a synchronous job, in which no timer fires. */
   refresh() {
-    if (!this.destination.family && performance.now() - this.lookedUpAt > LOOK_UP_AGAIN_AFTER_MS) this.lookUp()
+    if (this.destination.family || this.address === undefined || this.isClosed) return
+    if (performance.now() - this.lookedUpAt > REOPEN_AFTER_MS + LATE_MS && !isExiting()) {
+      this.lookedUpAt = performance.now()
+      this.lateLookup = new ThreadLookup(this.destination.host)
+    }
+    const found = this.lateLookup?.result(0) ?? []
+    if (found.length === 0) return
+    this.lateLookup = undefined
+    this.moveTo(found)
   }
 
   lookUp() {
     if (this.isLookingUp) return
     this.isLookingUp = true
-    this.lookedUpAt = performance.now()
+    const startedAt = performance.now()
+    this.lookedUpAt = startedAt
+    this.lateLookup = undefined
     dns.lookup(this.destination.host, { all: true }, (error, found) => {
       this.isLookingUp = false
-      if (error || !found || found.length === 0) {
+      if (this.isClosed) return
+      // A synchronous job has kept this answer waiting, and may have got a newer one meanwhile.
+      const isOutdated = this.lookedUpAt > startedAt
+      this.lookedUpAt = performance.now()
+      timers.clearTimeout(this.nextLookup)
+      this.nextLookup = timers.setTimeout(() => this.lookUp(), REOPEN_AFTER_MS).unref()
+      if (error || !found || found.length === 0 || (isOutdated && this.lateLookup === undefined)) {
         if (this.address === undefined) this.retryLater()
         else this.open() // with the last known address
         return

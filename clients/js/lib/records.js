@@ -2,7 +2,7 @@
 'use strict'
 
 const { TextEncoder } = require('./builtins.js').util
-const { VERSION } = require('./spans.js')
+const { VERSION } = require('./tracing.js')
 
 const SERVICE = 'service.name'
 /** The field that marks a shortened record. */

@@ -4,6 +4,7 @@
  */
 'use strict'
 
+const { setImmediate: afterThisTurn } = require('./builtins.js').timers
 const { MessagePort } = require('./builtins.js').workerThreads
 const { shared } = require('./shared.js')
 const { isStartingThread } = require('./thread_lookup.js')
@@ -50,11 +51,14 @@ function watch(pipe) {
   if (handlesSignals || !pipe.settings.handleSignals || outlets.every((outlet) => outlet.destination.captured)) return
   // The listeners stay for good: removing one discards a signal that is waiting for the event loop.
   handlesSignals = true
-  try {
-    for (const signal of SIGNALS) listen(signal)
-  } catch {
-    // This runtime has no signals.
-  }
+  // Listeners need the event loop, so they would keep a signal from ending a script that never returns to it.
+  afterThisTurn(() => {
+    try {
+      for (const signal of SIGNALS) listen(signal)
+    } catch {
+      // This runtime has no signals.
+    }
+  })
 }
 
 /** @param {Pipe} pipe */
@@ -101,7 +105,8 @@ function listen(signal) {
     }
     setImmediate(() => {
       signalsInProgress -= 1
-      process.prependListener(signal, onSignal)
+      // After `raise`, we stay aside: another copy of this package may have caught the signal, and will raise it again.
+      if (isHandled) process.prependListener(signal, onSignal)
     })
   }
   onSignal[OURS] = true

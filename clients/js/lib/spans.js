@@ -6,11 +6,10 @@
  */
 'use strict'
 
-const { AsyncLocalStorage } = require('./builtins.js').asyncHooks
 const { randomFillSync } = require('./builtins.js').crypto
 const { SAMPLED, isValid } = require('./propagation.js')
+const { VERSION, current } = require('./tracing.js')
 const { DEPTH_MAX, asText, clip, isError, isRecord, snapshot } = require('./values.js')
-const { shared } = require('./shared.js')
 
 /** Beyond these, attributes, events and links are left out, and counted in the span. */
 const ATTRIBUTES_MAX = 128
@@ -22,27 +21,10 @@ const KINDS = { '': 0, internal: 1, server: 2, client: 3, producer: 4, consumer:
 const STATUSES = { '': 0, unset: 0, ok: 1, error: 2 }
 const SPAN = 0b0100_0000
 const HAS_RESOURCE = 0b0010_0000
-/** The field, and the attribute of a resource, that holds `serviceVersion`. */
-const VERSION = 'service.version'
 const PROBABILITY_KNOWN = 0b100
 const HAS_REMOTE = 1 << 8
 const IS_REMOTE = 1 << 9
 const NANOS = 1_000_000
-
-/** One per process: an instance per request would leak. */
-const current = new AsyncLocalStorage()
-
-/** Returns the current span's IDs as the fields of a log record, such as for pino's `mixin`. */
-function traceFields() {
-  const context = currentContext()
-  return context === undefined ? {} : { trace_id: context.traceId, span_id: context.spanId }
-}
-
-/** Returns the current span's context, for injecting into a request. */
-function currentContext() {
-  const held = current.getStore()
-  return held === undefined ? undefined : held.context
-}
 
 /** Random bytes are fetched in blocks, because the call dominates the cost. */
 const random = Buffer.alloc(8_192)
@@ -326,4 +308,4 @@ function anyValue(value, depth) {
   return value === null || value === undefined ? Buffer.alloc(0) : field(1, Buffer.from(asText(value)))
 }
 
-module.exports = shared('spans', { Span, VERSION, current, currentContext, traceFields })
+module.exports = { Span }

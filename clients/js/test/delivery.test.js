@@ -84,7 +84,7 @@ for (const [format, bundle] of [['esm', 'bundle.mjs'], ['cjs', 'bundle.cjs']]) {
         ${subpaths.map((name) => `export * as ${name} from 'metlog/${name}'`).join('\n')}
         ${CALL}
         metlog.init()
-        call(process.argv[2])`,
+        metlog.span('unsent').run(() => call(process.argv[2]))`,
       'old_node.cjs': 'delete process.getBuiltinModule',
     })
     const flags = ['--bundle', '--minify', '--platform=node', `--format=${format}`, `--outfile=${bundle}`]
@@ -203,6 +203,67 @@ test('the host gets a new address', WITH_NAMESPACE, async (t) => {
       setTimeout(() => process.exit(1), 30_000)`,
   })
   await app.run('unshare', '-rn', 'node', 'app.js')
+})
+
+// Each program moves its own name, in a hosts file that only it sees. It ends once both ports of the new address have a datagram.
+const MOVING = `${HEAD}
+  const { execSync } = require('node:child_process')
+  const fs = require('node:fs')
+  const point = (address) => fs.writeFileSync('hosts', address + ' listener.test\\n')
+  point('127.0.0.2')
+  execSync('ip link set lo up && mount --bind hosts /etc/hosts')
+  process.env = { METLOG_HOST: 'listener.test' }
+  const { pipe } = metlog.init()
+  const hasMoved = () => pipe.all().every((outlet) => outlet.address === '127.0.0.3')
+  const ports = new Set()
+  for (const port of [5565, 8125]) {
+    require('node:dgram').createSocket('udp4').bind(port, '127.0.0.3').on('message', () => {
+      if (ports.add(port).size === 2) process.exit()
+    })
+  }
+  setTimeout(() => process.exit(1), 40_000)
+  call(0)
+  metlog.flush(30_000).then(() => { point('127.0.0.3'); work() })`
+
+test('a listener moves', { ...WITH_NAMESPACE, concurrency: true }, async (both) => {
+  const follows = async (t, work) => {
+    const app = await application(t, { 'app.js': `${MOVING}\nfunction work() { ${work} }` })
+    await app.run('unshare', '-rnm', 'node', 'app.js')
+  }
+  await Promise.all([
+    both.test('while nothing is sent', (t) => follows(t, 'if (hasMoved()) call(1); else setTimeout(work, 50)')),
+    both.test('during a synchronous job', (t) => follows(t, `const never = new Int32Array(new SharedArrayBuffer(4))
+      for (let turn = 0; !hasMoved(); turn += 1) {
+        if (turn === 800) process.exit(1)
+        for (let n = 0; n < 200; n += 1) call(n)
+        Atomics.wait(never, 0, 0, 50)
+      }
+      call(1)`)),
+  ])
+})
+
+test('the first span loads tracing', async (t) => {
+  const app = await application(t, {
+    'app.mjs': `import assert from 'node:assert/strict'
+      import { createRequire } from 'node:module'
+      import metlog, { Span } from 'metlog'
+      ${CALL}
+      const { cache } = createRequire(import.meta.url)
+      const loaded = () => Object.keys(cache).filter((name) => /(spans|propagation)[.]js$/.test(name)).length
+      metlog.init({ sampling: 0 })
+      call(0)
+      assert.deepEqual([metlog.currentContext(), metlog.traceFields(), loaded()], [undefined, {}, 0])
+      process.on('exit', () => {
+        const span = metlog.span('late')
+        assert.equal(loaded(), 2)
+        assert.ok(span instanceof Span && span.constructor === Span && Span.prototype.end === span.end)
+        class Own extends Span {}
+        assert.ok(new Own(metlog.client, 'own', { parent: span }) instanceof Own && !({} instanceof Span))
+        assert.equal(new Span(metlog.client, 'child', { parent: span }).context.traceId, span.context.traceId)
+      })`,
+  })
+  await app.run('node', 'app.mjs')
+  await app.expect(1)
 })
 
 test('`destinations` alone warns once, unless statsd is off', async (t) => {

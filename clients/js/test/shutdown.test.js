@@ -14,7 +14,7 @@ const { sink } = require('./sink.js')
 const INDEX = JSON.stringify(path.join(__dirname, '../lib/index.js'))
 const NODE_ONLY = { skip: globalThis.Bun || globalThis.Deno ? 'only Node opens a socket synchronously' : false }
 
-/** Runs `body` in a process whose socket is open. Returns how the process ended and what it printed. */
+/** Runs `body` in a process whose socket is open, and whose event loop has turned. Returns how the process ended and what it printed. */
 async function run(t, body, options = {}) {
   const [server, statsd] = [await sink(t), await sink(t)]
   const program = `const metlog = require(${INDEX})
@@ -24,7 +24,7 @@ async function run(t, body, options = {}) {
     const signal = (name) => { setInterval(() => {}, 1_000); process.kill(process.pid, name) }
     const { pipe } = metlog.init(options)
     const start = () => { if (pipe.all().every((outlet) => outlet.isConnected)) { ${body} } else setTimeout(start, 1) }
-    start()`
+    setImmediate(start)`
   const child = spawn(process.execPath, ['-e', program], { stdio: ['ignore', 'pipe', 'inherit'], timeout: 30_000, killSignal: 'SIGKILL' })
   let printed = ''
   child.stdout.on('data', (more) => (printed += more))
@@ -111,6 +111,21 @@ test('two versions of the package both flush', NODE_ONLY, async (t) => {
   assert.equal(ended, 'SIGTERM')
   await until('both messages', () => server.messages().length === 2)
 })
+
+for (const name of ['SIGTERM', 'SIGINT']) {
+  test(`${name} ends a script that never returns to the event loop`, async (t) => {
+    const { address } = await sink(t)
+    const program = `const metlog = require(${INDEX})
+      metlog.init({ destinations: '${address}', statsd: false })
+      Promise.resolve().then(() => {
+        process.kill(process.pid, '${name}')
+        for (;;) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10)
+      })`
+    const child = spawn(process.execPath, ['-e', program], { stdio: 'inherit', timeout: 30_000, killSignal: 'SIGKILL' })
+    const [, signal] = await once(child, 'close')
+    assert.equal(signal, name)
+  })
+}
 
 test('without handleSignals, a signal ends a process whose event loop is blocked', async (t) => {
   const { ended } = await run(t, `signal('SIGTERM'); for (;;);`, { handleSignals: false })

@@ -1,0 +1,59 @@
+/** What a program needs of tracing before it has a span: the current context. The first span loads the rest. */
+'use strict'
+
+const { AsyncLocalStorage } = require('./builtins.js').asyncHooks
+const { shared } = require('./shared.js')
+
+/** The field, and the attribute of a resource, that holds `serviceVersion`. */
+const VERSION = 'service.version'
+
+/** @typedef {import('./propagation.js').Context} Context */
+
+/**
+ * One per process: an instance per request would leak.
+ * @type {import('node:async_hooks').AsyncLocalStorage<{ context: Context }>}
+ */
+const current = new AsyncLocalStorage()
+
+/**
+ * Returns the current span's IDs as the fields of a log record, such as for pino's `mixin`.
+ * @returns {{ trace_id?: string, span_id?: string }}
+ */
+function traceFields() {
+  const context = currentContext()
+  return context === undefined ? {} : { trace_id: context.traceId, span_id: context.spanId }
+}
+
+/**
+ * Returns the current span's context, for injecting into a request.
+ * @returns {Context | undefined}
+ */
+function currentContext() {
+  return current.getStore()?.context
+}
+
+/** @type {any} */
+let loaded
+
+/**
+ * Returns the class of spans. Its `require` is spelt out, so that bundlers include the module.
+ * @returns {any}
+ */
+function spanClass() {
+  if (loaded === undefined) {
+    loaded = require('./spans.js').Span
+    loaded.prototype.constructor = Span
+  }
+  return loaded
+}
+
+/**
+ * Stands in for the class among the exports, which an ES module cannot compute on demand.
+ * @type {any}
+ */
+const Span = new Proxy(function () {}, {
+  get: (_, key) => spanClass()[key],
+  construct: (_, parameters, target) => Reflect.construct(spanClass(), parameters, target),
+})
+
+module.exports = shared('spans', { Span, VERSION, current, currentContext, spanClass, traceFields })
