@@ -11,6 +11,8 @@ pub enum InvalidValue {
     NotKeyAndValue,
     #[error("expected a host and a port, such as graphite.example.org:2003")]
     NotHostAndPort,
+    #[error("expected a duration, such as 12h or 30d")]
+    NotDuration,
     #[error("expected a directory or a URL")]
     NotDirectoryOrUrl,
     #[error(transparent)]

@@ -78,7 +78,8 @@ impl CarbonTarget {
         });
     }
 
-    pub(crate) fn prefix(&self) -> &str {
+    /// The start of every path, with `{hostname}` replaced.
+    pub fn prefix(&self) -> &str {
         &self.prefix
     }
 
@@ -129,8 +130,9 @@ impl CarbonTarget {
             false => "put {hostname} into `sink.graphite.prefix`",
         };
         format!(
-            "shares its paths in carbon at {} with {others}, so they overwrite each other's points: {cure}. If an \
-             aggregator there sums equal paths, set `sink.graphite.running_totals = false` instead",
+            "shares its paths in carbon at {} with {others}, so they overwrite each other's points of any metric \
+             that both send: {cure}. If an aggregator there sums equal paths, set \
+             `sink.graphite.running_totals = false` instead",
             self.address
         )
     }

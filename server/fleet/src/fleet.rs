@@ -6,7 +6,7 @@ use crate::config::{Config, Error};
 use crate::directory::Directory;
 use crate::member::Member;
 use crate::peer::{Peer, Reply};
-use crate::profile::{self, KnownListener, Profile};
+use crate::profile::{self, KnownListener, Overwriting, Profile};
 use crate::protocol::{Call, Summary};
 use crate::scan::{self, Source, Wanted};
 use arrow::error::ArrowError;
@@ -118,21 +118,38 @@ impl Fleet {
         Box::pin(self.survey(|_| true))
     }
 
-    /// Returns a warning if this process's listener overwrites another's points in carbon. A process without a listener
-    /// gets a warning for every listener that does so. Only the listeners concerned are called.
+    /// The sentences of [`Fleet::shared_paths`] for this process.
     ///
     /// # Errors
     /// If the listener of this process cannot report.
     pub fn overwriting(&self) -> BoxFuture<'_, Result<Vec<String>, ArrowError>> {
-        Box::pin(async {
-            let mut listeners = match self.own.as_ref().map(|own| own.profile()?.carbon) {
+        Box::pin(async { Ok(self.shared_paths(false).await?.problems) })
+    }
+
+    /// Says whether this process's listener shares its paths in carbon with others. With `is_for_all`, or in a process
+    /// without a listener, says so for every listener. Only the listeners concerned are called.
+    ///
+    /// # Errors
+    /// If the listener of this process cannot report.
+    pub fn shared_paths(&self, is_for_all: bool) -> BoxFuture<'_, Result<Overwriting, ArrowError>> {
+        Box::pin(async move {
+            let only = self.own.as_ref().filter(|_| !is_for_all);
+            let listeners = match only.map(|own| own.profile()?.carbon) {
                 None => self.survey(|peer| carbon_of(peer).is_some()).await?.0,
-                Some(None) => return Ok(Vec::new()),
+                Some(None) => return Ok(Overwriting::default()),
                 Some(Some(own)) => self.survey(|peer| carbon_of(peer).is_some_and(|it| it.overwrites(&own))).await?.0,
             };
-            listeners.retain(|listener| matches!(listener.row.state, State::Up | State::Isolated));
-            listeners.retain(|listener| self.own.as_ref().is_none_or(|own| own.name() == listener.row.name));
-            Ok(listeners.iter().filter_map(|listener| listener.row.warning()).collect())
+            let mut overwriting = Overwriting::default();
+            for listener in &listeners {
+                if matches!(listener.row.state, State::Up | State::Isolated)
+                    && only.is_none_or(|own| own.name() == listener.row.name)
+                    && let Some(problem) = listener.row.warning()
+                {
+                    overwriting.problems.push(problem);
+                    overwriting.hostnames.insert(profile::overwriting_hosts(listener, &listeners));
+                }
+            }
+            Ok(overwriting)
         })
     }
 

@@ -43,7 +43,7 @@ pub use carbon::CarbonTarget;
 pub use config::{Config, Error, TlsConfig};
 pub use fleet::Fleet;
 pub use member::{Local, Member};
-pub use profile::{KnownListener, Profile};
+pub use profile::{KnownListener, Overwriting, Profile};
 pub use service::router;
 pub use tail::TailEvent;
 pub use token::Token;

@@ -4,7 +4,7 @@ use crate::carbon::CarbonTarget;
 use futures::future::BoxFuture;
 use metlog_model::fleet::{ListenerRow, State};
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -84,6 +84,17 @@ pub struct KnownListener {
     pub profile: Option<Profile>,
 }
 
+/// Which listeners have the same paths in carbon.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Overwriting {
+    /// A sentence for each such listener.
+    pub problems: Vec<String>,
+    /// The host names of each group of such listeners.
+    pub hostnames: BTreeSet<BTreeSet<String>>,
+}
+
 /// A Graphite sink that is running, as far as anyone knows.
 #[derive(Clone, Copy)]
 struct RunningSink<'a> {
@@ -139,6 +150,15 @@ pub(crate) fn mark_overwriting(listeners: &mut [KnownListener]) {
     for (at, problem) in problems {
         listeners[at].row.problem = Some(problem);
     }
+}
+
+/// The host names of a listener and of those whose points it overwrites.
+pub(crate) fn overwriting_hosts(listener: &KnownListener, listeners: &[KnownListener]) -> BTreeSet<String> {
+    let Some(own) = RunningSink::from_listener(listener) else { return BTreeSet::new() };
+    let is_overwritten =
+        |other: &&KnownListener| RunningSink::from_listener(other).is_some_and(|it| own.overwrites(&it));
+    let profiles = listeners.iter().filter(is_overwritten).chain([listener]).filter_map(|it| it.profile.as_ref());
+    profiles.map(|profile| profile.hostname.clone()).collect()
 }
 
 /// Returns the problem that a listener with this configured name and profile would have beside `listeners`. That

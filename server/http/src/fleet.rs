@@ -4,7 +4,7 @@ use crate::bind_error::BindError;
 use crate::error::{self, reject_restricted};
 use crate::hot::HotListener;
 use axum::body::Bytes;
-use axum::extract::{Request, State};
+use axum::extract::{RawQuery, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -20,7 +20,7 @@ use metlog_read::peers::Peers;
 use metlog_runtime::budget::Budget;
 use metlog_runtime::openapi::Description;
 use metlog_store::Store;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -165,12 +165,13 @@ pub(crate) fn routes(fleet: Fleet) -> Router {
     OPENAPI.register(Router::new(), Router::route, routes).with_state(fleet)
 }
 
-async fn overwriting(permissions: Permissions, State(fleet): State<Fleet>) -> Response {
+async fn overwriting(permissions: Permissions, State(fleet): State<Fleet>, RawQuery(query): RawQuery) -> Response {
     if let Some(response) = reject_restricted(&permissions) {
         return response;
     }
-    match fleet.overwriting().await {
-        Ok(problems) => Json(json!({"problems": problems})).into_response(),
+    let is_for_all = query.is_some_and(|query| query.split('&').any(|pair| pair == "all=true"));
+    match fleet.shared_paths(is_for_all).await {
+        Ok(overwriting) => Json(overwriting).into_response(),
         Err(error) => error::response(StatusCode::INTERNAL_SERVER_ERROR, "internal", &error.to_string()),
     }
 }

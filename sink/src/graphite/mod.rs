@@ -3,7 +3,7 @@
 //! ignores messages.
 //!
 //! `points` converts metrics to carbon's points. `merge` and `totals` combine values that would overwrite each other in
-//! carbon. `sender` writes a batch and decides whether carbon has read it.
+//! carbon. `sender` writes a batch and decides whether carbon has read it. `receiver` knows which points are too old.
 //!
 //! In a listener, `Ok` from a write means that the points are in the sink's [`Queue`], which keeps them until carbon
 //! has read them. A sink that is used by itself has no queue and sends at once. `Ok` then means that carbon has read
@@ -13,6 +13,7 @@ pub mod config;
 mod merge;
 mod points;
 mod queue;
+mod receiver;
 mod resend;
 mod sender;
 #[cfg(test)]
@@ -21,6 +22,7 @@ mod totals;
 
 pub use config::{Config, Protocol};
 pub use queue::Queue;
+pub use receiver::FINEST_RETENTION;
 pub use resend::{Resend, Resent};
 
 use crate::{Batch, Receipt, Role, Sink, SinkError};
@@ -29,7 +31,8 @@ use metlog_formats::statsd::timestamped;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use points::{Flush, PART_POINTS_MAX, encode, shares, window_points};
-use sender::{Connection, Sender};
+use receiver::Receiver;
+use sender::{Close, Connection, Sender};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -49,12 +52,9 @@ pub struct Graphite {
     config: Config,
     /// Statistics on the sending of the previous window, which are sent as metrics with the next window.
     last_flush: Flush,
-    /// The flush interval, in µs. At least one second, which is carbon's resolution.
-    interval: i64,
+    receiver: Receiver,
     /// See [`Graphite::with_confirm_after`].
     confirm_after: Duration,
-    /// See [`Graphite::with_running_totals`].
-    has_running_totals: bool,
     /// See [`Graphite::with_resend_arguments`].
     resend_arguments: String,
     /// `None` until a listener calls `open_queue`.
@@ -68,13 +68,11 @@ impl Graphite {
     /// Creates the sink, which connects on the first write.
     pub fn new(config: Config) -> Graphite {
         Graphite {
-            // No pause before a write, and a receiver that does not sum points.
-            direct_sender: Sender::new(config.clone(), Duration::ZERO, false),
+            direct_sender: Sender::new(config.clone(), Duration::ZERO),
             config,
             last_flush: Flush::default(),
-            interval: 10 * SECOND,
+            receiver: Receiver::default(),
             confirm_after: CONFIRM_AFTER,
-            has_running_totals: true,
             resend_arguments: String::new(),
             queue: None,
         }
@@ -84,7 +82,8 @@ impl Graphite {
     /// interval to give its rate.
     #[must_use]
     pub fn with_flush_interval(self, flush_interval: Duration) -> Graphite {
-        Graphite { interval: (flush_interval.as_micros() as i64).max(SECOND), ..self }
+        let interval = (flush_interval.as_micros() as i64).max(SECOND);
+        Graphite { receiver: Receiver { interval, ..self.receiver }, ..self }
     }
 
     /// Sets how long the queue waits between connecting and writing a batch. A proxy that cannot reach carbon should
@@ -95,10 +94,17 @@ impl Graphite {
     }
 
     /// Sets whether a value with its own timestamp is added to those of earlier segments, which is the default. Turn
-    /// this off for a receiver that sums points itself, such as carbon-aggregator: the queue then sends nothing twice.
+    /// this off for a receiver that sums points itself, such as carbon-aggregator: the queue then sends nothing twice,
+    /// and nothing that the receiver has forgotten.
     #[must_use]
     pub fn with_running_totals(self, has_running_totals: bool) -> Graphite {
-        Graphite { has_running_totals, ..self }
+        Graphite { receiver: Receiver { sums: !has_running_totals, ..self.receiver }, ..self }
+    }
+
+    /// Sets for how long carbon keeps each window by itself, before it rolls several up into one point.
+    #[must_use]
+    pub fn with_finest_retention(self, finest_retention: Duration) -> Graphite {
+        Graphite { receiver: Receiver { finest_retention, ..self.receiver }, ..self }
     }
 
     /// Sets the arguments that follow the time range in the `metlog resend` commands that the queue's warnings suggest.
@@ -110,15 +116,14 @@ impl Graphite {
 
     /// Begins to send stored windows to carbon again.
     pub fn resend(&self) -> Resend {
-        Resend::new(self.patient_sender(), self.interval)
+        Resend::new(self.patient_sender(), self.receiver)
     }
 
     /// Creates a sender with a longer write timeout, because carbon's flow control can stop reading for longer than the
-    /// usual `write_timeout`. If running totals are turned off, the sender is told that the receiver sums points
-    /// itself.
+    /// usual `write_timeout`.
     fn patient_sender(&self) -> Sender {
         let write_timeout = self.config.write_timeout.max(STALL_MAX);
-        Sender::new(Config { write_timeout, ..self.config.clone() }, self.confirm_after, !self.has_running_totals)
+        Sender::new(Config { write_timeout, ..self.config.clone() }, self.confirm_after)
     }
 
     /// Queues or sends the points that `make_points` returns, and returns their size in bytes. `values` is the number
@@ -134,11 +139,16 @@ impl Graphite {
         let mut bytes = 0;
         for points in make_points(&mut Totals::default()).points.chunks(PART_POINTS_MAX) {
             let batch = encode(points, self.config.protocol);
-            if let Err(error) = self.direct_sender.send(&batch).await {
-                self.last_flush.failed_at = seconds_now();
-                return Err(error);
-            }
-            bytes += batch.len();
+            let error = match self.direct_sender.send(&batch).await {
+                Ok(Close::Prompt | Close::Never) => {
+                    bytes += batch.len();
+                    continue;
+                }
+                Ok(Close::Late) => self.direct_sender.late_error(),
+                Err(error) => error,
+            };
+            self.last_flush.failed_at = seconds_now();
+            return Err(error);
         }
         Ok(bytes)
     }
@@ -161,7 +171,7 @@ impl Graphite {
         let values: Vec<_> = batch.rows[Table::Metrics].iter().filter_map(timestamped::values).flatten().collect();
         let count = values.len() as u64;
         if count > 0 {
-            let interval = self.interval;
+            let interval = self.receiver.interval;
             // A share is what one value contributes to one of carbon's points.
             let shares = shares(&values, interval, &self.config);
             self.send(segment, count, move |totals: &mut Totals| totals.add_values(segment, shares, interval)).await?;
@@ -176,6 +186,10 @@ impl Graphite {
 
 fn elapsed_ms(since: Instant) -> f64 {
     since.elapsed().as_millis() as f64
+}
+
+fn micros_now() -> i64 {
+    chrono::Utc::now().timestamp_micros()
 }
 
 fn seconds_now() -> i64 {
@@ -201,7 +215,7 @@ impl Sink for Graphite {
 
     fn open_queue(&mut self, data: &Path, bytes_max: u64) -> io::Result<Option<Arc<Queue>>> {
         let arguments = self.resend_arguments.clone();
-        let queue = Queue::open(data.join(self.name()), bytes_max, self.patient_sender(), self.interval, arguments)?;
+        let queue = Queue::open(data.join(self.name()), bytes_max, self.patient_sender(), self.receiver, arguments)?;
         self.queue = Some(Arc::new(queue));
         Ok(self.queue.clone())
     }

@@ -7,7 +7,8 @@
 use super::merge::{Point, stored_path};
 use super::points::{PART_POINTS_MAX, Share, WindowPoints, encode, shares, window_points};
 use super::queue::rfc3339_seconds;
-use super::sender::{Closing, Sender};
+use super::receiver::Receiver;
+use super::sender::{Close, Closing, Sender};
 use super::totals::Totals;
 use crate::SinkError;
 use futures::FutureExt;
@@ -19,6 +20,8 @@ use std::mem::take;
 
 /// How many times a batch is tried. A receiver that sums points, such as carbon-aggregator, gets only one attempt.
 const ATTEMPTS: u32 = 3;
+/// The size at which a batch is sent. A healthy carbon reads this much well within the time that it has to close.
+const BATCH_BYTES: usize = 8 << 20;
 
 /// One run of [`Graphite::resend`](super::Graphite::resend). Add all data of one flush interval before any of the next.
 ///
@@ -26,8 +29,7 @@ const ATTEMPTS: u32 = 3;
 #[derive(Debug)]
 pub struct Resend {
     sender: Sender,
-    /// The flush interval, in µs.
-    interval: i64,
+    receiver: Receiver,
     /// The start of the interval that `windows` and `shares` belong to, in µs since 1970 UTC; `i64::MIN` before any
     /// input.
     start: i64,
@@ -38,6 +40,8 @@ pub struct Resend {
     batch: Vec<u8>,
     /// The start of the first interval in `batch`.
     batch_start: i64,
+    /// The start of the first batch that was closed late in its last attempt.
+    late_from: Option<i64>,
     result: Resent,
 }
 
@@ -51,19 +55,26 @@ pub struct Resent {
 }
 
 impl Resend {
-    pub(super) fn new(mut sender: Sender, interval: i64) -> Resend {
+    pub(super) fn new(mut sender: Sender, receiver: Receiver) -> Resend {
         // Wait the whole write timeout for a close before concluding that the receiver confirms nothing.
         sender.closing = Closing::Expected;
         Resend {
             sender,
-            interval,
+            receiver,
             start: i64::MIN,
             windows: Vec::new(),
             shares: Vec::new(),
             batch: Vec::new(),
             batch_start: i64::MIN,
+            late_from: None,
             result: Resent { points: 0, is_confirmed: true },
         }
+    }
+
+    /// The earliest time that is safe to send now, in µs since 1970 UTC. Carbon has rolled up earlier points, and
+    /// would replace the total of each coarse step by that step's last window.
+    pub fn earliest_time(&self) -> i64 {
+        self.receiver.earliest_fine(super::micros_now()).saturating_mul(SECOND)
     }
 
     /// Adds a window. statsd's statistics about itself are not sent, because the table `metrics` does not have them.
@@ -77,7 +88,7 @@ impl Resend {
     pub async fn add_values(&mut self, values: &[Timestamped]) -> Result<(), SinkError> {
         for value in values {
             self.advance_to(value.time).boxed().await?;
-            self.shares.extend(shares(std::slice::from_ref(value), self.interval, &self.sender.config));
+            self.shares.extend(shares(std::slice::from_ref(value), self.receiver.interval, &self.sender.config));
         }
         Ok(())
     }
@@ -86,12 +97,15 @@ impl Resend {
     pub async fn finish(mut self) -> Result<Resent, SinkError> {
         self.end_interval().boxed().await?;
         self.send_batch().boxed().await?;
-        Ok(self.result)
+        match self.late_from {
+            Some(start) => Err(unconfirmed_from(start, &self.sender.late_error())),
+            None => Ok(self.result),
+        }
     }
 
     /// Ends the current interval if `time` is in a later one.
     async fn advance_to(&mut self, time: i64) -> Result<(), SinkError> {
-        let start = time - time.rem_euclid(self.interval);
+        let start = time - time.rem_euclid(self.receiver.interval);
         if start < self.start {
             return Err(SinkError::set_aside("the windows to send again are not in the order of time"));
         }
@@ -110,7 +124,7 @@ impl Resend {
         // by journal segment, so the values get a number that makes them older than the windows.
         let values_segment = 0;
         let windows_segment = 1;
-        let mut timestamped = totals.add_values(values_segment, take(&mut self.shares), self.interval).points;
+        let mut timestamped = totals.add_values(values_segment, take(&mut self.shares), self.receiver.interval).points;
         let mut points: Vec<Point> = Vec::new();
         for window in take(&mut self.windows) {
             points.extend(totals.add_window(windows_segment, window).points);
@@ -127,37 +141,48 @@ impl Resend {
             }
             self.batch.extend(encode(chunk, self.sender.config.protocol));
             self.result.points += chunk.len() as u64;
-            if self.batch.len() as u64 >= self.sender.batch_bytes {
+            if self.batch.len() >= BATCH_BYTES {
                 self.send_batch().await?;
             }
         }
         Ok(())
     }
 
-    /// Sends and empties the batch, with retries.
+    /// Sends and empties the batch, with retries. A carbon that keeps closing late still gets the remaining batches,
+    /// each only once, and `finish` then fails.
     async fn send_batch(&mut self) -> Result<(), SinkError> {
-        let mut attempts_left = if self.sender.receiver_sums { 1 } else { ATTEMPTS };
+        let mut attempts_left = if self.receiver.sums { 1 } else { ATTEMPTS };
         while !self.batch.is_empty() {
             attempts_left -= 1;
-            // `Ok` says whether the receiver confirmed the batch.
             match self.sender.send(&self.batch).await {
                 // This receiver does confirm batches, so the earlier unconfirmed batches may have met an outage.
-                Ok(true) if !self.result.is_confirmed => {
+                Ok(Close::Prompt) if !self.result.is_confirmed => {
                     return Err(SinkError::retry(
                         "carbon confirmed only the later batches, and may lack earlier points",
                     ));
                 }
-                Ok(is_confirmed) => {
-                    self.result.is_confirmed &= is_confirmed;
+                Ok(Close::Prompt) => self.batch.clear(),
+                Ok(Close::Never) => {
+                    self.result.is_confirmed = false;
                     self.batch.clear();
                 }
+                Ok(Close::Late) if attempts_left == 0 || self.late_from.is_some() => {
+                    self.late_from.get_or_insert(self.batch_start);
+                    self.batch.clear();
+                }
+                Ok(Close::Late) => tracing::warn!("graphite: a batch is sent again: {}", self.sender.late_error()),
                 Err(error) if attempts_left == 0 => {
-                    let from = rfc3339_seconds(self.batch_start.div_euclid(SECOND));
-                    return Err(SinkError::retry(format!("{error}; carbon may lack the points from {from} on")));
+                    return Err(unconfirmed_from(self.late_from.unwrap_or(self.batch_start), &error));
                 }
                 Err(error) => tracing::warn!("graphite: a batch is sent again: {error}"),
             }
         }
         Ok(())
     }
+}
+
+/// The error of a run in which carbon has confirmed only the points before `start`, which is in µs.
+fn unconfirmed_from(start: i64, cause: &SinkError) -> SinkError {
+    let from = rfc3339_seconds(start.div_euclid(SECOND));
+    SinkError::retry(format!("{cause}; carbon may lack the points from {from} on"))
 }

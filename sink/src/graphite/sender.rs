@@ -8,8 +8,8 @@
 //! 2. Write the batch, and shut down the sending side of the connection.
 //! 3. Count the batch as *confirmed* only if the receiver closes promptly.
 //!
-//! A slow carbon gets smaller batches and more time to close. The wait in step 1 grows by the same time, so a proxy
-//! that was mistaken for a slow carbon times out before the next write.
+//! A late close may be that of a slow carbon, which has the batch, or that of a proxy, which has lost it. A repeat
+//! would only delay a slow carbon further, so such a batch is not an error: it is *in doubt*.
 //!
 //! # Example
 //!
@@ -19,7 +19,7 @@
 //! |---|---|---|
 //! | is healthy | 4.01 s | confirmed |
 //! | refuses connections | 3 s | an error, and nothing was written |
-//! | does not answer | 20 s | an error, and the batch is unconfirmed |
+//! | does not answer | 20 s | a late close |
 use super::config::Config;
 use crate::SinkError;
 use socket2::SockRef;
@@ -41,10 +41,21 @@ const SLOWEST_BYTES_PER_SECOND: f64 = 32_768.0;
 const DELAY_MAX: Duration = Duration::from_secs(14);
 /// If a receiver with unknown behaviour has not closed after this time, it is assumed never to close connections.
 const SILENT_AFTER: Duration = Duration::from_secs(4);
-// The initial size of a batch, and the limits within which the size adapts to the receiver's speed.
-const BATCH_BYTES_FIRST: u64 = 1 << 20;
-const BATCH_BYTES_MIN: u64 = 64 << 10;
-const BATCH_BYTES_MAX: u64 = 64 << 20;
+/// The most bytes that may still be in the buffers of kernels and proxies after a write has ended.
+const BUFFERED_BYTES_MAX: u64 = 16 << 20;
+/// The size of the kernel's send buffer. With a larger buffer, a write would see a slow carbon's progress too rarely.
+const SEND_BUFFER_BYTES: usize = 256 << 10;
+
+/// How the receiver reacted to the end of a batch that was written whole.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Close {
+    /// The receiver closed promptly, which confirms the batch.
+    Prompt,
+    /// The receiver closed in good order, but as late as a proxy that gives up.
+    Late,
+    /// The receiver left the connection open, and has never confirmed a batch.
+    Never,
+}
 
 /// What is known about whether the receiver closes connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,112 +69,75 @@ pub enum Closing {
     Seen,
 }
 
-/// Sends batches, and adapts their size and time limits to how the receiver has behaved.
+/// Sends batches, and remembers whether the receiver closes connections.
 #[derive(Debug, Clone)]
 pub struct Sender {
     pub config: Config,
     /// How long a new connection waits before the write.
     confirm_after: Duration,
-    /// Whether the receiver adds up the points that it gets, so that no batch may be sent twice.
-    pub receiver_sums: bool,
-    /// The size of a batch that the receiver can confirm in time.
-    pub batch_bytes: u64,
     pub closing: Closing,
-    /// Whether the last close took longer than the batch's size explains.
-    was_slow: bool,
-    /// Extra time for a slow receiver. The next connection adds it both to the wait before the write and to the time
-    /// allowed for the close.
-    extra_time: Duration,
 }
 
 impl Sender {
-    pub fn new(config: Config, confirm_after: Duration, receiver_sums: bool) -> Sender {
-        Sender {
-            config,
-            confirm_after,
-            receiver_sums,
-            batch_bytes: BATCH_BYTES_FIRST,
-            closing: Closing::Unknown,
-            was_slow: false,
-            extra_time: Duration::ZERO,
-        }
+    pub fn new(config: Config, confirm_after: Duration) -> Sender {
+        Sender { config, confirm_after, closing: Closing::Unknown }
     }
 
-    /// Connects, writes a batch that is in memory, and waits for its confirmation. The result is that of
-    /// [`Sender::confirm`].
-    pub async fn send(&mut self, batch: &[u8]) -> Result<bool, SinkError> {
+    /// Connects, writes a batch that is in memory, and waits for the close.
+    pub async fn send(&mut self, batch: &[u8]) -> Result<Close, SinkError> {
         let mut connection = self.connect().await?;
         connection.write(batch).await?;
         self.confirm(&mut connection).await
     }
 
-    /// Connects, and waits `confirm_after` plus any extra time. Fails if the receiver closes during that wait.
-    pub async fn connect(&mut self) -> Result<Connection, SinkError> {
-        let extra_time = std::mem::take(&mut self.extra_time);
+    /// Connects, and waits `confirm_after`. Fails if the receiver closes during that wait.
+    pub async fn connect(&self) -> Result<Connection, SinkError> {
         let mut connection = Connection::open(&self.config).await?;
-        if timeout(self.confirm_after + extra_time, connection.closed()).await.is_ok() {
+        if timeout(self.confirm_after, connection.closed()).await.is_ok() {
             let reason = "closed before the write: a proxy cannot reach carbon, or has a timeout below `confirm_after`";
             return Err(connection.error(reason));
         }
-        connection.extra_time = extra_time;
         Ok(connection)
     }
 
-    /// Ends a connection, and returns true if its batch is confirmed. False means that the receiver leaves the
-    /// connection open, and has never confirmed a batch.
-    pub async fn confirm(&mut self, connection: &mut Connection) -> Result<bool, SinkError> {
-        // A close after `usual_delay` makes later batches smaller, and a close after `allowed_delay` confirms nothing.
-        // The sender stops waiting for the close after `wait_max`.
-        let reading_time = Duration::from_secs_f64(connection.bytes as f64 / SLOWEST_BYTES_PER_SECOND);
-        let usual_delay = (PROMPT + reading_time).min(DELAY_MAX);
-        let allowed_delay = usual_delay + connection.extra_time;
-        let wait_max =
-            allowed_delay.max(if self.closing == Closing::Unknown { SILENT_AFTER } else { self.config.write_timeout });
+    /// Ends a connection, and waits for the receiver to close it. Fails if the connection breaks, or if a receiver that
+    /// has confirmed batches does not close at all.
+    pub async fn confirm(&mut self, connection: &mut Connection) -> Result<Close, SinkError> {
+        let buffered_bytes = connection.bytes.min(BUFFERED_BYTES_MAX);
+        let reading_time = Duration::from_secs_f64(buffered_bytes as f64 / SLOWEST_BYTES_PER_SECOND);
+        let allowed_delay = (PROMPT + reading_time).min(DELAY_MAX);
+        let wait_max = allowed_delay.max(match self.closing {
+            Closing::Unknown => SILENT_AFTER,
+            Closing::Expected | Closing::Seen => self.config.write_timeout.saturating_add(reading_time),
+        });
         let ended_at = Instant::now();
-        let closed = timeout(wait_max, connection.end()).await;
-        // A slow receiver delays the write as well as the close, so both times count.
-        let delay = connection.writing_time + ended_at.elapsed();
-        match closed {
+        match timeout(wait_max, connection.end()).await {
             Ok(closed) => closed?,
-            // No close came in time, and this receiver has never confirmed a batch, so it may be one that never closes.
-            Err(_) if self.closing != Closing::Seen => {
-                self.closing = Closing::Unknown;
-                return Ok(false);
+            Err(_) if self.closing == Closing::Seen => {
+                return Err(connection.error(format!("no confirmation within {wait_max:.1?}")));
             }
-            // This receiver has closed connections before, so the timeout is judged as a delay below.
-            Err(_) => (),
+            Err(_) => {
+                self.closing = Closing::Unknown;
+                return Ok(Close::Never);
+            }
         }
-        self.adapt(connection.bytes, delay, usual_delay, wait_max);
-        if delay > allowed_delay {
-            let reason =
-                format!("no confirmation within {allowed_delay:.1?}: carbon is slow, or a proxy cannot reach it");
-            return Err(connection.error(reason));
-        }
+        // A proxy without carbon may delay the write instead of the close, so both times count.
+        let delay = connection.writing_time + ended_at.elapsed();
         connection.check_for_reset().await?;
-        self.closing = Closing::Seen;
-        Ok(true)
+        if delay <= allowed_delay {
+            self.closing = Closing::Seen;
+            return Ok(Close::Prompt);
+        }
+        if self.closing == Closing::Unknown {
+            self.closing = Closing::Expected;
+        }
+        Ok(Close::Late)
     }
 
-    /// Adapts the next batch to the `delay` with which the receiver closed after a batch of `bytes` bytes. A close is
-    /// slow if it comes after `usual_delay`, and a `delay` of `wait_max` or more means that the sender may have seen no
-    /// close.
-    ///
-    /// After a slow close, the next batch is half as large, and may get extra time. After a large batch with a quick
-    /// close, the next batch grows by half.
-    fn adapt(&mut self, bytes: u64, delay: Duration, usual_delay: Duration, wait_max: Duration) {
-        let is_slow = delay > usual_delay;
-        let was_over_half_full = 2 * bytes > self.batch_bytes;
-        let has_time_to_spare = 3 * delay < DELAY_MAX;
-        if is_slow {
-            self.batch_bytes = (self.batch_bytes / 2).max(BATCH_BYTES_MIN);
-            // A single very late close is most likely a proxy's, and a longer wait would only delay the next batch.
-            if delay < wait_max && (delay < DELAY_MAX || self.was_slow) {
-                self.extra_time = delay * 3 / 2;
-            }
-        } else if was_over_half_full && has_time_to_spare {
-            self.batch_bytes = (self.batch_bytes * 3 / 2).min(BATCH_BYTES_MAX);
-        }
-        self.was_slow = is_slow;
+    /// The error for a late close, for a caller that has no other way to report a batch in doubt.
+    pub fn late_error(&self) -> SinkError {
+        let address = &self.config.address;
+        SinkError::retry(format!("write to {address}: closed late: carbon is slow, or a proxy cannot reach it"))
     }
 }
 
@@ -176,8 +150,6 @@ pub struct Connection {
     connect_time: Duration,
     /// The time that the receiver took to accept the bytes. Time spent reading the local disk is not included.
     writing_time: Duration,
-    /// How much longer than `confirm_after` this connection waited before the write.
-    extra_time: Duration,
     /// The number of bytes written so far.
     bytes: u64,
 }
@@ -194,13 +166,13 @@ impl Connection {
         // Without this timeout, the sender would not notice that the host of a receiver that never closes has died.
         #[cfg(target_os = "linux")]
         let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(config.write_timeout));
+        let _ = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_BYTES);
         let _ = stream.set_nodelay(true);
         Ok(Connection {
             config: config.clone(),
             stream,
             connect_time: started.elapsed(),
             writing_time: Duration::ZERO,
-            extra_time: Duration::ZERO,
             bytes: 0,
         })
     }

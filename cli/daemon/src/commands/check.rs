@@ -90,11 +90,13 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
             Err(error) => broken.push(format!("sink.{name}: {error}")),
         }
     }
-    broken.extend(runtime.block_on(overwriting(config, &warehouse)));
+    if let Some(warning) = runtime.block_on(overwriting(config, &warehouse)) {
+        tracing::warn!("{warning}");
+    }
     if broken.is_empty() { Ok(()) } else { Err(Failure::failed(broken.join("; "))) }
 }
 
-/// Describes the conflict if this listener and a running one would overwrite each other's points in carbon.
+/// A warning if this listener would share its paths in carbon with running ones.
 async fn overwriting(config: &Config, warehouse: &Store) -> Option<String> {
     let profile = fleet::profile(config);
     profile.carbon.as_ref()?;

@@ -5,6 +5,7 @@ pub mod listen;
 pub mod man;
 pub mod recover;
 pub mod reload;
+pub mod shared_paths;
 pub mod status;
 mod trial;
 

@@ -6,13 +6,14 @@
 //! received = stored + held + set_aside + rejected + filtered + dropped
 //! ```
 use super::print;
+use super::shared_paths::SharedPaths;
 use crate::arguments::StatusOptions;
 use crate::client::{ApiClient, runtime};
 use crate::failure::Failure;
 use crate::output::fleet;
 use crate::output::plural::grouped;
 use crate::output::warehouse::describe;
-use metlog_model::fleet::{FleetStatus, ServersStatus};
+use metlog_model::fleet::{FleetStatus, ServersStatus, State};
 use metlog_model::merge_status::MergeStatus;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
@@ -58,7 +59,7 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
             return show_fleet(&server, options.json).await;
         }
         let mut health: Value = json(&server, "/health", true).await?;
-        add_overwriting(&server, &mut health).await;
+        add_shared_paths(&server, &mut health).await;
         let warehouse: Value = json(&server, "/api/warehouse", false).await.unwrap_or_default();
         let merging: Option<MergeStatus> = serde_json::from_value(warehouse["merging"].clone()).ok();
         let stored = serde_json::from_value(warehouse.clone()).unwrap_or_default();
@@ -104,13 +105,17 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
     })
 }
 
-/// Adds a problem to `health` if listeners overwrite each other's points in carbon. `/health` omits this check, which
-/// needs requests to the store. Errors are ignored, because a server outside a fleet lacks the route.
-async fn add_overwriting(server: &ApiClient, health: &mut Value) {
-    let overwriting = json(server, "/api/fleet/overwriting", false).await.unwrap_or_default();
-    let Some(problems) = health.get_mut("problems").and_then(Value::as_array_mut) else { return };
-    for problem in overwriting["problems"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-        problems.push(format!("graphite: {problem}").into());
+/// Adds what is known about listeners that share their paths in carbon. `/health` lacks that, because finding out takes
+/// requests to the store.
+async fn add_shared_paths(server: &ApiClient, health: &mut Value) {
+    let SharedPaths { warnings, problems } = SharedPaths::from_server(server, false).await;
+    let Some(health) = health.as_object_mut() else { return };
+    for (key, notices) in [("problems", problems), ("warnings", warnings)] {
+        for notice in notices {
+            if let Some(list) = health.entry(key).or_insert_with(|| json!([])).as_array_mut() {
+                list.push(format!("graphite: {notice}").into());
+            }
+        }
     }
 }
 
@@ -118,10 +123,16 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     let absent = || Failure::failed(format!("{} {NO_FLEET}", server.address()));
     let mut value = optional(server, "/api/fleet").await?.ok_or_else(absent)?;
     let status: FleetStatus = serde_json::from_value(value.clone()).map_err(Failure::failed)?;
-    let wrong = match status.warnings().is_empty() {
-        true => wrong(&json!({"ok": true}), &value["total"], &Value::Null),
-        false => Some("some listeners need attention".to_owned()),
+    // A running listener's only warning is that it shares its paths, which by itself is not a failure.
+    let mut absent_listeners = status.listeners.iter().filter(|row| !matches!(row.state, State::Up | State::Isolated));
+    let wrong = if status.error.is_some() || absent_listeners.any(|row| row.warning().is_some()) {
+        Some("some listeners need attention".to_owned())
+    } else if status.warnings().is_empty() {
+        None
+    } else {
+        SharedPaths::from_server(server, true).await.problems.pop()
     };
+    let wrong = wrong.or_else(|| self::wrong(&json!({"ok": true}), &value["total"], &Value::Null));
     // A process that does not serve SQL, or an older release, lacks this route.
     let servers = optional(server, "/api/fleet/servers").await?.unwrap_or_else(|| json!({}));
     let servers: ServersStatus = serde_json::from_value(servers).map_err(Failure::failed)?;

@@ -129,7 +129,7 @@ impl Config {
         self.access.is_required() || !self.groups.is_empty()
     }
 
-    /// Returns warnings about rules and scrape jobs that are valid, but probably do not do what was intended.
+    /// Returns warnings about settings that are valid, but probably do not do what was intended.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.intake.rules.rules.iter().flat_map(rules::warnings));
         if !self.intake.scrape.is_empty() && self.intake.rules.fields.iter().any(|(key, _)| key == "instance") {
@@ -137,6 +137,7 @@ impl Config {
                 "listener.fields.instance: scraped series have their own: set it in each job's `fields`".to_owned(),
             );
         }
+        warnings.extend(self.sinks.graphite.warning(self.listener.statsd_windows.flush_interval));
         warnings
     }
 

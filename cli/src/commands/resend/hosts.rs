@@ -8,6 +8,7 @@ use super::rows::Span;
 use crate::arguments::ResendOptions;
 use crate::config::Config;
 use crate::failure::Failure;
+use crate::output::logs;
 use chrono::{DateTime, SecondsFormat};
 use metlog_fleet::{Fleet, KnownListener};
 use metlog_model::fleet::{ListenerRow, State};
@@ -81,6 +82,13 @@ impl Listeners {
         is_hidden && self.complete_until(row) < range.end
     }
 
+    /// True if each listener of this host announces that it does not send to carbon under `prefix`.
+    fn sends_elsewhere(&self, hostname: &str, prefix: &str) -> bool {
+        let profiles = Vec::from_iter(self.of_host(hostname).filter_map(|listener| listener.profile.as_ref()));
+        let mut targets = profiles.iter().filter_map(|profile| profile.carbon.as_ref());
+        !profiles.is_empty() && targets.all(|target| target.prefix() != prefix)
+    }
+
     /// Fails if two listeners had this host name at the same time, but sent to different paths or carbons.
     fn require_one_destination(&self, hostname: &str, range: &Range<i64>) -> Result<(), Failure> {
         let mut sinks = Vec::new();
@@ -119,6 +127,8 @@ pub struct Hosts {
     /// The listeners that may hold rows of the range which the table lacks, each with the time from which rows may be
     /// missing.
     withholding: Vec<(String, i64)>,
+    /// The hosts that have a share in the range's paths, but were not chosen.
+    omitted: Vec<String>,
 }
 
 impl Hosts {
@@ -135,8 +145,18 @@ impl Hosts {
         for name in &options.listeners {
             selected.insert(resolve(name, config, listeners, &spans)?);
         }
+        let with_rows = spans.iter().filter(|(_, span)| span.first < range.end).map(|(name, _)| name.clone());
+        // A host with other paths, or without a Graphite sink, never had a share in an aggregator's sums.
+        let (elsewhere, sharing): (Vec<String>, Vec<String>) = with_rows.partition(|hostname| {
+            let prefix = config.sinks.naming.prefix_of(hostname);
+            config.sinks.graphite.is_aggregator() && listeners.sends_elsewhere(hostname, &prefix)
+        });
         if selected.is_empty() {
-            selected.extend(spans.iter().filter(|(_, span)| span.first < range.end).map(|(name, _)| name.clone()));
+            if !elsewhere.is_empty() {
+                let names = list(elsewhere.iter());
+                logs::say(&format!("left out, because they do not send to these paths: {names}"));
+            }
+            selected.extend(sharing.iter().cloned());
             if selected.len() > 1 && !config.sinks.naming.names_hosts() && !options.all_listeners {
                 return Err(Failure::usage(format!(
                     "the hosts {} would get the same paths, since sink.graphite.prefix has no {{hostname}}: choose \
@@ -146,7 +166,8 @@ impl Hosts {
             }
         }
         let last_window = |hostname: &str| spans.get(hostname).and_then(|span| span.last_window);
-        let mut hosts = Hosts { complete_until: BTreeMap::new(), withholding: Vec::new() };
+        let omitted = sharing.into_iter().filter(|hostname| !selected.contains(hostname)).collect();
+        let mut hosts = Hosts { complete_until: BTreeMap::new(), withholding: Vec::new(), omitted };
         for hostname in &selected {
             if !options.all_listeners {
                 listeners.require_one_destination(hostname, range)?;
@@ -186,6 +207,17 @@ impl Hosts {
     /// By host name, the time up to which the table has all of the host's windows.
     pub fn complete_until(&self) -> BTreeMap<String, i64> {
         self.complete_until.clone()
+    }
+
+    /// Fails if the chosen hosts have only a share of an aggregator's sums.
+    pub fn require_whole_sums(&self) -> Result<(), Failure> {
+        if self.omitted.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::usage(format!(
+            "the aggregator would replace its sums by ones without {}: pass --all-listeners instead of --listener",
+            list(self.omitted.iter())
+        )))
     }
 
     /// Fails if part of the range may not have been in the table.

@@ -20,11 +20,12 @@ use metlog_model::time::{HOUR, SECOND};
 use metlog_sink::graphite::{Resend, Resent};
 use metlog_store::Store;
 use rows::{MetricsTable, Row};
+use std::time::Duration;
 use tokio::runtime::Runtime;
 use windows::Windows;
 
-/// How long the finest resolution is kept in Graphite's example schema for statsd. Older ranges get a warning.
-const USUAL_FINEST_RETENTION: i64 = 6 * HOUR;
+/// For how many flush intervals after a window carbon-aggregator may still write that window's sum.
+const AGGREGATOR_INTERVALS: i64 = 7;
 /// How far around the range to look for timestamped counts that a listener may have added to the range's windows.
 const TIMESTAMP_SKEW_MAX: i64 = 24 * HOUR;
 
@@ -39,25 +40,46 @@ pub fn run(options: &ResendOptions) -> Result<(), Failure> {
     if options.from > options.to {
         return Err(Failure::usage("--from is later than --to"));
     }
-    config.sinks.graphite.config.address = destination(options, &config)?;
-    let warehouse = open_warehouse(options, &config)?;
-    Runtime::new().map_err(Failure::failed)?.block_on(resend(options, &config, warehouse))
-}
-
-/// Returns the address of the carbon to send to. Refuses the configured aggregator, unless `--force` is given.
-fn destination(options: &ResendOptions, config: &Config) -> Result<String, Failure> {
-    let graphite = &config.sinks.graphite;
-    let address = options.address.as_ref().unwrap_or(&graphite.config.address);
+    let graphite = &mut config.sinks.graphite;
+    let address =
+        options.address.as_ref().or(graphite.cache_address.as_ref()).unwrap_or(&graphite.config.address).clone();
     if address.is_empty() {
         return Err(Failure::usage("no carbon to send to: pass --address, or a --config with sink.graphite.address"));
     }
-    if graphite.is_aggregator() && *address == graphite.config.address && !options.force {
+    let is_to_aggregator = graphite.is_aggregator() && address == graphite.config.address;
+    if is_to_aggregator && !options.force {
         return Err(Failure::usage(format!(
             "{address} adds up its points (sink.graphite.running_totals = false), so it would count those that it has \
-             twice. Pass --force if it lacks the whole range, or --address to send to another carbon"
+             twice. Pass --address with the carbon-cache behind it, or set sink.graphite.cache_address"
         )));
     }
-    Ok(address.clone())
+    graphite.config.address = address;
+    graphite.finest_retention = options.finest_retention.unwrap_or(graphite.finest_retention);
+    let warehouse = open_warehouse(options, &config)?;
+    Runtime::new().map_err(Failure::failed)?.block_on(resend(options, &config, warehouse, is_to_aggregator))
+}
+
+/// Fails if a range that begins at `start`, in µs, would replace totals that carbon has rolled up.
+fn require_finest_retention(resend: &Resend, start: i64) -> Result<(), Failure> {
+    let earliest = resend.earliest_time();
+    if start >= earliest {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "--from is beyond carbon's finest retention, or too near its end, so the total of each coarser step would be \
+         replaced by its last window. Begin after {}, or pass --finest-retention if carbon keeps windows for longer",
+        time_text(earliest)
+    )))
+}
+
+/// Waits until the aggregator has written its last sums of the windows up to `last`, because a later sum would replace
+/// the restored total. Times are in µs.
+async fn wait_for_aggregator(last: i64, interval: i64) {
+    let now = chrono::Utc::now().timestamp_micros();
+    let Ok(wait) = u64::try_from(last.min(now) + AGGREGATOR_INTERVALS * interval - now) else { return };
+    let wait = Duration::from_micros(wait);
+    logs::say(&format!("waiting {wait:.0?}, until the aggregator has written its last sums of the range"));
+    tokio::time::sleep(wait).await;
 }
 
 fn open_warehouse(options: &ResendOptions, config: &Config) -> Result<Store, Failure> {
@@ -75,7 +97,12 @@ fn open_warehouse(options: &ResendOptions, config: &Config) -> Result<Store, Fai
     sinks::open_url(url, if is_same_kind { &parquet.options } else { &[] })
 }
 
-async fn resend(options: &ResendOptions, config: &Config, warehouse: Store) -> Result<(), Failure> {
+async fn resend(
+    options: &ResendOptions,
+    config: &Config,
+    warehouse: Store,
+    is_to_aggregator: bool,
+) -> Result<(), Failure> {
     let settings = &config.listener.statsd_windows;
     let idle_after = settings.idle_after.as_micros() as i64;
     // Widen the range to whole intervals. If only some of an interval's timestamped values were sent, their partial sum
@@ -86,18 +113,28 @@ async fn resend(options: &ResendOptions, config: &Config, warehouse: Store) -> R
     // Earlier rows tell which series are idle when the range begins.
     let read = range.start - idle_after..range.end;
 
+    let resend = config.sinks.graphite.sink(&config.listener).with_running_totals(!is_to_aggregator).resend();
+    require_finest_retention(&resend, range.start)?;
+    if config.sinks.graphite.is_aggregator() {
+        wait_for_aggregator(range.end - interval, interval).await;
+    }
+
     let fleet = fleet::open(config, &warehouse, None)?;
     let listeners = Listeners::ask(fleet.as_ref(), config).await?;
     let table = MetricsTable::new(config, warehouse, fleet, listeners.unreachable())?;
     let spans = table.spans(&(read.start..read.end + idle_after)).await?;
     let hosts = Hosts::select(options, config, &listeners, spans, &range)?;
-    if range.start < chrono::Utc::now().timestamp_micros() - USUAL_FINEST_RETENTION {
-        logs::say("warning: beyond its finest retention, carbon keeps only the last window of each step");
+    if is_to_aggregator {
+        hosts.require_whole_sums()?;
+    }
+    // A sum without the rows of an unreachable listener would replace one that may include them.
+    if config.sinks.graphite.is_aggregator() && !options.force {
+        hosts.require_complete()?;
     }
 
     let is_combined = !config.sinks.naming.names_hosts();
     let mut sending = Sending {
-        resend: config.sinks.graphite.sink(&config.listener).resend(),
+        resend,
         windows: Windows::new(range.start, idle_after, hosts.complete_until(), is_combined),
         start: range.start,
         old_timers: 0,

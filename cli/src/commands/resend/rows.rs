@@ -8,6 +8,7 @@ use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
 use chrono::{DateTime, SecondsFormat};
 use futures::future::BoxFuture;
+use metlog_daemon::commands::shared_paths::OF_STATSD;
 use metlog_engine::{Engine, ResultRows};
 use metlog_fleet::Fleet;
 use metlog_formats::statsd::timestamped::Timestamped;
@@ -24,10 +25,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The SQL condition for rows that came from statsd. OTLP points, which carbon never got, have `percentiles` but no
-/// `sum_squares`.
-const OF_STATSD: &str = "(window_seconds > 0 or kind <> 'timer' and samples is not null) \
-     and (percentiles is null or sum_squares is not null)";
 /// The time limit for a query. It can be long, because this command's queries hold up no other user.
 const TIME_MAX: Duration = Duration::from_secs(86_400);
 const STORE_WAIT_MIN: Duration = Duration::from_secs(60);

@@ -3,33 +3,32 @@
 //! A batch consists of *parts*, the queue's files. A receiver *confirms* a batch by closing the connection promptly
 //! (see `sender`). A *test* is an empty batch, which shows whether the receiver is working without risking any points.
 //!
-//! Receivers behave in three ways:
-//!
-//! - Carbon confirms, and keeps only the last point of a path and time. A failed batch is simply sent again.
-//! - A *summing* receiver, such as carbon-aggregator, adds up points, so a failed batch cannot be sent again. After a
-//!   start or a failure, such a receiver must pass tests before it gets a batch.
-//! - Some receivers never close a connection. Their parts count as delivered once written, but remain *unconfirmed*.
+//! One rule holds for every receiver: a batch that was written whole and closed in order is not sent again. Some
+//! receivers never close a connection. Their parts count as delivered once written, but remain *unconfirmed*.
 //!
 //! `Sender` makes the connections and judges their closing. `Spool` is the queue's directory, and knows which parts are
 //! in the current batch.
 use super::Queue;
 use super::spool::Spool;
 use crate::graphite::config::Protocol;
+use crate::graphite::micros_now;
 use crate::graphite::points::{from_plaintext, pickles};
-use crate::graphite::sender::{Closing, Connection, Sender};
+use crate::graphite::sender::{Close, Closing, Connection, Sender};
 use crate::{Receipt, SinkError};
 use metlog_runtime::backoff::Backoff;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// A write or a confirmation that takes this long is reported as a failure, although it may still succeed.
 const STALL_REPORTED_AFTER: Duration = Duration::from_secs(10);
 /// How often carbon's host name is resolved again while a connection stays open.
 const LOOKUP_EVERY: Duration = Duration::from_secs(10);
-/// The most tests in a row that a summing receiver, such as carbon-aggregator, must pass before it gets another batch.
-const TESTS_MAX: u32 = 4;
+/// A batch takes all waiting parts, until it has this size or its writing has taken this time. The time keeps a slow
+/// carbon's batches small, so that a failure repeats little.
+const BATCH_BYTES_MAX: usize = 64 << 20;
+const BATCH_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Receives the outcome of each batch, and each stall.
 pub type Report<'r> = &'r (dyn Fn(Result<Receipt, SinkError>) + Send + Sync);
@@ -39,33 +38,18 @@ pub type Report<'r> = &'r (dyn Fn(Result<Receipt, SinkError>) + Send + Sync);
 pub async fn deliver(queue: &Queue, report: Report<'_>) {
     let delivery = Delivery { queue, report };
     let mut sender = queue.sender.clone();
-    // The receiver confirmed the last batch of the previous process, so wait longer for its first close.
+    // The receiver closed after the last batch of the previous process, so wait longer for its first close.
     if queue.summary().receiver_closes {
         sender.closing = Closing::Expected;
     }
     let mut backoff = BACKOFF;
-    // A summing receiver gets each part only once, so it is tested after a start and after a failure. Each lost batch
-    // adds a test, because a round-robin load balancer may give the tests to live servers and the batch to a dead one.
-    let mut lost_batches = 0;
-    let mut tests = if sender.receiver_sums { 1 } else { 0 };
     loop {
-        while let Err(error) = delivery.send_until_confirmed(&mut sender, tests).await {
-            // The batch's parts go back into the queue, or remain unconfirmed if the receiver sums. A test has no
-            // parts.
-            let had_parts = queue.with_spool(Spool::fail_batch).await.unwrap_or(false);
-            if had_parts {
-                lost_batches += 1;
-            }
-            tests = if sender.receiver_sums { TESTS_MAX.min(lost_batches + 1) } else { 0 };
+        while let Err(error) = delivery.send_until_closed(&mut sender).await {
+            let _ = queue.with_spool(Spool::fail_batch).await;
             delivery.fail(error).await;
             // Wait a random 50% to 100% of the backoff, so that many listeners do not retry at once.
             sleep(backoff.next_wait().mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
         }
-        // A real batch was confirmed, and not just a test.
-        if tests == 0 {
-            lost_batches = 0;
-        }
-        tests = 0;
         backoff.reset();
         delivery.wait_for_work().await;
     }
@@ -85,23 +69,19 @@ impl Delivery<'_> {
         let _ = self.queue.summary.subscribe().wait_for(|summary| summary.oldest.is_some_and(is_due)).await;
     }
 
-    /// Sends a batch, or `tests` empty batches if that number is not zero. Returns once the receiver has confirmed.
-    async fn send_until_confirmed(&self, sender: &mut Sender, tests: u32) -> Result<(), SinkError> {
-        // The loop below sends the last test.
-        for _ in 1..tests {
-            sender.send(&[]).await?;
-        }
+    /// Sends a batch, and returns once the receiver has closed a connection in good order.
+    async fn send_until_closed(&self, sender: &mut Sender) -> Result<(), SinkError> {
         loop {
-            // If earlier parts are unconfirmed (`written_runs` has their times), send a test instead of new parts. A
-            // passed test queues the unconfirmed parts again, and they must reach carbon before the new ones.
-            let is_test = tests > 0 || (!sender.receiver_sums && !self.queue.summary().written_runs.is_empty());
+            // If earlier parts are unconfirmed, send a test instead of new parts. A passed test queues the unconfirmed
+            // parts again, and they must reach carbon before the new ones.
+            let is_test = self.queue.summary().written.is_some();
             let mut connection = sender.connect().await?;
             if !is_test {
-                self.write_batch(&mut connection, sender.batch_bytes).await?;
+                self.write_batch(&mut connection).await?;
             }
-            let is_confirmed = self.reporting_a_stall(sender.confirm(&mut connection)).await?;
-            self.finish_batch(is_confirmed).await?;
-            if is_confirmed {
+            let close = self.reporting_a_stall(sender.confirm(&mut connection)).await?;
+            self.finish_batch(close).await?;
+            if close != Close::Never {
                 return Ok(());
             }
             // The receiver has left the connection open. Carry on without confirmations, until there is a reason to try
@@ -116,9 +96,8 @@ impl Delivery<'_> {
     async fn send_unconfirmed(&self, mut connection: Connection, mut left_open: Connection) -> Result<(), SinkError> {
         let mut lookups = tokio::time::interval(LOOKUP_EVERY);
         loop {
-            self.write_batch(&mut connection, u64::MAX).await?;
-            let is_confirmed = false;
-            self.finish_batch(is_confirmed).await?;
+            self.write_batch(&mut connection).await?;
+            self.finish_batch(Close::Never).await?;
             tokio::select! {
                 biased;
                 _ = connection.closed() => return Err(connection.error("the receiver closed the connection")),
@@ -129,15 +108,15 @@ impl Delivery<'_> {
         }
     }
 
-    /// Writes waiting parts of up to `bytes_max` in total. The first part is written whatever its size.
-    async fn write_batch(&self, connection: &mut Connection, bytes_max: u64) -> Result<(), SinkError> {
-        // `None` until the first part has been written.
-        let mut bytes_left = None;
-        loop {
+    /// Writes waiting parts until none is left, or the batch is full.
+    async fn write_batch(&self, connection: &mut Connection) -> Result<(), SinkError> {
+        let started = Instant::now();
+        let mut batch_bytes = 0;
+        while batch_bytes < BATCH_BYTES_MAX && started.elapsed() < BATCH_TIME_MAX {
             let last_segment = self.queue.last_segment.load(Ordering::Relaxed);
-            let next = self.queue.with_spool(move |spool| spool.next_lines(bytes_left, last_segment));
-            let Some(lines) = next.await?.map_err(|error| self.queue.disk_error(error))? else { return Ok(()) };
-            bytes_left = Some(bytes_left.unwrap_or(bytes_max).saturating_sub(lines.len() as u64));
+            let next = self.queue.with_spool(move |spool| spool.next_lines(last_segment, micros_now()));
+            let Some(lines) = next.await?.map_err(|error| self.queue.disk_error(error))? else { break };
+            batch_bytes += lines.len();
             // The queue always holds plaintext, so a wrong `protocol` can be corrected while windows are waiting.
             let bytes = match self.queue.sender.config.protocol {
                 Protocol::Plaintext => lines,
@@ -145,13 +124,14 @@ impl Delivery<'_> {
             };
             self.reporting_a_stall(connection.write(&bytes)).await?;
         }
+        Ok(())
     }
 
     /// Counts the current batch as delivered, and reports the number of its statsd values. An empty batch is reported
     /// only if it ends a failure.
-    async fn finish_batch(&self, is_confirmed: bool) -> Result<(), SinkError> {
+    async fn finish_batch(&self, close: Close) -> Result<(), SinkError> {
         let was_failing = self.queue.summary().is_failing;
-        let written = self.queue.with_spool(move |spool| spool.finish_batch(is_confirmed)).await?;
+        let written = self.queue.with_spool(move |spool| spool.finish_batch(close, micros_now())).await?;
         if written.is_some() || was_failing {
             (self.report)(Ok(Receipt { written: written.unwrap_or(0), set_aside: 0 }));
         }

@@ -48,10 +48,11 @@ pub enum Stage {
     Waiting,
     /// The part is in the current batch.
     Sending,
-    /// The part was sent, but not confirmed. The part counts as delivered, with a warning that carbon may lack it.
+    /// The part was sent to a receiver that never closes. The part counts as delivered, with a warning that carbon may
+    /// lack it, and is sent again if the receiver ever confirms a batch.
     Written,
-    /// Carbon has read the part. The file is kept only while a restart could replay the part's window from the journal,
-    /// so that the window is not queued twice.
+    /// Carbon has read the part, or the part is noted as in doubt. The file is kept only while a restart could replay
+    /// the part's window from the journal, so that the window is not queued twice.
     Read,
 }
 

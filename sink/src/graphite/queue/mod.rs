@@ -2,9 +2,10 @@
 //! that the journal need not keep whole segments for them.
 //!
 //! A window's lines are queued as one or more *parts*, each in a file. `label` names the files, `spool` manages the
-//! directory, and `deliver` sends the parts. A window is *given up* if it is dropped unsent, because the queue is full
-//! or damaged. A window is *in doubt* if carbon has not confirmed it. A *summing receiver*, such as carbon-aggregator,
-//! adds up points of the same path and time, where carbon keeps the last.
+//! directory, `deliver` sends the parts, and `notes` keeps what `status` must name. A window is *given up* if it is
+//! dropped unsent, because the queue is full or damaged, or because the window is too old. A window is *in doubt* if
+//! carbon has not confirmed it. A *summing receiver*, such as carbon-aggregator, adds up points of the same path and
+//! time, where carbon keeps the last.
 //!
 //! A *window* holds the statsd aggregates of one flush interval, and comes from a *segment*, one file of the listener's
 //! journal. Carbon *confirms* a batch of parts by closing the connection. The `Spool` blocks on the disk, so every
@@ -14,23 +15,31 @@
 //!
 //! - A part leaves the queue only if carbon has read it, or if it is reported as given up or in doubt.
 //! - Parts are sent in order, so an older running total never replaces a newer one.
-//! - A confirmed part is never sent again, and a summing receiver gets no part twice.
+//! - A part that was written whole and closed in order is never sent again. Any other repeat is reported.
+//! - A summing receiver gets no part twice, and no point of an interval that it has forgotten.
 mod deliver;
 mod label;
+mod notes;
 mod spool;
 #[cfg(test)]
 mod tests;
 
 pub(super) use label::rfc3339_seconds;
 
+use super::micros_now;
+use super::receiver::Receiver;
 use super::sender::Sender;
 use super::totals::{MakePoints, Totals};
+use crate::set_aside::write_synced;
 use crate::{Receipt, SinkError, in_background};
 use label::Times;
+use metlog_runtime::atomic_file::sync_directory;
+use notes::Note;
 use parking_lot::Mutex;
-use spool::{GIVEN_UP, Spool, Summary, given_up};
-use std::io;
-use std::path::PathBuf;
+use spool::{Spool, Summary};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
@@ -39,8 +48,6 @@ use tokio::time::sleep;
 
 /// The pause before a failed disk write is retried, and between checks for held counts (see `release_held_counts`).
 const TICK: Duration = Duration::from_secs(1);
-/// The most time ranges in doubt that get a warning each. Older ranges share one warning.
-const RUNS_NAMED_MAX: usize = 10;
 
 /// The queue of a listener's Graphite sink; see [`Sink::open_queue`](crate::Sink::open_queue).
 #[derive(Debug)]
@@ -48,8 +55,7 @@ pub struct Queue {
     directory: PathBuf,
     /// The settings for connections. The delivery task sends with a clone of this sender.
     sender: Sender,
-    /// The flush interval, in µs.
-    interval: i64,
+    receiver: Receiver,
     /// The arguments that follow the time range in a suggested `metlog resend` command, quoted for the shell.
     resend_arguments: String,
     spool: Arc<Mutex<Spool>>,
@@ -71,14 +77,14 @@ impl Queue {
         directory: PathBuf,
         bytes_max: u64,
         sender: Sender,
-        interval: i64,
+        receiver: Receiver,
         resend_arguments: String,
     ) -> io::Result<Queue> {
-        let spool = Spool::open(directory.clone(), bytes_max, sender.receiver_sums)?;
+        let spool = Spool::open(directory.clone(), bytes_max, receiver)?;
         Ok(Queue {
             directory,
             sender,
-            interval,
+            receiver,
             resend_arguments,
             summary: watch::Sender::new(spool.summary()),
             spool: Arc::new(Mutex::new(spool)),
@@ -149,59 +155,65 @@ impl Queue {
         if summary.is_failing
             && let Some(times) = summary.waiting
         {
-            let mut text = format!("the windows {times} are in doubt; they are kept until carbon has read them");
-            // Suggest no resend to a summing receiver, which would count both the resent and the queued points.
-            if !self.sender.receiver_sums {
-                text += &format!(". {} also sends them", self.resend_command(times, ""));
-            }
-            problems.push(text);
+            problems.push(if self.receiver.sums {
+                format!("the windows {times} are in doubt; they are kept until they are too old for the aggregator")
+            } else {
+                let advice = self.advice(times);
+                format!("the windows {times} are in doubt; they are kept until carbon has read them. {advice}")
+            });
         }
-        // The times that were given up are noted in a file. `unnoted` has those that could not be written there.
-        if let Some(times) = given_up(&self.directory, summary.unnoted) {
+        if let Some(times) = summary.notes.get(Note::GivenUp) {
+            let too_old = if self.receiver.sums { "they were too old for the aggregator, or " } else { "" };
             problems.push(format!(
-                "windows {times} were given up, because the queue was full or damaged. Send them with {}, and delete \
-                 {} to clear this",
-                self.resend_command(times, ""),
-                self.directory.join(GIVEN_UP).display()
+                "windows {times} were given up, because {too_old}the queue was full or damaged. {}. Delete {} to clear \
+                 this",
+                self.advice(times),
+                self.directory.join(Note::GivenUp.file_name()).display()
             ));
         }
         problems
     }
 
-    /// Describes the windows that count as delivered, although it cannot be known whether carbon has them.
+    /// Describes the windows that count as delivered, although carbon may not have their totals.
     pub fn warnings(&self) -> Vec<String> {
-        // `written_runs` are the time ranges of the unconfirmed parts that are still in the queue. `doubt` is the range
-        // of windows in doubt that have no part, with the time at which the warning about that range expires.
-        let Summary { mut written_runs, doubt, .. } = self.summary();
-        // Name each range separately for a summing receiver. A joined range would include confirmed windows, which a
-        // resend would count twice.
-        let separate_runs_max = if self.sender.receiver_sums { RUNS_NAMED_MAX } else { 0 };
-        // Split off the newest ranges. The older ones stay in `written_runs`, and share one warning.
-        let separate_runs = written_runs.split_off(written_runs.len().saturating_sub(separate_runs_max));
-        let recent_doubt = match doubt {
-            Some((times, until)) if SystemTime::now() < until => Some(times),
-            _ => None,
-        };
+        let Summary { written, notes, .. } = self.summary();
         let mut warnings = Vec::new();
-        if let Some(times) = written_runs.into_iter().chain(recent_doubt).reduce(Times::join) {
-            let command = self.resend_command(times, "");
-            warnings.push(format!(
-                "the windows {times} are in doubt: they were sent, but carbon may lack some. If so, run {command}"
-            ));
+        let mut in_doubt = vec![written, notes.get(Note::InDoubt)];
+        match notes.get(Note::Repeated) {
+            // The repeats date from before the settings said that the receiver sums.
+            repeated if self.receiver.sums => in_doubt.push(repeated),
+            Some(times) => warnings.push(format!(
+                "some windows {times} may be sent twice, which does carbon-cache no harm. An aggregator counts them \
+                 twice: set `sink.graphite.running_totals = false` for it, and `status` then says how to correct them"
+            )),
+            None => (),
         }
-        for times in separate_runs {
-            let command = self.resend_command(times, "--force");
-            warnings.push(format!("the windows {times} are in doubt. If the aggregator lacks them all, run {command}"));
+        if let Some(times) = in_doubt.into_iter().flatten().reduce(Times::join) {
+            let advice = self.advice(times);
+            warnings
+                .push(format!("the windows {times} are in doubt: they were sent, but carbon may lack some. {advice}"));
+        }
+        if let Some(times) = notes.get(Note::RolledUp) {
+            warnings.push(format!(
+                "points {times} were older than `sink.graphite.finest_retention` when they were sent, so carbon keeps \
+                 only the last of each coarse step. SQL has their totals"
+            ));
         }
         warnings
     }
 
-    /// The command that sends the windows of a time range again, in backticks. `flag` may be empty.
-    fn resend_command(&self, times: Times, flag: &str) -> String {
-        let from = rfc3339_seconds(times.first);
-        let to = rfc3339_seconds(times.last);
-        let words = ["metlog resend --from", &from, "--to", &to, &self.resend_arguments, flag];
-        format!("`{}`", Vec::from_iter(words.into_iter().filter(|word| !word.is_empty())).join(" "))
+    /// A sentence, without its full stop, on how to restore the totals of a time range. The command is in backticks,
+    /// and leaves out the times that carbon has rolled up.
+    fn advice(&self, times: Times) -> String {
+        let first = times.first.max(self.receiver.earliest_suggested(micros_now()));
+        if first > times.last {
+            return "They are beyond `sink.graphite.finest_retention`, so only SQL has their totals".to_owned();
+        }
+        let which = if first == times.first { "them" } else { "those that carbon has not rolled up" };
+        let [from, to] = [first, times.last].map(rfc3339_seconds);
+        let command = format!("metlog resend --from {from} --to {to} {}", self.resend_arguments);
+        let address = if self.receiver.sums { ", whose address is the carbon-cache behind the aggregator" } else { "" };
+        format!("To restore {which}, run `{}`{address}", command.trim_end())
     }
 
     /// Stops sending windows of segments after `segment`, so that a shutdown does not interrupt a batch.
@@ -219,7 +231,7 @@ impl Queue {
     /// Queues held counts if no window arrives in time, as on an idle listener. A *held* count has its own timestamp,
     /// and waits to be added to its counter's next window (see `totals`).
     async fn release_held_counts(&self) {
-        let interval = self.interval;
+        let interval = self.receiver.interval;
         loop {
             let held = self.summary().held;
             if held.is_some() {
@@ -239,4 +251,15 @@ impl Queue {
             }
         }
     }
+}
+
+/// Writes and syncs one of the queue's files, and creates the queue's directory if necessary.
+fn write(directory: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    // Creating the parent too would hide that the data directory was deleted.
+    match fs::create_dir(directory) {
+        Ok(()) => sync_directory(&directory.join(".."))?,
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => (),
+        Err(error) => return Err(error),
+    }
+    write_synced(directory, name, content)
 }

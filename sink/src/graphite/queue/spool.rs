@@ -1,16 +1,18 @@
 //! The directory of the Graphite queue. All methods block on the disk.
 //!
 //! The directory has a file for each *part* (the lines of a statsd window, or some of a large window's lines), a file
-//! with the running totals (see `totals`), and a note of the times that were *given up*, which means dropped unsent. A
-//! part's file is renamed as the part moves through these stages:
+//! with the running totals (see `totals`), and the `notes` about windows that `status` must name. A part's file is
+//! renamed as the part moves through these stages:
 //!
 //! ```text
-//! Waiting -> Sending -> Read       carbon confirmed the batch
-//!                    -> Written    the receiver did not confirm, so the part is "in doubt"
-//!                    -> Waiting    the batch failed; for a summing receiver, Written instead
+//! Waiting -> Sending -> Read       carbon confirmed the batch, or closed late, so the part is noted as "in doubt"
+//!                    -> Written    the receiver never closes
+//!                    -> Waiting    the batch failed, so the part is noted as repeated
 //! ```
 //!
-//! A *summing* receiver, such as carbon-aggregator, adds up the points that it gets, and so must get no part twice.
+//! A *summing* receiver, such as carbon-aggregator, must get no part twice (see `receiver`). Each of its unconfirmed
+//! parts therefore becomes `Read` and is in doubt. Points that are too old for it are *given up*, which means dropped
+//! unsent.
 //!
 //! The *batch* is the set of parts that are `Sending`: `next_lines` adds a part to the batch, and `finish_batch` or
 //! `fail_batch` ends the batch. Carbon *confirms* a batch by closing the connection. `Stage::is_waiting` is true of
@@ -21,25 +23,26 @@
 //! from, the range of the points' times (`Times`), the size of the lines, and the number of statsd values in the part.
 //! A *held* count is a statsd count with its own timestamp, which waits in the totals for its counter's next window.
 use super::label::{Label, Stage, Times};
-use crate::graphite::points::{PART_POINTS_MAX, plaintext};
+use super::notes::{Note, Notes};
+use super::write;
+use crate::graphite::points::{PART_POINTS_MAX, from_plaintext, plaintext};
+use crate::graphite::receiver::Receiver;
+use crate::graphite::sender::Close;
 use crate::graphite::totals::{MakePoints, Totals};
-use crate::set_aside::write_synced;
+use metlog_runtime::atomic_file::sync_directory;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 use zstd::zstd_safe::CParameter;
 
-/// The file that notes the time range of the points that the queue has given up. The range is reported as a problem
-/// until an operator deletes the file.
-pub const GIVEN_UP: &str = "given_up.json";
-/// An empty file that exists if the receiver confirmed the last batch, which may have been an empty test batch.
+/// An empty file that exists if the receiver closed after the last batch, which may have been an empty test batch.
 const CLOSES: &str = "receiver_closes";
 /// The file of the running totals.
 const TOTALS: &str = "totals.v1.json.zst";
-/// How long a warning about windows in doubt is shown, if no later delivery can resolve the doubt.
-const REPORTED_FOR: Duration = Duration::from_secs(24 * 3_600);
+/// Why points are given up that a summing receiver would not add to its sums.
+const TOO_OLD: &str = "the aggregator is about to forget their sums, or has forgotten them";
 /// The most unconfirmed parts that are kept for a receiver that never confirms: one day of ten-second windows.
 const WRITTEN_MAX: usize = 8_640;
 /// The block size to which a file's size is rounded up, to estimate its disk usage.
@@ -72,12 +75,9 @@ pub struct Summary {
     pub held: Option<(u64, SystemTime)>,
     /// The time range of the undelivered parts.
     pub waiting: Option<Times>,
-    /// The time ranges of the unconfirmed parts. Consecutive parts share a range, and a confirmed part ends it.
-    pub written_runs: Vec<Times>,
-    /// The time range of the windows that are in doubt but have no file in the queue, and when that warning expires.
-    pub doubt: Option<(Times, SystemTime)>,
-    /// The time range that was given up but could not be written to the note yet, for example on a full disk.
-    pub unnoted: Option<Times>,
+    /// The time range of the parts that went to a receiver that never closes.
+    pub written: Option<Times>,
+    pub notes: Notes,
 }
 
 /// The queue's files, and what is known about them.
@@ -85,7 +85,7 @@ pub struct Summary {
 pub struct Spool {
     directory: PathBuf,
     bytes_max: u64,
-    receiver_sums: bool,
+    receiver: Receiver,
     /// The parts by ID. IDs give the order in which the parts were queued, and in which they are sent.
     parts: BTreeMap<u64, Part>,
     next_id: u64,
@@ -111,20 +111,15 @@ fn read_totals(path: &Path) -> io::Result<Totals> {
     Ok(serde_json::from_slice(&zstd::decode_all(fs::File::open(path)?)?)?)
 }
 
-/// The whole time range that was given up: the range in the directory's note, joined with `unnoted`.
-pub fn given_up(directory: &Path, unnoted: Option<Times>) -> Option<Times> {
-    let noted = fs::read(directory.join(GIVEN_UP)).ok().and_then(|note| serde_json::from_slice::<Times>(&note).ok());
-    noted.into_iter().chain(unnoted).reduce(Times::join)
-}
-
 impl Spool {
     /// Finds the parts that an earlier process left. The directory need not exist.
-    pub fn open(directory: PathBuf, bytes_max: u64, receiver_sums: bool) -> io::Result<Spool> {
+    pub fn open(directory: PathBuf, bytes_max: u64, receiver: Receiver) -> io::Result<Spool> {
         let entries: Vec<_> = match fs::read_dir(&directory) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             entries => entries?.collect::<Result<_, _>>()?,
         };
-        let mut spool = Spool { directory, bytes_max, receiver_sums, ..Spool::default() };
+        let state = Summary { notes: Notes::new(directory.clone()), ..Summary::default() };
+        let mut spool = Spool { directory, bytes_max, receiver, state, ..Spool::default() };
         for entry in entries {
             let name = entry.file_name().to_string_lossy().into_owned();
             if let Some((label, id, stage)) = Label::from_file_name(&name) {
@@ -150,29 +145,26 @@ impl Spool {
                 fs::remove_file(entry.path())?;
             }
         }
+        // The earlier process may have been killed before it synced a file's name, and no replay writes the file again.
+        if spool.directory.is_dir() {
+            sync_directory(&spool.directory)?;
+        }
         spool.state.held = spool.totals.held_segment().map(|segment| (segment, SystemTime::now()));
         // A batch that the earlier process was sending has failed.
         spool.fail_batch();
+        if receiver.sums {
+            spool.doubt(&spool.ids(|part| part.stage == Stage::Written));
+        }
         Ok(spool)
     }
 
     /// Returns `state`, completed with the time ranges and the oldest segment of the current parts.
     pub fn summary(&self) -> Summary {
         let waiting = || self.parts.values().filter(|part| part.stage.is_waiting());
-        let mut written_runs: Vec<Times> = Vec::new();
-        // The ID that a part must have to continue the last range.
-        let mut next_id = None;
-        for (id, part) in self.parts.iter().filter(|(_, part)| part.stage == Stage::Written) {
-            match written_runs.last_mut() {
-                Some(run) if next_id == Some(*id) => *run = run.join(part.label.times),
-                _ => written_runs.push(part.label.times),
-            }
-            next_id = Some(id + 1);
-        }
         Summary {
             oldest: waiting().map(|part| (part.oldest_segment, part.queued_at)).min(),
             waiting: waiting().map(|part| part.label.times).reduce(Times::join),
-            written_runs,
+            written: self.times(&self.ids(|part| part.stage == Stage::Written)),
             ..self.state.clone()
         }
     }
@@ -181,17 +173,22 @@ impl Spool {
         self.parts.iter().filter(|(_, part)| is_wanted(part)).map(|(id, _)| *id).collect()
     }
 
+    /// The time range of these parts; `None` if there are none.
+    fn times(&self, ids: &[u64]) -> Option<Times> {
+        ids.iter().filter_map(|id| self.parts.get(id)).map(|part| part.label.times).reduce(Times::join)
+    }
+
     /// Queues the points that `make_points` returns, and returns the size of their lines. `values` is the number of
     /// statsd values that the points were made from.
     pub fn add(&mut self, segment: u64, values: u64, make_points: impl MakePoints) -> io::Result<usize> {
         let now = SystemTime::now();
         let added = make_points(&mut self.totals);
         // Limit the number of totals that are remembered.
-        self.totals.shrink(self.receiver_sums);
+        self.totals.shrink(self.receiver.sums);
         // The `doubtful` points may overwrite a total in carbon that is no longer remembered here.
         if let Some(times) = Times::from_seconds(added.doubtful) {
             tracing::warn!("graphite: values {times} came too late to be added to any earlier ones of their time");
-            self.add_doubt(times, now);
+            self.state.notes.add(Note::InDoubt, Some(times));
         }
         self.values += values;
         // The new parts may include held counts, and are then as old as those counts.
@@ -219,19 +216,15 @@ impl Spool {
             self.parts.insert(self.next_id, part);
             self.next_id += 1;
         }
-        self.remove_expired(segment, now);
+        self.remove_expired(segment);
         // A caller that depends on the files repeats `save` until it succeeds.
         let _ = self.save();
         Ok(bytes)
     }
 
     /// Removes the delivered parts that are no longer needed once the journal has moved on to this segment.
-    fn remove_expired(&mut self, segment: u64, now: SystemTime) {
-        let mut ids = self.ids(|part| match part.stage {
-            Stage::Read => part.label.segment < segment,
-            Stage::Written => self.receiver_sums && now > part.queued_at + REPORTED_FOR,
-            _ => false,
-        });
+    fn remove_expired(&mut self, segment: u64) {
+        let mut ids = self.ids(|part| part.stage == Stage::Read && part.label.segment < segment);
         // Of the unconfirmed parts, keep only the newest.
         ids.extend(self.ids(|part| part.stage == Stage::Written).iter().rev().skip(WRITTEN_MAX));
         self.remove(&ids, "it has expired");
@@ -241,6 +234,7 @@ impl Spool {
     pub fn save(&mut self) -> io::Result<()> {
         let excess = self.excess(self.free_bytes().unwrap_or(u64::MAX));
         self.remove(&excess, "the queue is full");
+        self.state.notes.save();
         for (id, part) in &mut self.parts {
             if let Some(content) = &part.unsaved {
                 write(&self.directory, &part.label.file_name(*id, part.stage), content)?;
@@ -290,13 +284,14 @@ impl Spool {
         excess
     }
 
-    /// Adds the oldest waiting part to the current batch, and returns the part's lines. Returns `None` if the part is
-    /// larger than `bytes_left` bytes, or comes from a segment after `last_segment`. `bytes_left` is `None` for a
-    /// batch's first part, which may have any size. A damaged part is given up.
-    pub fn next_lines(&mut self, bytes_left: Option<u64>, last_segment: u64) -> io::Result<Option<Vec<u8>>> {
+    /// Adds the oldest waiting part to the current batch, and returns the part's lines. Returns `None` if no part
+    /// waits, or if the part comes from a segment after `last_segment`. Damaged parts are given up, and so are points
+    /// that are too old for the receiver at the time `now`, which is in µs.
+    pub fn next_lines(&mut self, last_segment: u64, now: i64) -> io::Result<Option<Vec<u8>>> {
+        let earliest = self.receiver.earliest_sent(now);
+        self.remove(&self.ids(|part| part.stage == Stage::Waiting && part.label.times.last < earliest), TOO_OLD);
         while let Some((&id, part)) = self.parts.iter().find(|(_, part)| part.stage == Stage::Waiting) {
-            let is_too_large = bytes_left.is_some_and(|bytes_left| part.label.bytes > bytes_left);
-            if is_too_large || part.oldest_segment > last_segment {
+            if part.oldest_segment > last_segment {
                 break;
             }
             let path = self.directory.join(part.label.file_name(id, part.stage));
@@ -311,6 +306,8 @@ impl Spool {
             };
             match zstd::decode_all(&content[..]) {
                 Ok(lines) if lines.len() as u64 == part.label.bytes => {
+                    let has_old_points = part.label.times.first < earliest;
+                    let lines = if has_old_points { self.without_old_points(&lines, earliest) } else { lines };
                     self.set_stage(id, Stage::Sending);
                     return Ok(Some(lines));
                 }
@@ -320,42 +317,94 @@ impl Spool {
         Ok(None)
     }
 
-    /// Counts the batch as delivered, and returns the number of its statsd values; `None` if the batch is empty.
-    /// `is_confirmed` is false if the receiver left the connection open.
-    pub fn finish_batch(&mut self, is_confirmed: bool) -> Option<u64> {
+    /// Gives up the points before the time `earliest`, and returns the lines of the others. Only a part of values with
+    /// their own timestamps has points of several times.
+    fn without_old_points(&mut self, lines: &[u8], earliest: i64) -> Vec<u8> {
+        let (old, recent): (Vec<_>, Vec<_>) = from_plaintext(lines).into_iter().partition(|point| point.at < earliest);
+        self.give_up(Times::from_seconds(old.iter().map(|point| point.at)), TOO_OLD);
+        plaintext(&recent)
+    }
+
+    /// Counts the batch as delivered, and returns the number of its statsd values; `None` if the batch is empty. `now`
+    /// is the time of the close, in µs.
+    pub fn finish_batch(&mut self, close: Close, now: i64) -> Option<u64> {
         let batch = self.ids(|part| part.stage == Stage::Sending);
         let values: Option<u64> =
             if batch.is_empty() { None } else { Some(batch.iter().map(|id| self.parts[id].label.values).sum()) };
-        for id in batch {
-            self.set_stage(id, if is_confirmed { Stage::Read } else { Stage::Written });
+        let earliest_fine = self.receiver.earliest_fine(now);
+        let times = self.times(&batch);
+        if let Some(Times { first, last }) = times
+            && first < earliest_fine
+            && !self.receiver.sums
+        {
+            self.state.notes.add(Note::RolledUp, Some(Times { first, last: last.min(earliest_fine) }));
         }
-        if is_confirmed && !self.receiver_sums {
-            // This receiver does confirm batches, so the earlier unconfirmed parts met an outage. Send them again.
-            for id in self.ids(|part| part.stage == Stage::Written) {
-                self.set_stage(id, Stage::Waiting);
-            }
+        // A slow summing receiver may have forgotten a window between the write and the close.
+        let is_remembered = times.is_none_or(|times| times.first >= self.receiver.earliest_remembered(now));
+        match close {
+            Close::Prompt if is_remembered => self.set_stages(&batch, Stage::Read),
+            Close::Never if !self.receiver.sums => self.set_stages(&batch, Stage::Written),
+            _ => self.doubt(&batch),
+        }
+        if close == Close::Prompt {
+            // This receiver does confirm batches, so the earlier unconfirmed parts met an outage. Send them again,
+            // unless they would replace totals that carbon has rolled up.
+            self.repeat(&self.ids(|part| part.stage == Stage::Written && part.label.times.first >= earliest_fine));
+        }
+        let receiver_closes = close != Close::Never;
+        if receiver_closes {
+            self.doubt(&self.ids(|part| part.stage == Stage::Written));
         }
         // Drop delivered parts that were never written. On a full disk, `save` would otherwise keep failing on them,
         // and hold up the journal.
         self.remove(&self.ids(|part| part.unsaved.is_some() && !part.stage.is_waiting()), "it is delivered");
         self.state.is_failing = false;
-        if self.state.receiver_closes != is_confirmed {
-            self.state.receiver_closes = is_confirmed;
+        if self.state.receiver_closes != receiver_closes {
+            self.state.receiver_closes = receiver_closes;
             // The file only makes the next process wait longer for its first confirmation, so an error is ignored.
             let path = self.directory.join(CLOSES);
-            let _ = if is_confirmed { write(&self.directory, CLOSES, &[]) } else { fs::remove_file(path) };
+            let _ = if receiver_closes { write(&self.directory, CLOSES, &[]) } else { fs::remove_file(path) };
         }
         values
     }
 
-    /// Puts the parts of a failed batch back into the queue, or marks them as in doubt if the receiver sums. Returns
-    /// false if the batch is empty.
-    pub fn fail_batch(&mut self) -> bool {
+    /// Puts the parts of a failed batch back into the queue, or leaves them in doubt if the receiver sums.
+    pub fn fail_batch(&mut self) {
         let batch = self.ids(|part| part.stage == Stage::Sending);
-        for id in &batch {
-            self.set_stage(*id, if self.receiver_sums { Stage::Written } else { Stage::Waiting });
+        if self.receiver.sums { self.doubt(&batch) } else { self.repeat(&batch) }
+    }
+
+    /// Notes that these parts are in doubt, and sends them no more. The note comes first, so that a crash cannot hide
+    /// the doubt.
+    fn doubt(&mut self, ids: &[u64]) {
+        let times = self.times(ids);
+        if let Some(times) = times {
+            tracing::warn!("graphite: the windows {times} are in doubt; `metlog status` says how to restore them");
         }
-        !batch.is_empty()
+        self.state.notes.add(Note::InDoubt, times);
+        self.set_stages(ids, Stage::Read);
+    }
+
+    /// Queues parts that the receiver may already have. That is noted, because the receiver may be an aggregator
+    /// although the settings do not say so.
+    fn repeat(&mut self, ids: &[u64]) {
+        let times = self.times(ids);
+        self.state.notes.add(Note::Repeated, times);
+        self.set_stages(ids, Stage::Waiting);
+    }
+
+    /// Logs and notes that the points of these times, if any, are dropped unsent.
+    fn give_up(&mut self, times: Option<Times>, reason: &str) {
+        if let Some(times) = times {
+            tracing::error!("graphite: the windows {times} are given up: {reason}");
+        }
+        self.state.notes.add(Note::GivenUp, times);
+    }
+
+    fn set_stages(&mut self, ids: &[u64], stage: Stage) {
+        for id in ids {
+            self.set_stage(*id, stage);
+        }
     }
 
     /// Changes a part's stage, and renames its file so that the stage survives a restart.
@@ -371,48 +420,18 @@ impl Spool {
         let _ = fs::rename(old, self.directory.join(part.label.file_name(id, stage)));
     }
 
-    /// Adds `times` to the warning about windows in doubt, and keeps the warning for [`REPORTED_FOR`] after `since`.
-    fn add_doubt(&mut self, times: Times, since: SystemTime) {
-        let until = since + REPORTED_FOR;
-        let earlier = self.state.doubt.filter(|(_, until)| SystemTime::now() < *until);
-        self.state.doubt = match earlier {
-            Some((earlier_times, earlier_until)) => Some((earlier_times.join(times), earlier_until.max(until))),
-            None => Some((times, until)),
-        };
-    }
-
     /// Removes parts and their files. An undelivered part is first noted as given up, and `reason` is logged. An
     /// unconfirmed part stays in doubt.
     fn remove(&mut self, ids: &[u64], reason: &str) {
         let removed: Vec<_> = ids.iter().filter_map(|id| self.parts.remove_entry(id)).collect();
-        let unsent = removed.iter().filter(|(_, part)| part.stage.is_waiting());
-        let lost = unsent.map(|(_, part)| part.label.times).reduce(Times::join);
-        if let Some(times) = lost {
-            tracing::error!("graphite: the windows {times} are given up: {reason}");
-        }
-        // Add the lost range to the note, together with any earlier range that could not be noted.
-        if let Some(times) = lost.into_iter().chain(self.state.unnoted).reduce(Times::join) {
-            let all_given_up = given_up(&self.directory, Some(times));
-            let is_noted = match serde_json::to_vec(&all_given_up) {
-                Ok(note) => write(&self.directory, GIVEN_UP, &note).is_ok(),
-                Err(_) => false,
-            };
-            self.state.unnoted = if is_noted { None } else { all_given_up };
-        }
+        let times_of = |is_wanted: fn(Stage) -> bool| {
+            let parts = removed.iter().filter(|(_, part)| is_wanted(part.stage));
+            parts.map(|(_, part)| part.label.times).reduce(Times::join)
+        };
+        self.give_up(times_of(Stage::is_waiting), reason);
+        self.state.notes.add(Note::InDoubt, times_of(|stage| stage == Stage::Written));
         for (id, part) in removed {
-            if part.stage == Stage::Written {
-                self.add_doubt(part.label.times, part.queued_at);
-            }
             let _ = fs::remove_file(self.directory.join(part.label.file_name(id, part.stage)));
         }
-    }
-}
-
-/// Writes and syncs one of the queue's files, and creates the queue's directory if necessary.
-fn write(directory: &Path, name: &str, content: &[u8]) -> io::Result<()> {
-    // Creating the parent too would hide that the data directory was deleted.
-    match fs::create_dir(directory) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => write_synced(directory, name, content),
     }
 }

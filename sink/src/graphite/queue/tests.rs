@@ -8,9 +8,12 @@
 //!
 //! Times are in seconds. Opening a directory a second time stands for a restart of the listener.
 use super::label::Times;
-use super::spool::{Spool, given_up};
+use super::notes::Note;
+use super::spool::Spool;
 use crate::graphite::merge::Point;
 use crate::graphite::points::{Series, Share, WindowPoints, from_plaintext};
+use crate::graphite::receiver::Receiver;
+use crate::graphite::sender::Close;
 use crate::graphite::totals::Totals;
 use metlog_model::time::SECOND;
 use std::collections::BTreeMap;
@@ -28,13 +31,17 @@ const UNLIMITED: u64 = u64::MAX;
 const CARBON: bool = false;
 const SUMMING: bool = true;
 
-/// The argument of `finish_batch` for a batch that the receiver has confirmed.
-const CONFIRMED: bool = true;
+/// A time at which no point of these tests is too old.
+const EARLY: i64 = 0;
 /// The ID of the counter `a`, the only metric in these tests.
 const COUNTER_ID: u64 = 0;
 
 fn open(directory: &Path, bytes_max: u64, receiver_sums: bool) -> Spool {
-    Spool::open(directory.to_owned(), bytes_max, receiver_sums).unwrap()
+    Spool::open(directory.to_owned(), bytes_max, Receiver { sums: receiver_sums, ..Receiver::default() }).unwrap()
+}
+
+fn noted(spool: &Spool, note: Note) -> Option<Times> {
+    spool.summary().notes.get(note)
 }
 
 /// Adds a window that ends at `at`, with this count of `a` or without any counter.
@@ -65,7 +72,12 @@ fn add_windows(spool: &mut Spool, times: &[i64]) {
 
 /// Puts all waiting parts into a batch, and returns the time and value of each point.
 fn batch(spool: &mut Spool) -> Vec<(i64, f64)> {
-    let parts = std::iter::from_fn(|| spool.next_lines(None, u64::MAX).unwrap());
+    batch_at(spool, EARLY)
+}
+
+/// Like [`batch`], at the time `now`.
+fn batch_at(spool: &mut Spool, now: i64) -> Vec<(i64, f64)> {
+    let parts = std::iter::from_fn(|| spool.next_lines(u64::MAX, now * SECOND).unwrap());
     parts.flat_map(|lines| from_plaintext(&lines)).map(|point| (point.at, point.value)).collect()
 }
 
@@ -78,7 +90,6 @@ fn files_of_format_version_1_are_read_in_every_stage() {
     // In the interval from 90, the path `a` has the total 5 at the time 91. `count` holds the bits of the float 5.0.
     let totals = r#"{"intervals":{"90":{"a":{"at":91,"first_segment":41,"last_segment":41,
         "count":4617315517961601024,"gauges":[]}}},"segment":41,"forgotten":null}"#;
-    let unconfirmed = [60, 70].map(|at| Times { first: at, last: at });
     for receiver_sums in [CARBON, SUMMING] {
         let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, content: &[u8]| fs::write(directory.path().join(name), content).unwrap();
@@ -91,10 +102,10 @@ fn files_of_format_version_1_are_read_in_every_stage() {
         write("totals.v1.json.zst", &compressed(totals));
         write("given_up.json", br#"{"first":10,"last":20}"#);
         let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
-        assert_eq!(given_up(directory.path(), None), times(10, 20));
-        assert_eq!(spool.summary().written_runs, unconfirmed);
+        assert_eq!(noted(&spool, Note::GivenUp), times(10, 20));
+        assert_eq!(spool.summary().written.or(noted(&spool, Note::InDoubt)), times(60, 70));
         // A confirmation queues the unconfirmed parts again, unless the receiver sums.
-        spool.finish_batch(CONFIRMED);
+        spool.finish_batch(Close::Prompt, EARLY);
         // The journal replays segment 42, whose windows must not be queued a second time.
         for at in [50, 60, 70, 80] {
             add_window(&mut spool, 42, at, Some(1.0));
@@ -105,7 +116,7 @@ fn files_of_format_version_1_are_read_in_every_stage() {
         // The point at 90 has the window's 1 and the count's 2. For carbon, it also has the saved total of 5.
         if receiver_sums {
             assert_eq!(batch(&mut spool), [(80, 1.0), (90, 3.0)]);
-            assert_eq!(spool.summary().written_runs, unconfirmed);
+            assert_eq!(noted(&spool, Note::InDoubt), times(60, 70));
         } else {
             assert_eq!(batch(&mut spool), [(60, 1.0), (70, 1.0), (80, 1.0), (90, 8.0)]);
         }
@@ -118,12 +129,12 @@ fn a_full_queue_gives_up_the_oldest_windows_and_reports_them_after_a_restart() {
     let mut spool = open(directory.path(), 3 * BLOCK, CARBON);
     add_windows(&mut spool, &[10]);
     batch(&mut spool);
-    assert_eq!(spool.finish_batch(CONFIRMED), Some(1), "one statsd value is delivered");
+    assert_eq!(spool.finish_batch(Close::Prompt, EARLY), Some(1), "one statsd value is delivered");
     add_windows(&mut spool, &[20, 30, 40]);
-    assert_eq!(given_up(directory.path(), None), None, "the confirmed window is removed first, which loses nothing");
+    assert_eq!(noted(&spool, Note::GivenUp), None, "the confirmed window is removed first, which loses nothing");
     add_windows(&mut spool, &[50, 60]);
     assert_eq!(open(directory.path(), 3 * BLOCK, CARBON).summary().waiting, times(40, 60));
-    assert_eq!(given_up(directory.path(), None), times(20, 30));
+    assert_eq!(noted(&spool, Note::GivenUp), times(20, 30));
 }
 
 /// `excess` takes the disk's free bytes, and returns the IDs of the parts that must be removed. While carbon fails, the
@@ -146,34 +157,87 @@ fn a_batch_interrupted_by_a_crash_is_sent_again_unless_the_receiver_sums() {
         let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
         add_windows(&mut spool, &[10]);
         batch(&mut spool);
-        let summary = open(directory.path(), UNLIMITED, receiver_sums).summary();
-        let in_doubt = summary.written_runs.first().copied();
-        if receiver_sums {
-            assert_eq!(summary.waiting, None);
-            assert_eq!(in_doubt, times(10, 10));
-        } else {
-            assert_eq!(summary.waiting, times(10, 10));
-            assert_eq!(in_doubt, None);
-        }
+        open(directory.path(), UNLIMITED, receiver_sums);
+        // A second restart shows that the notes last.
+        let spool = open(directory.path(), UNLIMITED, receiver_sums);
+        let found = [spool.summary().waiting, noted(&spool, Note::Repeated), noted(&spool, Note::InDoubt)];
+        let window = times(10, 10);
+        assert_eq!(found, if receiver_sums { [None, None, window] } else { [window, window, None] });
     }
 }
 
 #[test]
-fn a_confirmed_window_separates_the_ranges_in_doubt() {
+fn a_batch_that_is_closed_late_is_in_doubt_and_never_sent_again() {
+    for receiver_sums in [CARBON, SUMMING] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
+        for (at, close) in [(10, Close::Prompt), (20, Close::Late), (30, Close::Late), (40, Close::Prompt)] {
+            add_windows(&mut spool, &[at]);
+            assert_eq!(batch(&mut spool), [(at, 1.0)]);
+            assert_eq!(spool.finish_batch(close, EARLY), Some(1));
+        }
+        let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
+        // The journal replays the segment.
+        add_windows(&mut spool, &[10, 20, 30, 40]);
+        assert!(batch(&mut spool).is_empty());
+        assert_eq!(noted(&spool, Note::InDoubt), times(20, 30));
+        assert_eq!(noted(&spool, Note::Repeated), None);
+    }
+}
+
+#[test]
+fn a_summing_receiver_gets_no_point_that_it_is_about_to_forget() {
     let directory = tempfile::tempdir().unwrap();
     let mut spool = open(directory.path(), UNLIMITED, SUMMING);
-    for (windows, is_confirmed) in [(&[10, 20][..], false), (&[30], true), (&[40], false), (&[50], false)] {
-        add_windows(&mut spool, windows);
-        batch(&mut spool);
-        if is_confirmed {
-            spool.finish_batch(CONFIRMED);
-        }
-        // After a confirmation the batch is empty, and failing it changes nothing.
-        spool.fail_batch();
+    // The counts share a part. At the time 146, the interval from 100 is too old, and so is its count at 109.
+    let shares = vec![share(109, 1.0), share(110, 2.0)];
+    spool.add(1, 2, move |totals: &mut Totals| totals.add_values(1, shares, INTERVAL)).unwrap();
+    add_windows(&mut spool, &[80, 90, 120, 140]);
+    assert_eq!(batch_at(&mut spool, 146), [(110, 2.0), (120, 1.0), (140, 1.0)]);
+    assert_eq!(noted(&spool, Note::GivenUp), times(80, 109));
+}
+
+#[test]
+fn a_window_that_was_forgotten_before_the_close_is_in_doubt() {
+    for (closed_at, in_doubt) in [(155, None), (156, times(100, 100))] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut spool = open(directory.path(), UNLIMITED, SUMMING);
+        add_windows(&mut spool, &[100]);
+        assert_eq!(batch_at(&mut spool, 145), [(100, 1.0)]);
+        spool.finish_batch(Close::Prompt, closed_at * SECOND);
+        assert_eq!(noted(&spool, Note::InDoubt), in_doubt);
     }
-    let summary = open(directory.path(), UNLIMITED, SUMMING).summary();
-    assert_eq!(summary.written_runs, [times(10, 20).unwrap(), times(40, 50).unwrap()]);
-    assert!(summary.receiver_closes);
+}
+
+#[test]
+fn windows_beyond_the_finest_retention_are_named_and_not_repeated() {
+    const HOUR: i64 = 3_600;
+    let directory = tempfile::tempdir().unwrap();
+    let mut spool = open(directory.path(), UNLIMITED, CARBON);
+    add_windows(&mut spool, &[10, 2 * HOUR]);
+    batch(&mut spool);
+    spool.finish_batch(Close::Never, 2 * HOUR * SECOND);
+    // Five hours later, the receiver confirms a test.
+    let now = 7 * HOUR;
+    spool.finish_batch(Close::Prompt, now * SECOND);
+    assert_eq!(batch_at(&mut spool, now), [(2 * HOUR, 1.0)]);
+    spool.finish_batch(Close::Prompt, now * SECOND);
+    assert_eq!([Note::InDoubt, Note::RolledUp].map(|note| noted(&spool, note)), [times(10, 10), None]);
+    // A window that has waited for so long is sent, because carbon has nothing else for its time.
+    add_windows(&mut spool, &[20]);
+    assert_eq!(batch_at(&mut spool, now), [(20, 1.0)]);
+    spool.finish_batch(Close::Prompt, now * SECOND);
+    assert_eq!(noted(&spool, Note::RolledUp), times(20, 20));
+}
+
+#[test]
+fn only_the_note_of_windows_that_were_given_up_outlasts_a_day() {
+    let directory = tempfile::tempdir().unwrap();
+    let spool = open(directory.path(), UNLIMITED, CARBON);
+    for (note, expected) in [(Note::GivenUp, times(10, 20)), (Note::InDoubt, None)] {
+        fs::write(directory.path().join(note.file_name()), r#"{"first":10,"last":20,"noted_at":30}"#).unwrap();
+        assert_eq!(noted(&spool, note), expected);
+    }
 }
 
 #[test]
@@ -202,7 +266,7 @@ fn a_damaged_file_is_given_up_and_later_windows_are_sent() {
     fs::write(file, content).unwrap();
     add_windows(&mut spool, &[20]);
     assert_eq!(batch(&mut spool), [(20, 1.0)]);
-    assert_eq!(given_up(directory.path(), None), times(10, 10));
+    assert_eq!(noted(&spool, Note::GivenUp), times(10, 10));
 }
 
 #[test]
@@ -250,7 +314,7 @@ proptest::proptest! {
                 add_window(&mut spool, segment, at, count);
                 add_count(&mut spool, segment, count_at, 1.0);
                 received.extend(batch(&mut spool));
-                spool.finish_batch(CONFIRMED);
+                spool.finish_batch(Close::Prompt, EARLY);
             }
         }
         // Release any counts that still wait for a next window.

@@ -4,12 +4,16 @@ use crate::config::document::{Section, ValueError};
 use crate::config::values;
 use metlog_fleet::CarbonTarget;
 use metlog_model::carbon::Naming;
-use metlog_sink::graphite::{CONFIRM_AFTER, Config, Graphite, Protocol};
+use metlog_sink::graphite::{CONFIRM_AFTER, Config, FINEST_RETENTION, Graphite, Protocol};
 use std::path::Path;
 use std::time::Duration;
 use toml::de::DeValue;
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("plaintext", Protocol::Plaintext), ("pickle", Protocol::Pickle)];
+/// Stands for `cache_address` in a printed command, if that key is not set. `metlog resend` refuses this address.
+const UNKNOWN_CACHE: &str = "CACHE_HOST:PORT";
+/// The most flush intervals that a window may wait for its connection, if it is to reach an aggregator in time.
+const AGGREGATOR_WAIT_INTERVALS: u32 = 4;
 
 /// The settings of the Graphite sink, which is enabled if an address is set.
 #[derive(Debug, Clone)]
@@ -17,6 +21,9 @@ pub struct Settings {
     pub config: Config,
     confirm_after: Duration,
     has_running_totals: bool,
+    /// The carbon-cache behind an aggregator, to which `metlog resend` sends.
+    pub cache_address: Option<String>,
+    pub finest_retention: Duration,
     /// What follows the time range in the `metlog resend` command that `status` prints.
     resend_arguments: String,
 }
@@ -32,6 +39,7 @@ impl Settings {
         Graphite::new(self.config.clone())
             .with_confirm_after(self.confirm_after)
             .with_running_totals(self.has_running_totals)
+            .with_finest_retention(self.finest_retention)
             .with_flush_interval(listener.statsd_windows.flush_interval)
             .with_resend_arguments(self.resend_arguments.clone())
     }
@@ -41,7 +49,25 @@ impl Settings {
     pub fn set_resend_arguments(&mut self, hostname: &str, file: &Path, data: Option<&Path>) {
         let path = |path: &Path| shell_word(&path.to_string_lossy());
         let data = data.map(|data| format!(" --data {}", path(data))).unwrap_or_default();
-        self.resend_arguments = format!("--listener {} --config {}{data}", shell_word(hostname), path(file));
+        // An aggregator's sum is restored as a whole, in the carbon-cache that keeps it.
+        let hosts = if self.is_aggregator() {
+            format!("--all-listeners --address {}", shell_word(self.cache_address.as_deref().unwrap_or(UNKNOWN_CACHE)))
+        } else {
+            format!("--listener {}", shell_word(hostname))
+        };
+        self.resend_arguments = format!("{hosts} --config {}{data}", path(file));
+    }
+
+    /// A warning if the settings do not suit an aggregator, although they suggest one.
+    pub fn warning(&self, flush_interval: Duration) -> Option<String> {
+        if self.cache_address.is_some() && !self.is_aggregator() {
+            return Some("sink.graphite.cache_address: an aggregator also needs `running_totals = false`".to_owned());
+        }
+        let wait_max = flush_interval.max(Duration::from_secs(1)) * AGGREGATOR_WAIT_INTERVALS;
+        (self.is_enabled() && self.is_aggregator() && self.confirm_after > wait_max).then(|| {
+            let wait_max = values::format_duration(wait_max);
+            format!("sink.graphite.confirm_after: above {wait_max}, windows become too old for the aggregator")
+        })
     }
 
     /// True if the receiver adds up the points that it gets, as carbon-aggregator does.
@@ -68,8 +94,16 @@ impl OptionalSink for Settings {
         let bounds = Duration::from_millis(100)..=Duration::from_secs(600);
         let confirm_after = section.read("confirm_after", values::duration(bounds)).unwrap_or(CONFIRM_AFTER);
         let has_running_totals = section.read("running_totals", values::boolean).unwrap_or(true);
+        let cache_address = section.read("cache_address", values::destination);
+        if cache_address.as_ref() == Some(&config.address) {
+            section.problem("cache_address", "must be the carbon-cache behind the aggregator, and not `address`");
+        }
+        let retentions = Duration::from_secs(1)..=Duration::from_secs(36_500 * 86_400);
+        let finest_retention =
+            section.read("finest_retention", values::duration(retentions)).unwrap_or(FINEST_RETENTION);
         section.finish();
-        Settings { config, confirm_after, has_running_totals, resend_arguments: String::new() }
+        let resend_arguments = String::new();
+        Settings { config, confirm_after, has_running_totals, cache_address, finest_retention, resend_arguments }
     }
 
     fn is_enabled(&self) -> bool {
@@ -91,7 +125,7 @@ impl OptionalSink for Settings {
 
 /// Quotes text as one word of a shell command. Text without special characters stays unquoted.
 fn shell_word(text: &str) -> String {
-    let is_plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
+    let is_plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
