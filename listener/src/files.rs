@@ -234,7 +234,6 @@ impl Files {
         let Some(options) = self.next.lock().take() else { return };
         let name = |input: &Input| Vec::from_iter(input.paths.iter().map(|path| path.to_string_lossy())).join(", ");
         self.inputs = options.files.iter().map(|input| (name(input), Throttle::default())).collect();
-        self.follower.set_mentions(options.mentions());
         self.follower.set_settings_only(options.files_for_settings);
         self.follower.set_inputs(options.files);
         self.follower.set_services(options.file_services);

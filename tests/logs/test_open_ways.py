@@ -152,7 +152,7 @@ def masking(logger):
     return f'[[privacy.rules]]\nlogger = "{logger}"\nfields = "email"\naction = "mask"\n'
 
 
-def test_rotations_have_the_settings_and_rules_of_their_log_by_every_way(binary, start_metlog, tmp_path):
+def test_old_rotations_have_their_own_settings_and_the_masks_of_their_log_by_every_way(binary, start_metlog, tmp_path):
     logs = tmp_path / "logs"
     logs.mkdir()
     for name in ["app.log", "app.log.1", "app-2025-03-03.log", "other.log.1"]:
@@ -168,8 +168,12 @@ def test_rotations_have_the_settings_and_rules_of_their_log_by_every_way(binary,
         from messages group by 1, 2, 3, 4 order by 1
     """
     expected = [
-        {"logger": "accounts", "email": "***", "service": "shop", "hour": 20, "n": 4},
-        {"logger": "other.log", "email": "other.log.1@example.org", "hour": 5, "n": 1},
+        {"logger": "accounts", "email": "***", "service": "shop", "hour": 20, "n": 1},
+        *(
+            {"logger": name, "email": "***", "hour": 5, "n": 1}
+            for name in ["app-2025-03-03.log", "app.log.1", "app.log.2.gz"]
+        ),
+        {"logger": "other.log.1", "email": "other.log.1@example.org", "hour": 5, "n": 1},
     ]
 
     def rows(*arguments):
@@ -183,8 +187,8 @@ def test_rotations_have_the_settings_and_rules_of_their_log_by_every_way(binary,
     assert rows("--server", f"127.0.0.1:{metlog.http}") == expected
 
     config.write_text(files)
-    scanned = rows("--config", config, "--time-zone", "utc", "--from-files", logs / "app.log.1")
-    assert scanned == [{"logger": "accounts", "email": "app.log.1@example.org", "service": "shop", "hour": 5, "n": 1}]
+    scanned = rows("--config", config, "--time-zone", "utc", "--from-files", logs / "app.log")
+    assert scanned == [{"logger": "accounts", "email": "app.log@example.org", "service": "shop", "hour": 5, "n": 1}]
 
 
 def test_rules_and_queries_may_name_a_log_or_its_rotation(binary, tmp_path):
@@ -220,6 +224,16 @@ def test_a_filter_that_names_a_rotation_finds_its_rows_on_a_server(binary, start
         sql = f"select logger, fields['email'] as email from messages where {translated.json()['sql']} order by 2"
         return [(row["logger"], row["email"].split("@")[0]) for row in query(binary, "--server", address, sql)]
 
-    assert found("logger=app.log.1") == [("app.log", "app.log.1")]
-    assert found("logger=app.log logger!=app.log.1") == [("app.log", "app.log.2"), ("app.log", "app.log")]
-    assert found("fields.old=yes") == [("app.log", "app.log.2")]
+    assert found("logger=app.log.1") == [("app.log.1", "app.log.1")]
+    assert found("logger=app.log") == [("app.log", "app.log")]
+    assert found("fields.old=yes") == [("app.log.2", "app.log.2")]
+
+
+def test_a_dropped_message_gives_the_status_1_however_little_the_query_reads(binary, tmp_path):
+    log = tmp_path / "app.log"
+    log.write_text(('{"msg":"' + "x" * 100_000 + '"}\n') * 150 + '{"type":"secret","payload":"last"}\n')
+    config = tmp_path / "metlog.toml"
+    config.write_text('[[privacy.rules]]\ntype = "secret"\naction = "drop"\n')
+    command = [binary, "query", "--config", config, "--from-files", log, "select severity from messages limit 1"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+    assert (done.returncode, "1 message rejected: privacy" in done.stderr) == (1, True), done.stderr

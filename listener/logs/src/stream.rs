@@ -4,7 +4,7 @@
 //! Each line goes to a planner, whose joiner groups the lines into messages. For a log, the planner also holds back
 //! samples of lines to make a *plan*: where the time and the level are in an unknown format. If the lines have only
 //! times of day, a *calendar* finds their dates by reading the file a second time.
-use crate::files::{Extent, Identity, Naming};
+use crate::files::{Extent, Identity};
 use crate::lines::{Encoding, Lines};
 use crate::parse::{Joiner, Parsed, Parser, Plan, Planner, Previous, Progress, Settled};
 use metlog_formats::metlog_json::as_json;
@@ -54,14 +54,9 @@ impl Stream {
         })
     }
 
-    /// Makes each message carry the path of its file, in the field `log.file.path`. If that file is a rotation, the
-    /// name of its log becomes the default logger.
+    /// Makes each message carry the path of its file, in the field `log.file.path`.
     pub fn add_path(&mut self, path: &Path) {
-        let identity = Naming::default().identify(path);
         let path = crate::files::resolved(path);
-        if identity.log != path {
-            self.set_identity(&identity);
-        }
         if let Some(metadata) = path.metadata().ok().filter(|metadata| metadata.is_file()) {
             self.written_at = metadata.mtime().checked_mul(SECOND);
             self.file = File::open(&path).ok().map(Arc::new);
@@ -72,7 +67,7 @@ impl Stream {
 
     /// Makes the identity's name the default logger.
     pub fn set_identity(&mut self, identity: &Identity) {
-        self.planner.joiner.source.name.clone_from(&identity.name);
+        self.planner.joiner.source.set_name(&identity.name, &identity.similar_loggers);
         self.planner.joiner.source.is_name_configured = identity.is_name_configured;
     }
 

@@ -103,7 +103,7 @@ pub struct Options {
     /// The number of leading entries of `files` that are not followed. Such an entry only supplies settings for the
     /// files of other entries that its pattern also matches.
     pub files_for_settings: usize,
-    /// The texts of queries. A rotated log file that a query names keeps its own name as its logger.
+    /// The texts of queries. They have no effect, because every log keeps its own name as its logger.
     pub file_mentions: Vec<String>,
     /// True if the files are read to their ends once, and not followed: see
     /// [`FilesStatus::finished`](crate::FilesStatus).
@@ -145,7 +145,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The texts of the queries, and of the rules with a pattern for loggers, for [`metlog_logs::files::Naming::new`].
+    /// The texts of the queries, and of the rules with a pattern for loggers.
     pub fn mentions(&self) -> Vec<String> {
         let filters = self.rules.rules.iter().map(|rule| rule.filter.to_string());
         let with_patterns = filters.filter(|filter| filter.contains("logger~") || filter.contains("logger!~"));

@@ -6,7 +6,7 @@
 //!
 //! The submodules apply the rules to other places where covered data can appear: `copies` to the copies of a parsed
 //! line, `members` to broken JSON, `unpacked` to the parts of a line, and `written` to the fields that intake rules
-//! write. `scan` applies the rules to log files that a query reads.
+//! write. `scan` applies the rules to log files that a query reads, and `selection` says which messages a rule is for.
 //!
 //! A message has a *payload* (its text), *fields* (keys and values) and *tokens* (a list of strings). Any of these can
 //! hold JSON, which `nested::rewritten` walks: a visitor (`nested::Taken`) says which values are covered and what to
@@ -18,6 +18,7 @@ mod copies;
 mod members;
 mod pattern;
 mod scan;
+mod selection;
 mod unpacked;
 mod written;
 
@@ -28,11 +29,10 @@ use copies::{CoveredValues, Within};
 use hmac::{Hmac, KeyInit, Mac};
 use metlog_formats::metlog_json::nested;
 use metlog_formats::{DROPPED, Redactor, UNREADABLE};
-use metlog_logs::files::is_name_of;
-use metlog_model::rotation::{PATH_FIELD, log_names};
 use metlog_model::wire::Message;
 use pattern::{FullMatch, Key};
 use regex::Regex;
+use selection::{File, Reach};
 use sha2::Sha256;
 use std::cell::RefCell;
 
@@ -46,54 +46,13 @@ const HASH_BYTES: usize = 16;
 pub struct Rule {
     /// Only messages of this type.
     pub r#type: Option<String>,
-    /// Only messages from this logger. The name of a log also stands for its rotations, and that of a rotation for the
-    /// messages that were read from it.
+    /// Only messages from this logger. The part that the rule covers is also masked or hashed in the files that are
+    /// named like rotations of the logger's log.
     pub logger: Option<String>,
     /// The part of a message that the rule covers.
     pub target: Target,
     /// What the rule does to the covered part.
     pub action: Action,
-}
-
-impl Rule {
-    /// `file` is the name of the file that the message was read from, if any.
-    fn applies_to(&self, r#type: &str, logger: &str, file: Option<&str>) -> bool {
-        self.r#type.as_ref().is_none_or(|wanted| wanted == r#type) && self.covers_logger(logger, file)
-    }
-
-    /// Whether the rule names this logger, or both name the same file: one as a rotation, and the other as its log.
-    fn covers_logger(&self, logger: &str, file: Option<&str>) -> bool {
-        let Some(wanted) = &self.logger else { return true };
-        wanted == logger || file.is_some_and(|file| is_name_of(wanted, file) && is_name_of(logger, file))
-    }
-
-    /// True if the message is broken JSON that was stored as text, and the rule could have applied to the intact
-    /// message.
-    fn applies_to_damaged(&self, message: &Message, file: Option<&str>) -> bool {
-        let text = &message.payload;
-        let has_quoted = |string: &str| text.contains(&format!("\"{string}\""));
-        // Sorted keys put `fields` before `logger` and `type`, so a truncated message may have lost those two keys.
-        let is_cut_off = |key| !matches!(self.target, Target::Message) && has_quoted("fields") && !has_quoted(key);
-        // Whether the intact message may have had the type or logger that the rule wants.
-        let may_match = |wanted: &Option<String>, key, actual: &str| {
-            wanted.as_ref().is_none_or(|wanted| wanted == actual || has_quoted(wanted) || is_cut_off(key))
-        };
-        text.starts_with('{')
-            && may_match(&self.r#type, "type", &message.r#type)
-            && (may_match(&self.logger, "logger", &message.logger) || self.covers_logger(&message.logger, file))
-            && !is_json(text)
-    }
-}
-
-/// The name of the file that a message with these fields was read from. A line may have a path of its own, which comes
-/// before the one that the parser adds.
-fn file_among<'f>(fields: impl Iterator<Item = (&'f str, &'f str)>) -> Option<&'f str> {
-    let (_, path) = fields.filter(|(key, _)| key.starts_with(PATH_FIELD)).last()?;
-    path.rsplit('/').next()
-}
-
-fn file_of(message: &Message) -> Option<&str> {
-    file_among(message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str())))
 }
 
 /// What a rule applies to.
@@ -142,6 +101,7 @@ pub struct Rules {
 struct CompiledRule {
     rule: Rule,
     matcher: Matcher,
+    reach: Reach,
 }
 
 /// Finds a rule's [`Target`]. Patterns for tokens and keys are rebuilt to match whole strings, so nothing slips by.
@@ -156,7 +116,7 @@ enum Matcher {
 impl Rules {
     /// Compiles the rules, which are applied in the given order.
     pub fn new(rules: Vec<Rule>) -> Rules {
-        Rules { rules: rules.into_iter().map(CompiledRule::new).collect() }
+        Rules { rules: selection::compile(&rules) }
     }
 
     /// True if there are no rules.
@@ -203,28 +163,28 @@ impl Redactor for Rules {
 
     /// A file's path matters only if the file may be a rotation, and a rule names that rotation or its log.
     fn selects_by(&self, fields: &[(String, String)]) -> bool {
-        let Some(file) = file_among(fields.iter().map(|(key, value)| (key.as_str(), value.as_str()))) else {
+        let Some(file) = File::from_fields(fields.iter().map(|(key, value)| (key.as_str(), value.as_str()))) else {
             return false;
         };
         let mut loggers = self.rules.iter().filter_map(|compiled| compiled.rule.logger.as_deref());
-        loggers.any(|logger| is_name_of(logger, file)) && !log_names(file).is_empty()
+        loggers.any(|logger| file.matters_to(logger))
     }
 }
 
 impl CompiledRule {
-    fn new(rule: Rule) -> CompiledRule {
+    fn new(rule: Rule, reach: Reach) -> CompiledRule {
         let matcher = match &rule.target {
             Target::Tokens(pattern) => Matcher::Tokens(FullMatch::new(pattern)),
             Target::Fields(pattern) => Matcher::Fields(Key::new(pattern)),
             Target::Payload(pattern) => Matcher::Payload(pattern.clone()),
             Target::Message => Matcher::Message,
         };
-        CompiledRule { rule, matcher }
+        CompiledRule { rule, matcher, reach }
     }
 
     /// Applies the rule to a message. An error is the reason why the message is rejected.
     fn apply(&self, message: &mut Message) -> Result<(), &'static str> {
-        let CompiledRule { rule, matcher } = self;
+        let CompiledRule { rule, matcher, .. } = self;
         let redact_copies = |message: &mut Message, values: Vec<String>, within: Within<'_>| {
             copies::redact(message, CoveredValues { values, within, action: &rule.action }).map_err(|_| UNREADABLE)
         };

@@ -10,7 +10,7 @@
 //!
 //! **Invariant.** The screen *passes* a record only if the rules leave its wanted parts as they are. The screen
 //! predicts only how the rules treat plain texts, and leaves every other record to the rules themselves.
-use super::{Action, CompiledRule, KeepAll, Matcher, Rules, copies, file_among, members};
+use super::{Action, CompiledRule, File, KeepAll, Matcher, Rules, copies, members};
 use metlog_formats::Redactor;
 use metlog_formats::metlog_json::nested;
 use metlog_logs::files::{Redact, Redaction, WantedParts};
@@ -182,9 +182,8 @@ fn ends_with_pair(text: &str) -> bool {
 
 /// False if the rule is for other messages. Broken JSON may have been meant as any message.
 fn may_apply(compiled: &CompiledRule, record: &Record) -> bool {
-    let rule = &compiled.rule;
-    let file = if rule.logger.is_some() { file_among(record.fields.iter()) } else { None };
-    rule.applies_to(&record.r#type, &record.logger, file) || record.payload.contains('{')
+    let file = if compiled.rule.logger.is_some() { File::from_fields(record.fields.iter()) } else { None };
+    compiled.applies_to(&record.r#type, &record.logger, file) || record.payload.contains('{')
 }
 
 /// Whether a text has a quote or an opening bracket, without which it holds no JSON, whole or broken.

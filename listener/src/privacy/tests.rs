@@ -12,6 +12,7 @@ mod unpacked;
 use super::*;
 use metlog_formats::metlog_json::Decoder;
 use metlog_formats::streams;
+use metlog_model::rotation::PATH_FIELD;
 use metlog_model::rows::{MessageRows, Text};
 use metlog_model::wire::v1::{Datagram, Draft, Encoder};
 
@@ -103,6 +104,38 @@ fn a_path_selects_rules_only_if_its_file_is_a_rotation_that_a_rule_covers() {
     for (file, expected) in [("app.log", false), ("app.log.1", true), ("db.log.1", true), ("db.log.2", false)] {
         assert_eq!(rules.selects_by(&[(PATH_FIELD.into(), format!("/var/log/{file}"))]), expected, "{file}");
     }
+}
+
+/// The address that the rules leave of a message from this file, whose logger is the file's name.
+fn address_left(rules: Vec<Rule>, file: &str, similar_logger: Option<&str>) -> Result<Option<String>, &'static str> {
+    let mut fields = vec![("email".into(), "ann@example.org".into()), (PATH_FIELD.into(), format!("/var/log/{file}"))];
+    fields.extend(similar_logger.map(|logger| (metlog_logs::parse::SIMILAR_FIELD.into(), logger.into())));
+    let mut message = Message { logger: file.into(), fields, ..Message::default() };
+    Rules::new(rules).message(&mut message)?;
+    Ok(message.fields.into_iter().find(|(key, _)| key == "email").map(|(_, value)| value))
+}
+
+#[test]
+fn a_similar_name_adds_a_mask_or_a_hash_but_drops_nothing() {
+    let for_logger = |logger: &str, target, action| Rule { logger: Some(logger.into()), ..rule(target, action) };
+    let email = || Target::Fields(pattern("email"));
+    let is = |address: &str| Ok(Some(address.to_owned()));
+    for (logger, similar_logger) in [("worker.log", None), ("main", Some("main"))] {
+        let left =
+            |target, action| address_left(vec![for_logger(logger, target, action)], "worker-1.log", similar_logger);
+        assert_eq!(left(email(), Action::Mask("-".into())), is("-"));
+        assert_eq!(left(email(), Action::Drop), is("***"));
+        assert_eq!(left(Target::Message, Action::Drop), is("ann@example.org"));
+    }
+    let dropping = || vec![for_logger("worker.log", email(), Action::Drop)];
+    assert_eq!(address_left(dropping(), "worker.log", None), Ok(None));
+    assert_eq!(address_left(dropping(), "worker-a.log", None), is("ann@example.org"));
+    // With a rule for each log, an address has the same hash in both.
+    let hashing = || ["worker.log", "worker-1.log"].map(|log| for_logger(log, email(), Action::Hash(b"k".into())));
+    let hash = address_left(hashing().into(), "worker.log", None);
+    assert_ne!(hash, is("ann@example.org"));
+    assert_eq!(address_left(hashing().into(), "worker-1.log", None), hash);
+    assert_eq!(address_left(hashing().into(), "worker-2.log", None), hash);
 }
 
 #[test]

@@ -14,11 +14,10 @@
 //! item of a list, and names the list. `ORIGINAL_FIELD` keeps the *original line*, if only the text inside that line
 //! has become the payload: for the line `{"msg": "login", "user": "ann"}`, the text is `login`.
 //!
-//! `file` is the name of the log file that a message was read from, by which a rule for a log also applies to the log's
-//! rotations.
+//! `file` is the log file that a message was read from, by which a rule for a log also covers the log's rotations.
 use super::copies::{self, CoveredValues, LINE_TYPE, Within};
 use super::members::{self, Place};
-use super::{CompiledRule, Matcher, Rule, Rules, file_of, rewrite};
+use super::{CompiledRule, File, Matcher, Rules, rewrite};
 use metlog_formats::UNREADABLE;
 use metlog_logs::parse::unpacked::{LIST_FIELD, List, ORIGINAL_FIELD, OTLP_LIST, fields_within};
 use metlog_model::wire::Message;
@@ -29,9 +28,9 @@ impl Rules {
     /// that line, the rewritten line becomes the payload.
     pub(super) fn apply_to_unpacked(&self, message: &mut Message) -> Result<(), &'static str> {
         let list = list_field(message).and_then(List::from_field);
-        let file = file_of(message);
+        let file = File::from_message(message);
         // This first test saves the copies below. Each rule is tested again later, as earlier rules leave the message.
-        if !self.rules.iter().any(|compiled| reaches(&compiled.rule, list, file, message)) {
+        if !self.rules.iter().any(|compiled| reaches(compiled, list, file, message)) {
             return Ok(());
         }
         if let Some(at) = message.fields.iter().position(|(key, _)| key == ORIGINAL_FIELD) {
@@ -52,14 +51,14 @@ impl Rules {
 
     /// Applies the payload rules that match the unpacked `text` but not the `line` that contains it, such as patterns
     /// that begin with `^`. The matches are replaced in the payload of `unsplit`.
-    fn cover_unpacked_text(&self, text: &str, line: &str, file: Option<&str>, unsplit: &mut Message) {
-        for CompiledRule { rule, matcher } in &self.rules {
-            if let Matcher::Payload(pattern) = matcher
-                && rule.applies_to(&unsplit.r#type, &unsplit.logger, file)
+    fn cover_unpacked_text(&self, text: &str, line: &str, file: Option<File<'_>>, unsplit: &mut Message) {
+        for compiled in &self.rules {
+            if let Matcher::Payload(pattern) = &compiled.matcher
+                && compiled.applies_to(&unsplit.r#type, &unsplit.logger, file)
                 && !pattern.is_match(line)
             {
                 for found in pattern.find_iter(text).filter(|found| !found.is_empty()) {
-                    let replacement = rule.action.replacement(found.as_str()).unwrap_or_default();
+                    let replacement = compiled.rule.action.replacement(found.as_str()).unwrap_or_default();
                     for form in copies::forms(found.as_str()) {
                         unsplit.payload = unsplit.payload.replace(&*form, &replacement);
                     }
@@ -75,11 +74,12 @@ impl Rules {
         let may_be_line = !message.fields.is_empty() && message.payload.contains(['"', '=']);
         let received = may_be_line.then(|| message.clone());
         // Copy the fields that describe the file and the list, since a rule may change those fields too.
-        let file = file_of(message).map(str::to_owned);
+        let file = File::from_message(message).map(|file| (file.name.to_owned(), file.similar_loggers.to_owned()));
+        let file = file.as_ref().map(|(name, similar_loggers)| File { name, similar_loggers });
         let list = list_field(message).map(str::to_owned);
         let list = list.as_deref().and_then(List::from_field);
         for compiled in &self.rules {
-            if reaches(&compiled.rule, list, file.as_deref(), message) {
+            if reaches(compiled, list, file, message) {
                 if let Some(list) = list {
                     cover_item(list, compiled, message)?;
                 }
@@ -128,9 +128,9 @@ impl Rules {
 
     /// True if a rule replaces the whole value of this field.
     fn names_field(&self, name: &str, message: &Message) -> bool {
-        let file = file_of(message);
+        let file = File::from_message(message);
         let mut rules =
-            self.rules.iter().filter(|compiled| compiled.rule.applies_to(&message.r#type, &message.logger, file));
+            self.rules.iter().filter(|compiled| compiled.applies_to(&message.r#type, &message.logger, file));
         rules.any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.matches(name)))
     }
 }
@@ -153,7 +153,7 @@ fn list_field(message: &Message) -> Option<&str> {
 }
 
 /// True if the rule applies to the message, or to the whole line of which the message is a list item.
-fn reaches(rule: &Rule, list: Option<List<'_>>, file: Option<&str>, message: &Message) -> bool {
+fn reaches(rule: &CompiledRule, list: Option<List<'_>>, file: Option<File<'_>>, message: &Message) -> bool {
     rule.applies_to(&message.r#type, &message.logger, file)
         || list.is_some_and(|list| {
             rule.applies_to(&message.r#type, list.logger, file) || rule.applies_to(LINE_TYPE, list.logger, file)

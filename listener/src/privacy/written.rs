@@ -19,7 +19,7 @@
 //! second hash.
 use super::copies::{self, CoveredValues, Within};
 use super::pattern::Key;
-use super::{Action, Matcher, Rules, file_among, redact_fields};
+use super::{Action, File, Matcher, Rules, redact_fields};
 use metlog_filter::row::Row;
 use metlog_formats::UNREADABLE;
 use metlog_formats::metlog_json::nested;
@@ -69,7 +69,7 @@ impl Rules {
         scope: Scope<'_>,
         others: &mut [&mut String],
     ) -> Result<Message, &'static str> {
-        let file = file_among(row.own.iter().chain(row.shared.iter()).copied());
+        let file = File::from_fields(row.own.iter().chain(row.shared.iter()).copied());
         let rules = self.field_rules(scope, file);
         let secrets = find_secrets(written, row.r#type, &rules)?;
         // Remove the secrets from each of the row's texts. `lines` are the texts that have a secret among other text.
@@ -105,12 +105,11 @@ impl Rules {
     }
 
     /// The field rules that apply to any of the types and loggers in the scope.
-    fn field_rules(&self, scope: Scope<'_>, file: Option<&str>) -> Vec<(&Key, &Action)> {
+    fn field_rules(&self, scope: Scope<'_>, file: Option<File<'_>>) -> Vec<(&Key, &Action)> {
         let mut rules = Vec::new();
         for compiled in &self.rules {
             let Matcher::Fields(key) = &compiled.matcher else { continue };
-            let applies_to =
-                |logger: &&str| scope.types.iter().any(|r#type| compiled.rule.applies_to(r#type, logger, file));
+            let applies_to = |logger: &&str| scope.types.iter().any(|r#type| compiled.applies_to(r#type, logger, file));
             if scope.loggers.iter().any(applies_to) {
                 rules.push((key, &compiled.rule.action));
             }
@@ -128,14 +127,14 @@ impl Rules {
         has_new_payload: bool,
     ) -> Result<(), &'static str> {
         let hashes = new_hashes(message, row);
-        let file = file_among(row.own.iter().chain(row.shared.iter()).copied());
+        let file = File::from_fields(row.own.iter().chain(row.shared.iter()).copied());
         for compiled in &self.rules {
-            let has_applied = compiled.rule.applies_to(&message.r#type, former_logger, file);
+            let has_applied = compiled.applies_to(&message.r#type, former_logger, file);
             // A rule that was applied on arrival is repeated only for a new payload.
             let is_needed = if has_applied {
                 has_new_payload && matches!(compiled.matcher, Matcher::Payload(_))
             } else {
-                compiled.rule.applies_to(&message.r#type, &message.logger, file)
+                compiled.applies_to(&message.r#type, &message.logger, file)
             };
             if !is_needed {
                 continue;

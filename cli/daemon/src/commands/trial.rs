@@ -19,7 +19,7 @@ use std::path::Path;
 pub fn run(config: &Config, path: &Path, logger: Option<&str>) -> Result<(), Failure> {
     let unreadable = |error: io::Error| Failure::failed(format!("--lines: {}: {error}", path.display()));
     let intake = &config.intake;
-    let identity = Naming::new(&intake.files, &intake.mentions()).identify(path);
+    let identity = Naming::from_inputs(&intake.files).identify(path);
     let at = identity.input;
     let unnamed = parse::Options { format: Format::Auto, r#type: "line".to_owned(), ..parse::Options::default() };
     let mut input = at.map_or(Input { parse: unnamed, ..Input::default() }, |at| intake.files[at].clone());

@@ -45,11 +45,11 @@ pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
     let data = options.files.data.as_deref();
     let mut recipe = Recipe::new(&options.files.template, options.server.config.as_deref())?;
     let sources = Sources::find(&files, &scratch, data, false)?;
-    recipe.set_files(&sources, options.sql.as_deref().unwrap_or_default());
+    recipe.set_files(&sources);
     // A scan cannot turn counters into metrics; only a listener can. The prompt also gets a listener, because the
     // indexes pay off over several queries.
     if reads_only_messages && data.is_none() && !recipe.needs_listener(&sources) {
-        return scan(&options, &sources, &recipe.table()?, &scratch);
+        return scan(&options, &sources, &recipe, &scratch);
     }
     let mut kept = data.map(|data| Kept::open(data, scratch.user, &sources, &recipe)).transpose()?;
     let config = session::config(kept.as_ref().map(Kept::path), &scratch, session::ANY_PORT, &recipe)?;
@@ -84,7 +84,8 @@ fn store(config: Config, sources: &Sources) -> Result<Read, Failure> {
 }
 
 /// Runs the queries directly on the files. Prints the results, and then the report about each file.
-fn scan(options: &QueryOptions, sources: &Sources, table: &FileTable, scratch: &Scratch) -> Result<(), Failure> {
+fn scan(options: &QueryOptions, sources: &Sources, recipe: &Recipe, scratch: &Scratch) -> Result<(), Failure> {
+    let table = recipe.table()?;
     let has_rows = table.scan(&[], None).flatten().any(|rows| rows.num_rows() > 0);
     let mut answered = Ok(());
     if has_rows || table.findings().failures.is_empty() {
@@ -96,8 +97,9 @@ fn scan(options: &QueryOptions, sources: &Sources, table: &FileTable, scratch: &
         answered = query::run_on(options, scratch.path(), messages, &bar);
         bar.finish_and_clear();
     }
-    if sources.are_small() && !table.findings().is_complete {
+    if (sources.are_small() || recipe.drops_messages()) && !table.findings().is_complete {
         // The query stopped early or skipped lines. Small files are quick to scan again, which completes the counts.
+        // A dropped message changes the exit status, which must not depend on how far the query has read.
         table.scan(&[], None).for_each(drop);
     }
     let findings = table.findings();

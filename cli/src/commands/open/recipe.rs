@@ -6,7 +6,7 @@ use crate::config;
 use crate::failure::Failure;
 use crate::output::logs;
 use metlog_listener::config::Options;
-use metlog_listener::privacy::{Action, Rule, Rules};
+use metlog_listener::privacy::{Action, Rule, Rules, Target};
 use metlog_logs::files::{self, FileTable, Follower, Input, Naming, Tracked};
 use metlog_logs::parse::{Format, Keys};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -33,45 +33,23 @@ impl Recipe {
         let config = config::look_into(config)?;
         let configured = config.intake;
         let mut intake = Options::default();
-        intake.file_mentions = configured.mentions();
         intake.files = configured.files.into_iter().map(|input| template.override_input(input)).collect();
         intake.file_keys = configured.file_keys.into_iter().map(|keys| template.override_keys(keys)).collect();
         intake.file_services = configured.file_services;
         intake.file_fields = configured.file_fields;
         intake.files_for_settings = intake.files.len();
-        let naming = Naming::new(&intake.files, &intake.file_mentions);
+        let naming = Naming::from_inputs(&intake.files);
         intake.files.push(template.input(Format::Auto));
         intake.file_keys.push(template.keys());
         let hostname = config::look_into(None)?.listener.hostname;
         Ok(Recipe { intake, privacy: config.listener.privacy, naming, hostname })
     }
 
-    /// Sets the files to read, and tells the user about loggers that may surprise.
-    ///
-    /// A rotated file such as `app.log.1` normally gets the log's name, `app.log`, as its logger. If `query` mentions
-    /// the rotated file's own name, the file keeps that name instead.
-    pub fn set_files(&mut self, sources: &Sources, query: &str) {
+    /// Sets the files to read, and warns about those that a logger's privacy rules may miss.
+    pub fn set_files(&mut self, sources: &Sources) {
         self.intake.files[self.intake.files_for_settings].paths.clone_from(&sources.files);
-        let mut unmatched = Vec::new();
-        let mut renamed = None;
-        for file in &sources.files {
-            let identity = self.naming.identify(file);
-            let own_name = file.file_name().unwrap_or_default().to_string_lossy();
-            let is_renamed = identity.name != own_name && !identity.is_name_configured;
-            if is_renamed && files::mentions(query, &own_name, &identity.name) {
-                let log = &identity.name;
-                logs::say(&format!("{}: its logger is {own_name} and not {log}, as in the query", file.display()));
-                self.intake.file_mentions.push(own_name.into_owned());
-            } else if is_renamed && (query.is_empty() || query.contains("logger")) {
-                renamed.get_or_insert_with(|| format!("{own_name} has the logger {}", identity.name));
-            }
-            if identity.input.is_none() {
-                unmatched.push(sources.name_of(file));
-            }
-        }
-        if let Some(example) = renamed {
-            logs::say(&format!("{example}: to tell the files of a log apart, use the field log.file.path"));
-        }
+        let unmatched = sources.files.iter().filter(|file| self.naming.identify(file).input.is_none());
+        let unmatched = Vec::from_iter(unmatched.map(|file| sources.name_of(file)));
         if let Some((first, more)) = unmatched.split_first()
             && let Some(logger) = self.configured_logger_with_rules()
         {
@@ -95,6 +73,11 @@ impl Recipe {
         (self.intake.files[at].clone(), self.intake.file_keys[at].clone())
     }
 
+    /// Whether a privacy rule drops whole messages.
+    pub fn drops_messages(&self) -> bool {
+        self.privacy.iter().any(|rule| matches!(rule.target, Target::Message))
+    }
+
     /// Whether constant fields are configured for any of the files. Only a listener can add such fields, not a scan.
     pub fn needs_listener(&self, sources: &Sources) -> bool {
         let fields = |file: &Path| self.intake.file_fields.get(self.naming.identify(file).input?);
@@ -111,7 +94,6 @@ impl Recipe {
         follower.set_keys(self.intake.file_keys.clone());
         follower.set_services(self.intake.file_services.clone());
         follower.set_settings_only(self.intake.files_for_settings);
-        follower.set_mentions(self.intake.mentions());
         let now = chrono::Utc::now().timestamp_micros();
         let table = FileTable::from_follower(follower, &self.hostname, now).map_err(Failure::failed)?;
         let rules = Rules::new(self.privacy.clone());

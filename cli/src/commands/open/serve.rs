@@ -53,7 +53,7 @@ pub fn run(options: &OpenOptions) -> Result<(), Failure> {
     let data = options.data.as_deref();
     let mut recipe = Recipe::new(&options.template, options.config.as_deref())?;
     let sources = Sources::find(&options.files, &scratch, data, options.follow)?;
-    recipe.set_files(&sources, "");
+    recipe.set_files(&sources);
     let kept = data.map(|data| Kept::open(data, scratch.user, &sources, &recipe)).transpose()?;
     let config = session::config(kept.as_ref().map(Kept::path), &scratch, options.http, &recipe)?;
     let mut server = runtime.block_on(server::bind(&config))?;

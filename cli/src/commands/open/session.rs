@@ -56,7 +56,6 @@ pub fn config(data: Option<&Path>, scratch: &Scratch, http: SocketAddr, recipe: 
     config.intake.file_keys.clone_from(&recipe.intake.file_keys);
     config.intake.file_services.clone_from(&recipe.intake.file_services);
     config.intake.file_fields.clone_from(&recipe.intake.file_fields);
-    config.intake.file_mentions.clone_from(&recipe.intake.file_mentions);
     config.listener.privacy.clone_from(&recipe.privacy);
     config.intake.reads_files_once = true;
     config.intake.is_temporary = is_temporary;

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 /// The known logs and files. This is everything that must be stored to resume after the last line that was read.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Tracked {
-    /// Logs and patterns that have been scanned. Rotations that exist before a log's first scan are not read.
+    /// Logs and patterns that have been scanned, and the paths that were closed to those patterns: see `scanned`.
     pub(super) logs: BTreeSet<PathBuf>,
     pub(super) files: Vec<Entry>,
 }

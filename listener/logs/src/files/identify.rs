@@ -7,25 +7,30 @@
 //! ```
 //!
 //! An inode counts only if the content matches too, because files are truncated and inode numbers reused. Content alone
-//! counts only among a log's rotations, and only once the original is gone, because different logs can be identical.
+//! counts only once the original is gone, because different logs can be identical.
+//!
+//! **The rule.** A file that a path or pattern matches belongs to another log only if its inode or content was seen
+//! under that log's path, or if that log has `missed` the file. Any other such file is a log of its own, whatever its
+//! name.
 //!
 //! An [`Entry`] records a file from earlier scans, and a [`Candidate`] is a file that this scan found. A *log* is a
-//! watched path, given by its index. The file at that path is *named*, and also *live* unless it is another log's
-//! rotation. The entry whose file was at that path in the last scan is *current*. A log's *family* is the entries that
-//! are read for that log. A [`Stamp`] is a file's size and modification time. A [`Sample`] is a file's first bytes and
-//! the bytes before an offset; a [`Position`] is an offset with the checksums of that sample.
+//! watched path, given by its index. The file at that path is *named*, and also *live* unless it is named like another
+//! log's rotation. The entry whose file was at that path in the last scan is *current*. A log's *family* is the entries
+//! that are read for that log. A [`Stamp`] is a file's size and modification time. A [`Sample`] is a file's first bytes
+//! and the bytes before an offset; a [`Position`] is an offset with the checksums of that sample.
+mod roles;
+
 use super::content::{Position, Sample, is_start_of};
 use super::entry::{Entry, Role, Tracked};
-use super::listing::{Candidate, FileId, Log, Stamp, are_related};
+use super::listing::{Candidate, FileId, Log, Stamp};
+use super::missed::Rotations;
+use super::names::{are_related, differ_only_in_numbers, is_named_after, is_usual_rotation, looks_rotated};
 use super::writers::BUFFER_BYTES;
-use crate::parse::Plan;
 use metlog_model::rotation::originals;
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
-use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 /// How much of a copy is compared with its original while following files, when every scan may repeat the comparison.
 const COMPARED_BYTES: u64 = 64 << 10;
@@ -65,6 +70,10 @@ pub struct Identified {
     pub notices: Vec<(PathBuf, String)>,
     /// The files that were truncated during the scan. The results for these files are not valid.
     pub truncated: Vec<Candidate>,
+    /// Why some new files could not be compared with the files that they may be copies of.
+    pub failures: Vec<String>,
+    /// Whether a file that was read has been found nowhere.
+    pub has_losses: bool,
 }
 
 /// The working state while the files of one scan are identified.
@@ -89,6 +98,18 @@ pub struct Identification<'s> {
     families: Vec<Vec<usize>>,
     /// The logs for which a new rotation was compared with the live file.
     compared: HashSet<usize>,
+    /// For each log, whether its path leads to a file.
+    exists: Vec<bool>,
+    /// The logs that have been scanned before, by the file names in their paths.
+    by_name: HashMap<&'s OsStr, Vec<usize>>,
+    /// The logs that had entries before this scan.
+    followed: HashSet<usize>,
+    /// The starts of the named files that no inode has matched. Taken once an entry needs them.
+    starts: Option<Vec<(FileId, Sample)>>,
+    rotations: Rotations,
+    /// The logs whose lost files may be among the new files that cannot be read yet.
+    waiting: HashSet<usize>,
+    failures: Vec<String>,
     notices: Vec<(PathBuf, String)>,
 }
 
@@ -112,10 +133,16 @@ impl<'s> Identification<'s> {
         let unclaimed = candidates.iter().map(|candidate| (candidate.id.number(), candidate.clone())).collect();
         let copies = tracked.files.iter().filter(|entry| entry.role == Role::Copy);
         let copies = copies.map(|entry| entry.id.number()).collect();
+        let mut exists = vec![false; logs.len()];
+        for log in candidates.iter().filter_map(|candidate| candidate.named) {
+            exists[log] = true;
+        }
+        let scope = Scope::new(logs);
+        let followed = tracked.files.iter().filter_map(|entry| scope.log_of(entry)).collect();
         let mut this = Identification {
             logs,
             is_known,
-            scope: Scope::new(logs),
+            scope,
             cache,
             compared_bytes: if compares_wholly { u64::MAX } else { COMPARED_BYTES },
             tracked,
@@ -125,9 +152,19 @@ impl<'s> Identification<'s> {
             copies,
             families: vec![Vec::new(); logs.len()],
             compared: HashSet::new(),
+            exists,
+            by_name: HashMap::new(),
+            followed,
+            starts: None,
+            rotations: Rotations::default(),
+            waiting: HashSet::new(),
+            failures: Vec::new(),
             notices: Vec::new(),
         };
         this.match_entries(&[Role::Read, Role::Ignored], Self::match_inode);
+        for at in 0..this.tracked.files.len() {
+            this.follow_skip(at);
+        }
         this.index_unclaimed();
         // A copy takes over from its original once that is truncated, so originals choose first.
         this.match_entries(&[Role::Read], Self::match_content);
@@ -137,8 +174,7 @@ impl<'s> Identification<'s> {
         for at in 0..this.tracked.files.len() {
             this.join_family(at);
         }
-        let new = this.unclaimed.values().filter(|candidate| candidate.log().is_some());
-        for candidate in live_then_oldest(new) {
+        for candidate in live_then_oldest(this.unclaimed.values()) {
             this.add(candidate);
         }
         this.finish(candidates)
@@ -155,20 +191,112 @@ impl<'s> Identification<'s> {
                 self.archives.push(*number);
             }
         }
+        if self.unclaimed.is_empty() {
+            return;
+        }
+        let logs = self.logs;
+        for (at, log) in logs.iter().enumerate().filter(|(at, _)| self.is_known[*at]) {
+            let names: HashSet<_> = log.paths().into_iter().filter_map(|path| path.file_name()).collect();
+            for name in names {
+                self.by_name.entry(name).or_default().push(at);
+            }
+        }
     }
 
     /// Adds the entry `at` to the family of its log, if its file is read.
     fn join_family(&mut self, at: usize) {
         let entry = &self.tracked.files[at];
-        if entry.role == Role::Read
-            && let Some(log) = self.scope.log_of(entry)
-        {
+        if entry.role != Role::Read {
+            return;
+        }
+        let log = self.scope.log_of(entry);
+        if let Some(log) = log {
             self.families[log].push(at);
+        }
+        // Only new files are compared with the known rotations.
+        if !self.unclaimed.is_empty()
+            && let Some(found) = entry.found.as_ref().filter(|found| found.path != entry.log.target)
+            && let Some(log) = log.or(found.rotation_of)
+        {
+            self.rotations.add(log, &self.logs[log].target, found);
         }
     }
 
-    /// The unclaimed files whose names allow them to be the entry's file under a new inode.
-    fn possible_copies(&self, entry: &Entry) -> Vec<Candidate> {
+    /// Keeps `start_at` from skipping new lines, if the file of the entry `at` was rotated before any of it could be
+    /// read. Nothing is known of that file's content, so the skip moves to the oldest new rotation that can have it.
+    fn follow_skip(&mut self, at: usize) {
+        let entry = &self.tracked.files[at];
+        let Some(skip) = entry.previous.skipped.filter(|skip| skip.until > 0) else { return };
+        let is_renamed = entry.found.as_ref().is_some_and(|found| found.path != entry.log.target);
+        let is_deleted_but_open = entry.found.is_none() && entry.file.is_some();
+        if entry.position.offset > 0 || entry.is_compressed || is_renamed || is_deleted_but_open {
+            return;
+        }
+        let copies = self.unclaimed.values().filter(|file| {
+            // A compressor may round the modification time down to seconds.
+            file.stamp.modified.0 >= entry.stamp.modified.0
+                && (file.stamp.size >= skip.until || file.uncompressed_path().is_some())
+                && is_usual_rotation(&file.path, &entry.log.target)
+                && file.rotation_of.is_none_or(|log| !self.is_namesake(log, entry))
+        });
+        let copy = copies.min_by_key(|file| (file.stamp.modified, &file.path)).cloned();
+        // A copy whose original still has the same content is only a backup so far.
+        let copy = copy.filter(|copy| !entry.found.as_ref().is_some_and(|found| begins_with(found, copy)));
+        let entry = &mut self.tracked.files[at];
+        if let Some(copy) = copy {
+            let cause = "it was rotated before it could be read";
+            let notice =
+                format!("{cause}, so start_at skips the first {} bytes of {}", skip.until, copy.path.display());
+            self.notices.push((entry.log.name.clone(), notice));
+            self.unclaimed.remove(&copy.id.number());
+            self.unclaimed.extend(entry.found.replace(copy).map(|live| (live.id.number(), live)));
+            entry.file = None;
+        } else if entry.found.as_ref().is_some_and(|found| found.stamp.size < skip.until) {
+            entry.previous.skipped = None;
+        }
+    }
+
+    /// Whether `log` is followed apart from the log of the entry, but has the same file name.
+    fn is_namesake(&self, log: usize, entry: &Entry) -> bool {
+        self.followed.contains(&log)
+            && self.scope.log_of(entry) != Some(log)
+            && self.logs[log].target.file_name() == entry.log.target.file_name()
+    }
+
+    /// The new files that a path or pattern has found anywhere, and that begin like the file of the entry.
+    fn copies_elsewhere(&mut self, entry: &Entry) -> Vec<Candidate> {
+        // If nothing has been read, only the entry's open file can show what the content was.
+        let position = match &entry.file {
+            Some(file) if entry.position.offset == 0 => Sample::take(file, END).unwrap_or_default().position(),
+            _ => entry.position,
+        };
+        if entry.role != Role::Read || position.offset == 0 || self.scope.log_of(entry).is_none() {
+            return Vec::new();
+        }
+        let starts = self.starts.take().unwrap_or_else(|| self.take_starts());
+        let alike = starts.iter().filter(|(_, start)| start.starts_like(&position));
+        let copies = live_then_oldest(alike.filter_map(|(id, start)| {
+            let file = self.unclaimed.get(&id.number())?;
+            if entry.log.paths().iter().any(|path| is_named_after(&file.path, path)) {
+                return file.rotation_of.is_none_or(|log| !self.is_namesake(log, entry)).then_some(file);
+            }
+            // Under any other name, the file may as well be a new log with the same header, or the next job's log.
+            let is_distinct = position.marks_several_lines() && !differ_only_in_numbers(&file.path, &entry.log.target);
+            let has_just_gone = entry.missing_since.is_none();
+            let has_new_path = file.named.is_some_and(|log| !self.followed.contains(&log));
+            (has_just_gone && has_new_path && (is_distinct || start.is_compressed)).then_some(file)
+        }));
+        self.starts = Some(starts);
+        copies
+    }
+
+    fn take_starts(&mut self) -> Vec<(FileId, Sample)> {
+        let named = live_then_oldest(self.unclaimed.values().filter(|file| file.named.is_some()));
+        named.iter().filter_map(|file| Some((file.id, self.sample(file, 0).ok()?))).collect()
+    }
+
+    /// The unclaimed files that may be the entry's file under a new inode. Those in its own directory come first.
+    fn possible_copies(&mut self, entry: &Entry) -> Vec<Candidate> {
         let paths = entry.log.paths();
         // The log's rotations qualify. The file at the log's own path qualifies only for the current entry.
         let own = paths.iter().filter_map(|path| self.by_path.get(*path)).flatten();
@@ -179,7 +307,10 @@ impl<'s> Identification<'s> {
         let is_rotation = paths.iter().any(|path| !originals(path).is_empty());
         let archives: &[(u64, u64)] = if is_rotation { &self.archives } else { &[] };
         let others = archives.iter().filter_map(|number| self.unclaimed.get(number));
-        live_then_oldest(own.chain(others.filter(|other| paths.iter().any(|path| are_related(path, &other.path)))))
+        let related = others.filter(|other| paths.iter().any(|path| are_related(path, &other.path)));
+        let mut copies = live_then_oldest(own.chain(related));
+        copies.extend(self.copies_elsewhere(entry));
+        copies
     }
 
     /// Calls `find` for each unmatched entry with one of the `roles`, and stores the result in the entry's `found`.
@@ -214,6 +345,10 @@ impl<'s> Identification<'s> {
         if entry.stamp == candidate.stamp && (is_verified || entry.is_compressed || entry.role != Role::Read) {
             return Some((candidate, None));
         }
+        // A named file that began like another log may be a log of its own after all, so each change is compared anew.
+        if entry.role == Role::Copy && candidate.named.is_some() {
+            return None;
+        }
         // With neither content nor a creation time to compare, any file that reuses the inode number would match.
         let is_certain = entry.position.offset > 0 || (entry.role == Role::Read && entry.id.created.is_some());
         if !is_certain && (entry.role != Role::Read || candidate.log().is_none()) {
@@ -235,7 +370,7 @@ impl<'s> Identification<'s> {
     fn match_content(&mut self, entry: &Entry) -> Option<Match> {
         let mut candidates = self.possible_copies(entry);
         // Try known copies last: an earlier backup has less of the file than the copy that a rotation made.
-        candidates.sort_by_key(|candidate| (candidate.is_live(), self.copies.contains(&candidate.id.number())));
+        candidates.sort_by_key(|file| (!may_be_rotation(file, entry), self.copies.contains(&file.id.number())));
         candidates.into_iter().find_map(|candidate| {
             let sample = self.sample_if_same(entry, &candidate)?;
             Some((candidate, Some(sample)))
@@ -269,120 +404,16 @@ impl<'s> Identification<'s> {
         if !entry.is_current || !same_inode.id.is(entry.id) {
             return None;
         }
-        self.possible_copies(entry).into_iter().filter(|candidate| !candidate.is_live()).find_map(|candidate| {
+        self.possible_copies(entry).into_iter().filter(|file| may_be_rotation(file, entry)).find_map(|candidate| {
             let end = self.sample(&candidate, entry.position.offset).ok()?;
             (end.offset < entry.position.offset && end.starts_like(&entry.position)).then_some((candidate, Some(end)))
         })
     }
 
-    /// Adds an entry for a new file, unless it is too early to decide the file's role.
-    fn add(&mut self, candidate: Candidate) {
-        let role = match candidate.rotation_of {
-            Some(log) => self.role_of_rotation(&candidate, log),
-            None => Some(Role::Read),
-        };
-        let (Some(role), Some(log)) = (role, candidate.log()) else { return };
-        let is_compressed = self.sample(&candidate, 0).is_ok_and(|start| start.is_compressed);
-        // Old archives may be huge and rarely change again, so their inode is enough to recognise them.
-        let needs_end = role == Role::Copy || (role == Role::Ignored && !is_compressed);
-        let end = if needs_end { self.sample(&candidate, END).ok() } else { None };
-        let position = end.map(|end| end.position()).unwrap_or_default();
-        let heritage = if role == Role::Read { self.latest_plan(log) } else { Plan::default() };
-        let log = self.logs[log].clone();
-        let found = Some(candidate);
-        self.tracked.files.push(Entry { log, role, position, heritage, is_compressed, found, ..Entry::default() });
-        self.join_family(self.tracked.files.len() - 1);
-    }
-
-    /// The latest plan (where lines have their time, level and text) of the files of `log`, for a new file to inherit.
-    fn latest_plan(&self, log: usize) -> Plan {
-        let family = self.families[log].iter().map(|at| &self.tracked.files[*at]);
-        let last = family.filter(|entry| entry.latest_plan().is_some()).max_by_key(|entry| entry.place_in_log());
-        last.and_then(Entry::latest_plan).cloned().unwrap_or_default()
-    }
-
-    /// Decides whether a new rotation of `log` is read, ignored or a copy. `None` means that it is too early to tell.
-    fn role_of_rotation(&mut self, candidate: &Candidate, log: usize) -> Option<Role> {
-        let family: Vec<Entry> = self.families[log].iter().map(|at| self.tracked.files[*at].clone()).collect();
-        self.compared.insert(log);
-        let is_live = |entry: &Entry| is_live_file_of(entry, log);
-        let is_named = candidate.named.is_some();
-        let is_unfinished = self.is_being_compressed(candidate, &family);
-        if !is_named && !self.is_known[log] {
-            // A rotation that exists at a log's first scan is not read. The exception is an upgrade from version 1 of
-            // the state file, which tracked only the file being read, so that later rotations are still unread.
-            let modified = |entry: &Entry| entry.found.as_ref().map_or(entry.stamp, |found| found.stamp).modified;
-            let precedes = |entry: &Entry| !is_live(entry) && modified(entry) <= candidate.stamp.modified;
-            if !family.iter().any(|entry| !entry.imported.is_empty() && precedes(entry)) {
-                return if is_unfinished { None } else { Some(Role::Ignored) };
-            }
-        }
-        if candidate.stamp.size == 0 || is_unfinished {
-            return None;
-        }
-        let end = self.sample(candidate, END);
-        if let Ok(end) = &end
-            && let Some(original) = family.iter().find(|entry| self.is_copy_of(candidate, end, entry, log))
-        {
-            // Until the original has been read, it could be truncated unnoticed, leaving only this copy.
-            return (original.position.offset >= end.offset).then_some(Role::Copy);
-        }
-        // The new file may be a rotation of a file that was empty when it was last seen.
-        let has_lost_empty = family.iter().any(|entry| entry.found.is_none() && entry.position.offset == 0);
-        // The new file is no rotation if the live file still has what was read before the last scan (`is_anchored`).
-        let unrotated =
-            family.iter().find(|entry| entry.is_current && entry.is_anchored && is_live(entry) && !has_lost_empty);
-        match (end, unrotated) {
-            _ if is_named => Some(Role::Read),
-            (Err(error), _) if error.kind() == ErrorKind::Unsupported => {
-                self.notices.push((candidate.path.clone(), format!("skipped: {error}")));
-                Some(Role::Ignored)
-            }
-            (Err(_), Some(_)) => None,
-            // A file that starts like the live one is read: with a common header, a truncation may have been missed.
-            (Ok(end), Some(live)) if !end.starts_like(&live.position) => Some(Role::Ignored),
-            _ => Some(Role::Read),
-        }
-    }
-
-    /// Whether `candidate` is a compressed file that is still being written, because its original still exists. If
-    /// the user has named the compressed file, this counts only if the original is read and has the same content.
-    fn is_being_compressed(&self, candidate: &Candidate, family: &[Entry]) -> bool {
-        let Some(original) = candidate.uncompressed_path().filter(|original| original.exists()) else { return false };
-        if candidate.named.is_none() {
-            return true;
-        }
-        let is_read = self.scope.log_at(&original).is_some() || family.iter().any(|entry| entry.path() == original);
-        is_read && !self.differs(candidate, File::open(original).map(Arc::new))
-    }
-
-    /// Whether `candidate`, whose last bytes are `end`, is a copy of the file of `entry`, which belongs to `log`. The
-    /// original must be live or unlisted, be no younger than the copy, and have the copy's content.
-    fn is_copy_of(&self, candidate: &Candidate, end: &Sample, entry: &Entry, log: usize) -> bool {
-        let is_named = candidate.named.is_some();
-        (is_live_file_of(entry, log) || entry.found.is_none())
-            && entry.found.as_ref().map_or(entry.id, |found| found.id).created <= candidate.id.created
-            && has_content(entry, &end.position())
-            && !(is_named && entry.open().is_some_and(|original| self.differs(candidate, original)))
-    }
-
-    /// Whether `copy` is certainly not a copy of `original`. Returns false while either file is being moved, which
-    /// leaves the decision to the next scan.
-    fn differs(&self, copy: &Candidate, original: io::Result<Arc<File>>) -> bool {
-        let (Ok(copy), Ok(original)) = (copy.open(), original) else { return false };
-        match is_start_of(&copy, &original, self.compared_bytes) {
-            Ok(is_copy) => !is_copy,
-            Err(error) => matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::InvalidInput),
-        }
-    }
-
     /// Updates the matched entries, drops or reports the lost ones, and checks for truncations during the scan.
     fn finish(mut self, candidates: &[Candidate]) -> Identified {
-        let mut exists = vec![false; self.logs.len()];
         let mut truncated = Vec::new();
-        for log in candidates.iter().filter_map(|candidate| candidate.named) {
-            exists[log] = true;
-        }
+        let mut has_losses = false;
         let listed: HashSet<_> = candidates.iter().map(|candidate| candidate.id.number()).collect();
         for mut entry in std::mem::take(&mut self.tracked.files) {
             if let Some(found) = entry.found.clone() {
@@ -396,8 +427,9 @@ impl<'s> Identification<'s> {
                     entry.file.as_ref().and_then(|file| file.metadata().ok()).map(|now| Stamp::from_metadata(&now));
                 set_stamp(&mut entry, stamp);
                 entry.is_current = false;
-            } else if self.scope.log_of(&entry).is_some_and(|log| exists[log]) {
+            } else if self.scope.log_of(&entry).is_some_and(|log| self.exists[log] && !self.waiting.contains(&log)) {
                 // A file counts as lost only once its log exists again: until then, the volume may just be unmounted.
+                has_losses |= entry.role == Role::Read;
                 self.report_loss(entry);
                 continue;
             } else {
@@ -405,12 +437,13 @@ impl<'s> Identification<'s> {
             }
             self.tracked.files.push(entry);
         }
-        Identified { tracked: self.tracked, notices: self.notices, truncated }
+        Identified { tracked: self.tracked, notices: self.notices, truncated, failures: self.failures, has_losses }
     }
 
     /// Adds a notice about a lost file, if lines may have been lost with the file.
     fn report_loss(&mut self, entry: Entry) {
-        let is_rotation = originals(&entry.log.name).iter().any(|path| self.scope.log_at(path).is_some());
+        let is_log_of = |path: &PathBuf| self.scope.log_at(path).is_some() && is_usual_rotation(&entry.log.name, path);
+        let is_rotation = originals(&entry.log.name).iter().any(is_log_of);
         let was_live = entry.is_current && !is_rotation;
         let offset = entry.position.offset;
         if entry.role == Role::Read && offset > 0 && (was_live || entry.has_unread()) {
@@ -425,21 +458,21 @@ impl<'s> Identification<'s> {
     fn was_truncated(&mut self, entry: &Entry, found: &Candidate) -> bool {
         let is_compared = found.named.is_some_and(|log| self.compared.contains(&log));
         let needs_check = is_compared || entry.verified != Some(found.stamp);
-        if !needs_check || entry.role != Role::Read || !found.is_live() || entry.is_compressed {
+        if !needs_check || entry.role != Role::Read || found.named.is_none() || entry.is_compressed {
             return false;
         }
         self.sample(found, entry.position.offset).is_ok_and(|sample| !sample.matches(&entry.position))
     }
 
     /// Updates an entry from the file that it has matched. A file that was not read starts to be read once it is named,
-    /// unless it is a copy and not live.
+    /// unless it is a copy with the name of a rotation.
     fn update(&self, entry: &mut Entry, found: &Candidate) {
         if let Some(log) = found.named {
-            if entry.role == Role::Ignored || (entry.role == Role::Copy && found.is_live()) {
+            if entry.role == Role::Ignored || (entry.role == Role::Copy && originals(&found.path).is_empty()) {
                 let log = self.logs[log].clone();
                 let is_compressed = entry.is_compressed;
                 *entry = Entry { log, is_compressed, found: Some(found.clone()), ..Entry::default() };
-            } else if found.is_live() {
+            } else if found.is_live() && self.changes_to(log, entry, found) {
                 entry.log = self.logs[log].clone();
             }
         }
@@ -451,6 +484,17 @@ impl<'s> Identification<'s> {
             None => found.path == entry.log.target,
         };
         entry.is_anchored = entry.position.offset > 0;
+    }
+
+    /// Whether an entry whose file was `found` at the path of `log` belongs to that log from now on. A rotated file
+    /// stays with the log that wrote it, even if a pattern matches its new path. A file that was only renamed does not.
+    fn changes_to(&self, log: usize, entry: &Entry, found: &Candidate) -> bool {
+        let Some(former) = self.scope.log_of(entry) else { return true };
+        let written_at = &entry.log.target;
+        former == log
+            || found.path == *written_at
+            || is_named_after(written_at, &found.path)
+            || (!self.exists[former] && !looks_rotated(written_at, &found.path))
     }
 
     /// Takes a sample of a file, from the cache if the file is compressed.
@@ -467,9 +511,16 @@ impl<'s> Identification<'s> {
     }
 }
 
-/// Whether the entry has matched the file that the path of `log` leads to.
-fn is_live_file_of(entry: &Entry, log: usize) -> bool {
-    entry.found.as_ref().is_some_and(|found| found.named == Some(log))
+/// Whether a file has a rotation's name, and is not at the path of the entry's log.
+fn may_be_rotation(file: &Candidate, entry: &Entry) -> bool {
+    let is_named_after_log = entry.log.paths().iter().any(|path| is_named_after(&file.path, path));
+    file.path != entry.log.target && (!file.is_live() || is_named_after_log)
+}
+
+/// Whether both files can be read, and `file` begins with the content of `copy`.
+fn begins_with(file: &Candidate, copy: &Candidate) -> bool {
+    let (Ok(file), Ok(copy)) = (file.open(), copy.open()) else { return false };
+    is_start_of(&copy, &file, COMPARED_BYTES).unwrap_or(false)
 }
 
 /// Stores a changed stamp, notes whether the writer seems to buffer its output, and restarts the entry's idle timers.

@@ -213,7 +213,7 @@ pub fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
-fn has_wildcard(text: &str) -> bool {
+pub(super) fn has_wildcard(text: &str) -> bool {
     text.contains(['*', '?', '['])
 }
 

@@ -6,7 +6,6 @@
 use super::Lag;
 use super::inputs::Input;
 use super::listing::{self, Candidate, FileId, Log, Stamp};
-use super::naming::Naming;
 use super::seam::{self, Cut};
 use crate::parse::Keys;
 use metlog_model::rotation;
@@ -38,7 +37,7 @@ struct Content {
     crc: u32,
     /// The modification time, in seconds since 1970.
     modified: i64,
-    /// The checksum of the name of the file's log, which can depend on the other files in its directory.
+    /// The checksum of the default logger of the file's rows. Rows that were kept under another name are read again.
     #[serde(default)]
     log_name: u32,
 }
@@ -155,7 +154,7 @@ impl Inventory {
     ) -> io::Result<(Content, Option<Outdated>)> {
         let file = found.open()?;
         let size = found.stamp.size;
-        let log_name = crc32c::crc32c(Naming::default().identify(Path::new(name)).name.as_bytes());
+        let log_name = crc32c::crc32c(Path::new(name).file_name().unwrap_or_default().as_encoded_bytes());
         let mut content = Content { id: found.id, bytes: 0, crc: 0, modified: found.stamp.modified.0, log_name };
         let mut outdated = None;
         if let Some(before) = self.files.get(name) {

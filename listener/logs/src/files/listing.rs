@@ -1,13 +1,13 @@
 //! Lists the files that may hold lines of the watched logs. A file's name only makes it a candidate; `identify` decides
 //! what the file really is.
 use super::content::Changed;
-use metlog_model::rotation::{originals, uncompressed, uncompressed_name};
+use super::names::family_of;
+use metlog_model::rotation::{originals, uncompressed};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
 use std::fs::{DirEntry, File, Metadata};
 use std::io::{self, ErrorKind};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirEntryExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -154,7 +154,7 @@ impl Candidate {
 }
 
 /// Lists the logs' files and their rotations. Also lists renamed files: any file with one of the `inodes`, in the logs'
-/// directories or in `more_directories`.
+/// directories or in `more_directories`, and the files beside it whose names are related to its own.
 pub fn list(
     logs: &[Log],
     more_directories: &[&Path],
@@ -180,7 +180,8 @@ pub fn list(
         }
     }
     // Then search the directories for rotations, and for known files under any other name.
-    let mut renamed = Vec::new();
+    let mut others = Vec::new();
+    let mut families = HashSet::new();
     for directory in directories.into_iter().map(Path::new) {
         for (name, inode) in read_directory(directory)? {
             let path = directory.join(name);
@@ -191,13 +192,16 @@ pub fn list(
                 && candidate.named != Some(log)
             {
                 candidate.rotation_of.get_or_insert(log);
-            } else if inodes.contains(&inode) && !targets.contains(path.as_os_str()) {
-                renamed.push(path);
+            } else if !targets.contains(path.as_os_str()) {
+                if inodes.contains(&inode) {
+                    families.insert(family_of(&path));
+                }
+                others.push(path);
             }
         }
     }
-    for path in renamed {
-        found.add(&path);
+    for path in others.iter().filter(|path| !families.is_empty() && families.contains(&family_of(path))) {
+        found.add(path);
     }
     Ok(found.files.into_values().collect())
 }
@@ -237,21 +241,11 @@ fn read_directory(directory: &Path) -> io::Result<BTreeMap<OsString, u64>> {
     })
 }
 
+/// Whether permission is missing to reach the path or, if it is a directory, the files in it.
+pub fn is_denied(path: &Path) -> bool {
+    path.join(".").metadata().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+}
+
 pub fn directory_of(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
-}
-
-/// True if two names in one directory differ only in their numbers and compression.
-pub fn are_related(a: &Path, b: &Path) -> bool {
-    a.parent() == b.parent() && letters(a) == letters(b)
-}
-
-/// A path that is the same for all names that [`are_related`].
-pub fn family_of(path: &Path) -> PathBuf {
-    directory_of(path).join(OsStr::from_bytes(&letters(path)))
-}
-
-/// A file's name without digits, punctuation and any compression suffix.
-fn letters(path: &Path) -> Vec<u8> {
-    uncompressed_name(path).into_iter().filter(|c| !c.is_ascii_digit() && !c.is_ascii_punctuation()).collect()
 }

@@ -15,18 +15,22 @@
 //! then cannot identify it. *Keys* say under which names structured lines have their time, severity and text.
 mod catch_up;
 mod changes;
+mod compat;
 mod content;
 mod entry;
 mod identify;
 mod inputs;
 mod inventory;
 mod listing;
+mod missed;
+mod names;
 mod naming;
 mod planning;
 mod pods;
 mod queue;
 mod read;
 mod run;
+mod scanned;
 mod seam;
 mod start;
 mod summary;
@@ -38,11 +42,12 @@ mod unsettled;
 mod writers;
 
 pub use changes::{Change, Changes};
+pub use compat::mentions;
 pub(crate) use entry::FileV1;
 pub use entry::Tracked;
 pub use inputs::{Input, Pattern, PatternError, expand};
 pub use inventory::{Inventory, Outdated};
-pub use naming::{Identity, Naming, is_name_of, mentions};
+pub use naming::{Identity, Naming, is_name_of};
 pub(crate) use planning::Extent;
 pub use pods::{Container, ContainerName};
 pub use start::Start;
@@ -55,7 +60,7 @@ use crate::parse::{Keys, Parser};
 use entry::{Entry, Role, ZoneCheck};
 use identify::{Cache, Identification, Scope};
 use inputs::{Problems, Watched};
-use listing::{Candidate, Log, directory_of};
+use listing::{Candidate, Log, directory_of, is_denied};
 use pods::{Describe, Treatment};
 use queue::Turn;
 use read::Reading;
@@ -114,8 +119,6 @@ pub struct Follower {
     cutoffs: Vec<Option<i64>>,
     /// How many of the first inputs only supply settings for the files of the others.
     settings_only: usize,
-    /// The texts of rules and queries that may name rotations.
-    mentions: Vec<String>,
     /// The logs that the last scan found.
     watched: Watched,
     /// The name and the settings of each of the watched logs.
@@ -155,7 +158,6 @@ impl Follower {
             keys: Vec::new(),
             cutoffs: Vec::new(),
             settings_only: 0,
-            mentions: Vec::new(),
             watched: Watched::default(),
             identities: Vec::new(),
             tracked,
@@ -207,12 +209,6 @@ impl Follower {
     /// files that it matches and that a later input finds.
     pub fn set_settings_only(&mut self, count: usize) {
         self.settings_only = count;
-    }
-
-    /// Sets the texts of rules and queries. A rotation that one of the texts names keeps its own name as its logger,
-    /// instead of taking that of its log.
-    pub fn set_mentions(&mut self, texts: Vec<String>) {
-        self.mentions = texts;
     }
 
     /// Changes [`Options::follow`] from the next scan on.
@@ -308,7 +304,7 @@ impl Follower {
         let started = Instant::now();
         for attempt in 1..=SCAN_ATTEMPTS {
             let before = self.find_files()?;
-            let is_done = self.identify_and_enqueue(&before, attempt == SCAN_ATTEMPTS, now)?;
+            let is_done = self.identify_and_enqueue(&before, attempt, now)?;
             if is_done {
                 break;
             }
@@ -334,9 +330,9 @@ impl Follower {
         self.watched = Watched::find(inputs, self.settings_only, excluded, entries, &self.watched, &mut self.problems);
         // If some inputs only supply settings, only those inputs decide the names and settings of the files.
         let naming = if self.settings_only > 0 {
-            Naming::new(&inputs[..self.settings_only.min(inputs.len())], &self.mentions)
+            Naming::from_inputs(&inputs[..self.settings_only.min(inputs.len())])
         } else {
-            Naming::from_watched(inputs, &self.watched, &self.mentions)
+            Naming::from_watched(inputs, &self.watched)
         };
         self.identities = self.watched.logs.iter().map(|log| naming.identify_resolved(log)).collect();
         self.list()
@@ -349,20 +345,24 @@ impl Follower {
 
     /// Identifies the files that were listed in `before`, and queues them. If some files have moved since the listing,
     /// does nothing and returns false. On the last attempt, only the moved files are left for the next scan.
-    fn identify_and_enqueue(&mut self, before: &[Candidate], is_last: bool, now: Instant) -> io::Result<bool> {
+    fn identify_and_enqueue(&mut self, before: &[Candidate], attempt: usize, now: Instant) -> io::Result<bool> {
         let logs = &self.watched.logs;
         let is_known = self.known_logs();
         // Without `follow`, a suspected copy is compared in full. With it, every scan might repeat that comparison.
         let compares_wholly = !self.options.follow;
         let mut identified =
             Identification::run(logs, &is_known, before, self.tracked.clone(), &mut self.cache, compares_wholly);
+        // A lost file may have been copied or moved after the patterns were expanded, so expand them once more.
+        if identified.has_losses && attempt == 1 {
+            return Ok(false);
+        }
         // The identification is valid only if a second listing shows the same files under the same paths.
         let after = self.list()?;
         let is_same = |(a, b): (&Candidate, &Candidate)| a.id == b.id && a.path.as_os_str() == b.path;
         let is_stable = before.len() == after.len() && before.iter().zip(&after).all(is_same);
         let unsettled = if is_stable && identified.truncated.is_empty() {
             Unsettled::default()
-        } else if is_last {
+        } else if attempt == SCAN_ATTEMPTS {
             Unsettled::find(logs, [before, after.as_slice()], &self.tracked.files, &identified)
         } else {
             return Ok(false);
@@ -374,6 +374,9 @@ impl Follower {
             let directory = directory_of(&log.name).display();
             self.problems.note(format!("{directory}: some files are renamed or removed during every scan: they wait"));
         }
+        for failure in identified.failures {
+            self.problems.fail(failure);
+        }
         self.tracked = identified.tracked;
         self.has_more = false;
         self.notices.extend(identified.notices.iter().map(|(path, notice)| format!("{}: {notice}", path.display())));
@@ -381,7 +384,8 @@ impl Follower {
         self.cache.retain(|(id, stamp, _), _| present.contains(&(*id, *stamp)));
         // In logs that are scanned for the first time, mark the old messages that the user does not want.
         self.mark_skipped(&is_known);
-        self.remember_and_forget(&unsettled, now);
+        self.remember_scanned(&is_known, &unsettled);
+        self.forget_missing(now);
         self.enqueue(now);
         Ok(true)
     }
@@ -396,26 +400,8 @@ impl Follower {
         listing::list(&self.watched.logs, &directories, &inodes, &self.options.excluded)
     }
 
-    /// For each log, whether it or its pattern has been scanned before.
-    fn known_logs(&self) -> Vec<bool> {
-        // An entry from a state file of version 1 does not show that its log's rotations have been seen.
-        let entries = self.tracked.files.iter().filter(|entry| entry.imported.is_empty());
-        let known = entries.flat_map(|entry| entry.log.paths()).chain(&self.tracked.logs);
-        let known: HashSet<_> = known.map(|path| path.as_os_str()).collect();
-        let mut is_known = Vec::new();
-        for (log, reason) in self.watched.logs.iter().zip(&self.watched.reasons) {
-            is_known.push(log.paths().into_iter().chain(&reason.pattern).any(|path| known.contains(path.as_os_str())));
-        }
-        is_known
-    }
-
-    /// Records the logs and patterns as scanned, and drops the entries of patterns' files that are gone for good.
-    fn remember_and_forget(&mut self, unsettled: &Unsettled, now: Instant) {
-        let Watched { logs, reasons, patterns, .. } = &self.watched;
-        let named =
-            logs.iter().zip(reasons).filter(|(log, reason)| reason.pattern.is_none() && !unsettled.has(&log.name));
-        let paths = named.flat_map(|(log, _)| log.paths()).chain(patterns.iter().map(|(_, pattern)| pattern));
-        self.tracked.logs.extend(paths.cloned());
+    /// Drops the entries of patterns' files that are gone for good.
+    fn forget_missing(&mut self, now: Instant) {
         self.tracked.files.retain_mut(|entry| {
             // A file that moved during the scan may only seem to be missing.
             if entry.is_unsettled && entry.missing_since.is_none() {
@@ -424,6 +410,10 @@ impl Follower {
             // Only a missing file that a pattern had matched is ever forgotten.
             if !entry.is_missing() || self.watched.reason_of(&entry.log).is_none_or(|reason| reason.pattern.is_none()) {
                 entry.missing_since = None;
+                return true;
+            }
+            // A file in a closed directory is not gone.
+            if is_denied(&entry.log.name) {
                 return true;
             }
             if entry.missing_since.is_none() && entry.role == Role::Read && entry.has_unread() {

@@ -3,10 +3,11 @@
 //! An *entry* is the state of one file. A log's *current* file is the one at the log's path; the others are rotations.
 //! An *unsettled* file moved during the scan, and waits for the next one. A *plan* says where a log's lines have their
 //! time, level and text, and is handed on within a *series*: the files of one log, or of logs whose names differ only
-//! in a date.
+//! in a date or a counter at the end.
 use super::Follower;
 use super::entry::{Entry, Role};
 use super::identify::Scope;
+use super::names::{series_of, without_counter};
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -74,17 +75,20 @@ impl Follower {
         // For each log, the index of the first log in its series.
         let mut first_logs = HashMap::new();
         let mut series = Vec::new();
+        // For each log, how late its current file comes: `app.log.1`, then `app-2025-03-04.log`, then `app.log`.
+        let mut lateness = Vec::new();
         for (log, identity) in self.identities.iter().enumerate() {
-            let first_log = *first_logs.entry(identity.series()).or_insert(log);
-            series.push(first_log);
+            let key = series_of(&identity.log);
+            lateness.push(u8::from(without_counter(&identity.log) == identity.log) + u8::from(key == identity.log));
+            series.push(*first_logs.entry(key).or_insert(log));
         }
         let files = &mut self.tracked.files;
         read.sort_by_key(|(at, log)| {
             let entry = &files[*at];
-            let is_live = entry.is_current && self.identities[*log].log == entry.log.name;
+            let lateness = if entry.is_current { lateness[*log] } else { 0 };
             // Rotations that were copied here may all have the same modification time. A later name, such as
             // `app.log.2` after `app.log.1`, then means an older file.
-            (series[*log], is_live, entry.stamp.modified, Reverse(*log))
+            (series[*log], lateness, entry.stamp.modified, Reverse(*log), entry.is_current)
         });
         let mut ranks = vec![0; files.len()];
         for (rank, (at, log)) in read.iter().enumerate() {

@@ -212,8 +212,7 @@ impl Follower {
         let entry = &self.tracked.files[at];
         let mut joiner = Joiner::new(&entry.log.name);
         if let Some(identity) = self.identity_of(entry) {
-            joiner.source.name.clone_from(&identity.name);
-            joiner.source.is_name_configured = identity.is_name_configured;
+            joiner.source.set_name(&identity.name, &identity.similar_loggers);
         }
         joiner.add_path(&entry.log.name);
         joiner.source.add_docker(&mut self.docker, &entry.log.name);

@@ -8,7 +8,8 @@
 //! entry links its keys in a graph, and everything reachable from a moved file waits for the next scan.
 use super::entry::Entry;
 use super::identify::Identified;
-use super::listing::{Candidate, FileId, Log, family_of};
+use super::listing::{Candidate, FileId, Log};
+use super::names::family_of;
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 

@@ -41,6 +41,7 @@ pub use metlog_model::rotation::PATH_FIELD;
 pub use options::{Format, Multiline, Options, UnknownFormat, UnknownMultiline};
 pub(crate) use plan::{Plan, Progress};
 pub use read::unpacked;
+pub use shared::{SIMILAR_FIELD, SIMILAR_SEPARATOR};
 pub use severity::{Scale, UnknownScale};
 pub(crate) use survey::Planner;
 pub(crate) use time::{Calendar, Days};
@@ -52,11 +53,12 @@ use crate::record::{Fields, Record};
 use compose::Prefix;
 use container::Envelope;
 use counts::MoreCounts;
-use head::{Head, Shown};
+use head::{Head, Outline, Shown};
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 use shared::Shared;
+use std::collections::BTreeSet;
 use std::path::Path;
 use time::{Moment, Stamp};
 
@@ -87,6 +89,9 @@ pub struct Previous {
     /// The last message's clue (see [`Stall`]), if it had one, and how many messages in a row have had that clue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     clue: Option<(u32, u8)>,
+    /// The outline of the last message with a time, if the joiner no longer holds that message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    outline: Option<Outline>,
 }
 
 /// The last timestamp found in a line, and when that line was read.
@@ -179,6 +184,8 @@ pub(crate) struct Source {
     pub is_name_configured: bool,
     /// The log's path, if messages are to carry it as a field.
     path: Option<String>,
+    /// The value of [`SIMILAR_FIELD`], which messages carry together with the path.
+    similar_loggers: Option<String>,
     /// The fields that describe the log's container.
     pub fields: Fields,
     /// The container's service in Docker Compose.
@@ -195,6 +202,13 @@ pub(crate) struct Source {
 }
 
 impl Source {
+    /// Sets the default logger, and the loggers of the logs whose rotations are named like this log.
+    pub fn set_name(&mut self, name: &str, similar_loggers: &BTreeSet<String>) {
+        name.clone_into(&mut self.name);
+        let loggers = Vec::from_iter(similar_loggers.iter().map(|logger| short(logger)));
+        self.similar_loggers = (!loggers.is_empty()).then(|| loggers.join(SIMILAR_SEPARATOR));
+    }
+
     /// Adds the fields of the Docker container whose log is at `path`, unless the log already has Kubernetes' fields.
     pub fn add_docker(&mut self, containers: &mut docker::Containers, path: &Path) {
         if let Some(fields) = containers.fields(path)
@@ -211,6 +225,7 @@ impl Source {
             name,
             is_name_configured: false,
             path: None,
+            similar_loggers: None,
             fields: container::kubernetes_fields(path),
             service: None,
             table: None,

@@ -8,6 +8,12 @@ use std::sync::Arc;
 /// The field that names a message's service.
 const SERVICE_FIELD: &str = "service.name";
 
+/// The field with the loggers of the logs whose rotations are named like a message's file. The masks of those loggers
+/// also cover the message, whichever process applies them.
+pub const SIMILAR_FIELD: &str = "log.file.similar_to";
+/// Separates the loggers in [`SIMILAR_FIELD`].
+pub const SIMILAR_SEPARATOR: &str = "\t";
+
 /// The metadata of a line, from which its common fields are built.
 #[derive(Clone, Copy)]
 pub(super) struct Given<'g> {
@@ -15,6 +21,7 @@ pub(super) struct Given<'g> {
     /// The fields that describe the line's container.
     pub fields: Option<&'g Fields>,
     pub path: Option<&'g str>,
+    pub similar_loggers: Option<&'g str>,
     pub service: Option<&'g str>,
 }
 
@@ -34,6 +41,9 @@ impl Given<'_> {
         if let Some(path) = self.path {
             fields.push(PATH_FIELD, path);
         }
+        if let Some(loggers) = self.similar_loggers {
+            fields.push(SIMILAR_FIELD, loggers);
+        }
         if let Some(service) = self.service
             && fields.get(SERVICE_FIELD).is_none()
         {
@@ -48,6 +58,7 @@ struct Cached {
     attributes: Option<Fields>,
     fields: Option<Fields>,
     path: Option<String>,
+    similar_loggers: Option<String>,
     service: Option<String>,
     shared: Arc<Fields>,
 }
@@ -60,6 +71,7 @@ impl Cached {
             attributes: given.envelope.map(|envelope| envelope.attributes.clone()),
             fields: given.fields.cloned(),
             path: given.path.map(str::to_owned),
+            similar_loggers: given.similar_loggers.map(str::to_owned),
             service: given.service.map(str::to_owned),
             shared: Arc::new(shared),
         }
@@ -69,6 +81,7 @@ impl Cached {
         self.attributes.as_ref() == given.envelope.map(|envelope| &envelope.attributes)
             && self.fields.as_ref() == given.fields
             && self.path.as_deref() == given.path
+            && self.similar_loggers.as_deref() == given.similar_loggers
             && self.service.as_deref() == given.service
     }
 }

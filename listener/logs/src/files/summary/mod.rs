@@ -82,12 +82,10 @@ impl Follower {
     fn entries_by_log(&self) -> BTreeMap<&Path, Vec<&Entry>> {
         let mut logs = BTreeMap::<_, Vec<_>>::new();
         for entry in self.tracked.files.iter().filter(|entry| entry.input.is_some()) {
-            let path = self.identity_of(entry).map_or(&entry.log.name, |identity| &identity.log);
-            logs.entry(path.as_path()).or_default().push(entry);
+            logs.entry(entry.log.name.as_path()).or_default().push(entry);
         }
-        for (path, entries) in &mut logs {
-            // Rotations that were named as logs of their own come before the files of the log's own path.
-            entries.sort_by_key(|entry| (entry.log.name == *path, entry.place_in_log()));
+        for entries in logs.values_mut() {
+            entries.sort_by_key(|entry| entry.place_in_log());
         }
         logs
     }

@@ -3,6 +3,7 @@
 //!
 //! A *scan* looks for files with new lines, and a *step* reads one line. A message is *held* while a later line, such
 //! as a stack frame, may still continue it. Severities are syslog's numbers: 3 is error, 4 warning and 6 info.
+mod identity;
 mod plans;
 mod starts;
 mod tables;
@@ -35,6 +36,8 @@ struct Harness {
     running: Option<(Follower, Changes)>,
     now: Instant,
     start: Start,
+    /// The paths and patterns that the follower is started with.
+    patterns: &'static [&'static str],
 }
 
 impl Harness {
@@ -47,6 +50,7 @@ impl Harness {
             running: None,
             now: Instant::now(),
             start: Start::Beginning,
+            patterns: &["*.log"],
         }
     }
 
@@ -77,7 +81,7 @@ impl Harness {
 
     /// Starts a follower if none is running, scans, and takes at most this many steps.
     fn scan_and_step(&mut self, steps: usize) -> &mut Follower {
-        let paths = vec![self.path("*.log")];
+        let paths = Vec::from_iter(self.patterns.iter().map(|pattern| self.path(pattern)));
         let exclude = vec![Pattern::new("own*").unwrap()];
         let (follower, _) = self.running.get_or_insert_with(|| {
             let parse = parse::Options { format: Format::Auto, ..Default::default() };
@@ -104,9 +108,13 @@ impl Harness {
         let before = self.scan_and_step(0).find_files().unwrap();
         change(self);
         let now = self.now;
-        for is_last_attempt in [false, true] {
-            let is_done = self.follower().identify_and_enqueue(&before, is_last_attempt, now).unwrap();
-            assert_eq!(is_done, is_last_attempt, "only a scan's last attempt goes on although files have moved");
+        for attempt in [2, SCAN_ATTEMPTS] {
+            let is_done = self.follower().identify_and_enqueue(&before, attempt, now).unwrap();
+            assert_eq!(
+                is_done,
+                attempt == SCAN_ATTEMPTS,
+                "only a scan's last attempt goes on although files have moved"
+            );
         }
         self.step(usize::MAX);
         self.payloads.sort();

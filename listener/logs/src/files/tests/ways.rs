@@ -146,7 +146,12 @@ fn read_as_stream(text: String) -> Vec<Row> {
 
 /// Compares the rows with the events. A failure shows only the first pair that differs.
 fn assert_same(found: &[Row], events: &[Row], way: &str) {
-    let difference = found.iter().zip(events).find(|(found, event)| found != event);
+    // A rotation that was not seen at the log's path has its own name as its logger.
+    let is_same = |found: &Row, event: &Row| {
+        let has_logger = if way.ends_with("followed") { found.3 == event.3 } else { found.3.starts_with(&event.3) };
+        has_logger && (found.0, found.1, found.2) == (event.0, event.1, event.2)
+    };
+    let difference = found.iter().zip(events).find(|(found, event)| !is_same(found, event));
     assert_eq!((difference, found.len()), (None, events.len()), "{way}");
 }
 

@@ -14,9 +14,11 @@
 //! level is, and [`Shown`] weighs that against the file's earlier lines.
 mod levels;
 mod offsets;
+mod outline;
 mod pairs;
 pub mod places;
 
+pub use outline::{Outline, may_have_blank_time};
 pub use places::Places;
 
 use super::layout::{LAYOUTS, Layout, PLACED, Part, SPARK_TIME};

@@ -19,7 +19,7 @@ mod tables;
 
 use super::compose::{self, Evidence, Prefix};
 use super::container::{self, Envelope};
-use super::head::{Head, Shown, is_usual_request};
+use super::head::{Head, Outline, Shown, is_usual_request, may_have_blank_time};
 use super::options::{Format, Multiline};
 use super::trace::{self, Guess, Opening, Trace};
 use super::{Output, Parser, Previous, Source, Text, lone, table};
@@ -323,6 +323,16 @@ impl<P> Channel<P> {
         if parser.format != Format::Lines || is_auto {
             line.text.head = Head::with_places(text, &parser.times, &source.plan.places);
         }
+        let has_time = line.text.head.is_some_and(|head| head.has_time());
+        if is_auto
+            && !has_time
+            && may_have_blank_time(text)
+            && let Some(outline) = self.outline(output.previous)
+            && let Some(head) = outline.head_of(text)
+        {
+            line.text.head = Some(head);
+            output.previous.outline = Some(outline);
+        }
 
         let opening = Opening { line: text, head: line.text.head.as_ref() };
         let guess = allowed_guess(&line.text, source, parser, output.previous);
@@ -347,9 +357,20 @@ impl<P> Channel<P> {
         }
         let trace = first_trace(opening, parser);
         self.pass_record(source, output);
+        if has_time {
+            output.previous.outline = None;
+        }
         match trace {
             Some(trace) => self.record = Some((line, trace)),
             None => line.finish(source, output),
+        }
+    }
+
+    /// The outline of the last message with a time: the held record, or else an earlier one.
+    fn outline(&self, previous: &Previous) -> Option<Outline> {
+        match self.record.as_ref().map(|(held, _)| held.opening()) {
+            Some(Opening { line, head: Some(head) }) if head.has_time() => Outline::from_head(head, line),
+            _ => previous.outline,
         }
     }
 
@@ -381,6 +402,10 @@ impl<P> Channel<P> {
             self.end_partial(source, output);
         }
         if self.record.as_ref().is_some_and(|(held, _)| held.end <= settled.records) {
+            // A line that is appended later may leave its time blank.
+            if !source.is_single {
+                output.previous.outline = self.outline(output.previous);
+            }
             self.pass_record(source, output);
         }
     }

@@ -132,6 +132,7 @@ impl Parser {
             envelope,
             fields: if is_verbatim { None } else { Some(&source.fields) },
             path: if is_unchanged { None } else { source.path.as_deref() },
+            similar_loggers: if is_unchanged { None } else { source.similar_loggers.as_deref() },
             service: if keeps_origin { None } else { service.map(short) },
         };
         // All lines of a source have the same `given` fields, so their records share one copy.

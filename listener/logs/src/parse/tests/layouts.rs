@@ -132,6 +132,45 @@ fn a_level_aligned_with_that_of_the_line_before_starts_a_message() {
 }
 
 #[test]
+fn a_line_with_a_blank_time_starts_a_message_if_it_has_a_level() {
+    const CAPITALS: [&str; 3] = ["INFO", "WARNING", "ERROR"];
+    const LOWER_CASE: [&str; 3] = ["info", "warning", "error"];
+    // In each layout, `@` stands for the time, `!` for the level and `~` for a logger. `<…>` is blank with the time.
+    let layouts = [
+        ("<@> ~ ! order", CAPITALS),
+        ("<@,120> - ~ - ! - order", CAPITALS),
+        ("<@> [main] ~ ! order", CAPITALS),
+        ("<@> | ~ | ! | order", CAPITALS),
+        ("<@>\t!\t~\torder", LOWER_CASE),
+        ("<@> ! order", LOWER_CASE),
+        ("<@> ~ [!] order", LOWER_CASE),
+        ("<@> 4711 ! order", CAPITALS),
+        ("<@> ! order", ["I", "W", "E"]),
+        ("<[@]> ~.!: order", CAPITALS),
+        ("[<@>] ~ ! order", CAPITALS),
+        ("web1 <@> ! order", CAPITALS),
+        ("<@> \x1b[1m~\x1b[0m \x1b[31m!\x1b[0m order", CAPITALS),
+    ];
+    for (layout, levels) in layouts {
+        let mut text = String::new();
+        for number in 0..40 {
+            let logger = ["shop.cart", "shop.payments"][number % 2];
+            let line = layout.replace('@', "2025-03-04 05:06:07").replace('~', logger).replace('!', levels[number % 3]);
+            let [before, time, after] = Vec::from_iter(line.split(['<', '>']))[..] else { panic!("{layout}") };
+            let time = if number % 4 == 0 { time.to_owned() } else { " ".repeat(time.len()) };
+            text += &format!("{before}{time}{after}\n{:60}ERROR is only a word here\n", "");
+        }
+        let records = read_auto("app.log", text);
+        let expected = Vec::from_iter([INFO, WARNING, ERROR].into_iter().cycle().take(40));
+        assert_eq!(Vec::from_iter(records.iter().map(|record| record.severity)), expected, "{layout}");
+        assert!(records.iter().all(|record| record.timestamp == records[0].timestamp), "{layout}");
+    }
+    let prose =
+        "2025-03-04 05:06:07 INFO totals\n                    error count is 3\n                    no ERROR today";
+    assert_eq!(read_auto("app.log", prose.to_owned()).len(), 1);
+}
+
+#[test]
 fn details_of_postgresql_are_joined_wherever_the_prefix_counts_lines() {
     // Prefixes of PostgreSQL's lines. `#` stands for the line's number in its session.
     for prefix in ["[811]: [#-1] user=shop,db=shop ", "[#] [811] ", "67c68a3f.32b #: ", "[811-#] "] {

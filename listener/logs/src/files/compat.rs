@@ -1,9 +1,20 @@
-//! Finds out whether a rule or a query relies on a rotation's own name being its logger.
-//!
-//! A filter's `logger=app.log.1` finds the rotation's rows under their log's name too. SQL and regular expressions
-//! compare only the stored logger, so the rotation must keep its name for them.
+//! Keeps the released items by which a rule or a query asked that a rotation keep its own name as its logger. Every
+//! file now does so unasked.
+use super::{Follower, Input, Naming};
 use regex::Regex;
 use std::sync::LazyLock;
+
+impl Naming {
+    /// The same as [`Naming::from_inputs`].
+    pub fn new(inputs: &[Input], _mentions: &[String]) -> Naming {
+        Naming::from_inputs(inputs)
+    }
+}
+
+impl Follower {
+    /// Has no effect.
+    pub fn set_mentions(&mut self, _texts: Vec<String>) {}
+}
 
 /// A comparison of the logger in a filter or in SQL. The groups are the operator, and the value with any quotes.
 /// For example: `logger=app*`, `logger!~"^app"`, `logger ~* 'app'` and `logger not ilike 'app%'`.

@@ -1,0 +1,56 @@
+//! Finds the log of a *missed* file: one that was written and rotated between two scans, and so was never seen at the
+//! log's path.
+//!
+//! ```text
+//! app.log.2    the file that was at app.log.0 in the last scan, known by its inode or content
+//! app.log.1    missed, because it is new and named like that file
+//! app.log.0    the log's new file
+//! ```
+//!
+//! So a log must first have shown, by a rotation that was seen, how and where it names its rotations.
+use super::listing::Candidate;
+use super::names::{is_numbered_like, looks_rotated, numbers_of, shape_of};
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+/// The files that are known to be rotations of a log, by the [shape](shape_of) of their paths.
+#[derive(Default)]
+pub struct Rotations(HashMap<PathBuf, Vec<Rotation>>);
+
+struct Rotation {
+    /// The index of the log, and the numbers in the log's name.
+    log: usize,
+    log_numbers: Vec<u64>,
+    numbers: Vec<u64>,
+    modified: (i64, i64),
+}
+
+impl Rotation {
+    /// Whether a file with these `numbers` in its name was written later. File times are coarse, so a lower counter
+    /// decides between equal ones.
+    fn precedes(&self, file: &Candidate, numbers: &[u64]) -> bool {
+        self.modified < file.stamp.modified || (self.modified == file.stamp.modified && numbers < &self.numbers[..])
+    }
+}
+
+impl Rotations {
+    /// Notes that `file` belongs to the log with the index `log`, which is written at `path`.
+    pub fn add(&mut self, log: usize, path: &Path, file: &Candidate) {
+        if file.path != path && looks_rotated(path, &file.path) {
+            let numbers = numbers_of(&file.path);
+            let rotation = Rotation { log, log_numbers: numbers_of(path), numbers, modified: file.stamp.modified };
+            self.0.entry(shape_of(&file.path)).or_default().push(rotation);
+        }
+    }
+
+    /// The index of the log whose rotations are named like this file, which has no entry.
+    pub fn log_of(&self, file: &Candidate) -> Option<usize> {
+        let rotations = self.0.get(&shape_of(&file.path))?;
+        let numbers = numbers_of(&file.path);
+        let alike = rotations.iter().filter(|known| is_numbered_like(&numbers, &known.numbers, &known.log_numbers));
+        // Earlier scans gave an entry to each file that has a log. Any other file may have been there for long.
+        let earlier = alike.filter(|known| file.log().is_some() || known.precedes(file, &numbers));
+        // An old `app.log.1` that a pattern matches is a log of its own, but the file that is written is `app.log.0`.
+        earlier.min_by_key(|known| &known.log_numbers).map(|known| known.log)
+    }
+}

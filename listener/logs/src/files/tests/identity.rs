@@ -1,0 +1,182 @@
+//! Tests that a file belongs to the log under whose path it was seen, and otherwise to no other log, whatever its name.
+use super::*;
+use crate::lines::tests::gzip;
+
+impl Harness {
+    fn from_patterns(patterns: &'static [&'static str]) -> Harness {
+        let harness = Harness { patterns, ..Harness::new() };
+        fs::create_dir(harness.path("old")).unwrap();
+        harness
+    }
+
+    fn write(&self, name: &str, messages: &str) {
+        self.append(name, String::from_iter(messages.split(' ').map(json)));
+    }
+
+    fn rename(&self, from: &str, to: &str) {
+        fs::rename(self.path(from), self.path(to)).unwrap();
+    }
+
+    fn compress(&self, from: &str, to: &str) {
+        self.append(to, gzip(&fs::read(self.path(from)).unwrap()));
+        fs::remove_file(self.path(from)).unwrap();
+    }
+
+    /// Reads everything, and takes the messages since the last call as sorted `payload:logger`.
+    fn rows(&mut self) -> String {
+        self.drain();
+        let mut rows = Vec::from_iter(self.records.drain(..).map(|row| format!("{}:{}", row.payload, row.logger)));
+        rows.sort();
+        rows.join(" ")
+    }
+}
+
+#[test]
+fn live_logs_with_similar_names_stay_apart_even_if_they_begin_alike() {
+    let mut harness = Harness::from_patterns(&["*"]);
+    harness.write("worker.log", "hello");
+    assert_eq!(harness.rows(), "hello:worker.log");
+    harness.write("worker-1.log", "hello");
+    assert_eq!(harness.rows(), "", "so far, the file may be a copy");
+    harness.write("worker-1.log", "a");
+    assert_eq!(harness.rows(), "a:worker-1.log hello:worker-1.log");
+    harness.kill();
+    for (log, message) in [("worker.log", "b"), ("worker-1.log", "c")] {
+        harness.rename(log, &format!("{log}.2"));
+        harness.write(&format!("{log}.1"), message);
+        harness.append(log, "");
+    }
+    harness.write("worker-2.log", "d");
+    assert_eq!(harness.rows(), "b:worker.log c:worker-1.log d:worker-2.log");
+}
+
+#[test]
+fn a_similar_log_that_no_path_matches_is_not_read() {
+    let mut harness = Harness::from_patterns(&["worker.log"]);
+    assert_eq!(harness.rows(), "");
+    harness.write("worker.log", "a");
+    harness.write("worker-1.log", "b");
+    assert_eq!(harness.rows(), "a:worker.log");
+    assert!(harness.follower().take_notices().concat().contains("worker-1.log: not read"));
+    harness.rename("worker.log", "worker.log.1");
+    harness.write("worker.log", "c");
+    harness.write("worker-2.log", "d");
+    assert_eq!(harness.rows(), "c:worker.log");
+}
+
+#[test]
+fn files_that_were_rotated_during_a_stop_are_read_for_their_log() {
+    let cases: [(&'static [&'static str], [&str; 4]); 7] = [
+        (&["app.log.0"], ["app.log.0", "app.log.1", "app.log.2", "app.log.3"]),
+        (&["app.log.*"], ["app.log.0", "app.log.1", "app.log.2", "app.log.3"]),
+        (&["app0.log"], ["app0.log", "app1.log", "app2.log", "app3.log"]),
+        (&["app.log"], ["app.log", "app.1.log", "app.2.log", "app.3.log"]),
+        (&["app.log*"], ["app.log", "app.log.1", "app.log.2", "app.log.3"]),
+        (&["**/app.log*"], ["app.log", "old/app.log.1", "old/app.log.2", "old/app.log.3"]),
+        (&["app.log", "old/*"], ["app.log", "old/app.1.log", "old/app.2.log", "old/app.3.log"]),
+    ];
+    for (patterns, names) in cases {
+        let log = names[0];
+        let mut harness = Harness::from_patterns(patterns);
+        harness.write(names[1], "old");
+        harness.write(log, "a");
+        harness.rows();
+        harness.kill();
+        for (last, first) in [("b", "c"), ("d", "e")] {
+            harness.write(log, last);
+            for pair in names.windows(2).rev().filter(|pair| harness.path(pair[0]).exists()) {
+                harness.rename(pair[0], pair[1]);
+            }
+            harness.write(log, first);
+        }
+        assert_eq!(harness.rows(), format!("b:{log} c:{log} d:{log} e:{log}"), "{patterns:?}");
+        assert_eq!(harness.rows(), "", "{patterns:?}");
+    }
+}
+
+#[test]
+fn a_copy_in_another_directory_stays_with_its_log_under_any_name() {
+    for (name, is_stopped) in ["old/app.log.1", "old/app.log", "old/backup"].into_iter().zip([true, false, true]) {
+        let mut harness = Harness::from_patterns(&["**/*"]);
+        harness.write("app.log", "a b");
+        assert_eq!(harness.rows(), "a:app.log b:app.log");
+        if is_stopped {
+            harness.kill();
+        }
+        harness.write("app.log", "c");
+        fs::copy(harness.path("app.log"), harness.path(name)).unwrap();
+        fs::write(harness.path("app.log"), json("d")).unwrap();
+        assert_eq!(harness.rows(), "c:app.log d:app.log", "{name}");
+        harness.write("app.log", "e");
+        harness.compress("app.log", &format!("{name}-2.gz"));
+        harness.write("app.log", "f");
+        assert_eq!(harness.rows(), "e:app.log f:app.log", "{name}");
+        assert!(harness.follower().take_notices().is_empty(), "{name}");
+    }
+}
+
+#[test]
+fn a_copy_in_another_directory_is_not_read_before_the_truncation() {
+    let mut harness = Harness::from_patterns(&["**/app.log*"]);
+    harness.write("app.log", "a");
+    assert_eq!(harness.rows(), "a:app.log");
+    harness.write("app.log", "b");
+    fs::copy(harness.path("app.log"), harness.path("old/app.log.1")).unwrap();
+    assert_eq!(harness.rows(), "b:app.log");
+    assert_eq!(harness.rows(), "");
+    fs::write(harness.path("app.log"), json("c")).unwrap();
+    assert_eq!(harness.rows(), "c:app.log");
+}
+
+#[test]
+fn the_next_job_with_the_same_lines_and_a_renamed_file_have_their_own_names() {
+    let mut harness = Harness::from_patterns(&["*.log"]);
+    harness.write("job-1.log", "a b");
+    harness.write("draft.log", "c");
+    harness.rows();
+    harness.kill();
+    fs::remove_file(harness.path("job-1.log")).unwrap();
+    harness.write("job-2.log", "a b");
+    harness.rename("draft.log", "final.log");
+    harness.write("final.log", "d");
+    assert_eq!(harness.rows(), "a:job-2.log b:job-2.log d:final.log");
+}
+
+#[test]
+fn start_at_the_end_follows_a_file_that_is_rotated_before_its_first_line_is_read() {
+    for way in ["truncated", "copied", "compressed"] {
+        let mut harness = Harness { start: Start::End, ..Harness::new() };
+        harness.write("app.log", "old1 old2");
+        harness.scan_and_step(0);
+        let (follower, changes) = harness.running.as_mut().unwrap();
+        harness.positions.extend(changes.take(follower));
+        harness.kill();
+        let mut expected = "b:app.log";
+        if way != "truncated" {
+            harness.write("app.log", "a");
+            expected = "a:app.log b:app.log c:app.log d:app.log";
+        }
+        match way {
+            "copied" => drop(fs::copy(harness.path("app.log"), harness.path("app.log.1")).unwrap()),
+            "compressed" => harness.compress("app.log", "app.log.1.gz"),
+            _ => (),
+        }
+        fs::write(harness.path("app.log"), "").unwrap();
+        harness.write("app.log", if way == "truncated" { "b" } else { "b c d" });
+        assert_eq!(harness.rows(), expected, "{way}");
+    }
+}
+
+#[test]
+fn a_line_with_a_blank_time_has_its_level_after_a_pause_and_a_restart() {
+    let mut harness = Harness::new();
+    for line in
+        ["2025-03-04 05:06:07 shop.cart INFO a", "                    db ERROR b", "                    x.y WARN c"]
+    {
+        harness.append("app.log", format!("{line}\n"));
+        harness.drain();
+        harness.kill();
+    }
+    let rows = Vec::from_iter(harness.records.iter().map(|record| (record.timestamp, record.severity)));
+    assert_eq!(rows, [(TIME, 6), (TIME, 3), (TIME, 4)]);
+}

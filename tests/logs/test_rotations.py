@@ -1,0 +1,194 @@
+"""Live logs with similar names, rotated by logrotate, through denials and stops. And `start_at` after a denial.
+
+Each line must be stored once, with the logger and the masks of the log that wrote it.
+"""
+
+import ctypes
+import json
+import os
+import random
+import subprocess
+
+import pytest
+from metlog_process import until
+
+pytestmark = pytest.mark.skipif(
+    os.geteuid() != 0, reason="only root can write and rotate what the listener may not read"
+)
+
+ADDRESS = "ann@example.org"
+# Each log, its logger, and the address that its rows must have. The last table, for all other files, names no logger.
+LOGS = {
+    "worker.log": ("main", ADDRESS),
+    "worker-1.log": ("jobs", "***"),
+    "worker-2.log": ("worker-2.log", ADDRESS),
+    "app.log": ("accounts", "***"),
+    "web/app.log": ("web", "***"),
+    "gc.log.0": ("java", "***"),
+}
+WAYS = ["create", "nocreate", "copytruncate"]
+COMPRESSIONS = ["", "compress", "compress\ndelaycompress"]
+NAMINGS = ["", "start 0", "dateext\ndateformat -%Y%m%d-{round}", "extension .log"]
+# Linux's numbers for `prctl`, and for the two capabilities by which root reads everything.
+PR_CAPBSET_DROP = 24
+READING_CAPABILITIES = [1, 2]
+
+
+def obey_permissions():
+    for capability in READING_CAPABILITIES:
+        assert ctypes.CDLL(None).prctl(PR_CAPBSET_DROP, capability, 0, 0, 0) == 0
+
+
+def append(path, *texts):
+    with open(path, "a") as file:
+        file.writelines(json.dumps({"msg": text, "email": ADDRESS}) + "\n" for text in texts)
+
+
+def payloads(metlog):
+    return sorted(row["payload"] for row in metlog.sql("select payload from messages"))
+
+
+def is_denied(metlog):
+    return "Permission denied" in json.dumps(metlog.health())
+
+
+def has_all(metlog, rows):
+    return metlog.ledger()["received"] >= len(rows)
+
+
+def wait_for(metlog, rows):
+    until(f"{len(rows)} lines arrive", lambda: has_all(metlog, rows), 60)
+
+
+class Site:
+    """Writes and rotates the logs, and knows the rows that they must give."""
+
+    def __init__(self, directory, seed):
+        self.random = random.Random(seed)
+        self.directory = directory
+        self.root = directory / "logs"
+        self.rows = []
+        self.rounds = 0
+        self.options = {}
+        for name in LOGS:
+            (self.root / name).with_name("old").mkdir(parents=True, exist_ok=True)
+            choices = [WAYS, COMPRESSIONS, NAMINGS, ["", "olddir old"]]
+            self.options[name] = "\n".join(self.random.choice(options) for options in choices)
+
+    def configuration(self):
+        text = ""
+        for name, (logger, address) in LOGS.items():
+            if logger != name:
+                text += f'[[listener.files]]\npaths = ["{self.root / name}"]\nlogger = "{logger}"\n'
+            if address != ADDRESS:
+                text += f'[[privacy.rules]]\nlogger = "{logger}"\nfields = "email"\naction = "mask"\n'
+        return text + f'[[listener.files]]\npaths = ["{self.root}/**/*.log*"]\n'
+
+    def write(self, name):
+        for _ in range(self.random.randint(1, 3)):
+            text = f"line {len(self.rows):04} of {name}"
+            append(self.root / name, text)
+            self.rows.append((text, *LOGS[name]))
+
+    def rotate(self, name):
+        self.write(name)
+        self.rounds += 1
+        log = self.root / name
+        if name.endswith(".0"):
+            # `java.util.logging` rotates its own files.
+            for number in reversed(range(len(list(self.root.glob("gc.log.*"))))):
+                log.with_suffix(f".{number}").rename(log.with_suffix(f".{number + 1}"))
+            log.touch()
+            return
+        config = self.directory / "logrotate.conf"
+        config.write_text(f"{log} {{\nrotate 99\n{self.options[name].format(round=self.rounds)}\n}}\n")
+        config.chmod(0o644)
+        subprocess.run(["logrotate", "--force", "--state", self.directory / "state", config], check=True)
+
+    def work(self):
+        for name in self.random.choices(list(LOGS), k=12):
+            self.random.choice([self.write, self.rotate])(name)
+
+    def deny(self):
+        paths = [self.root / name for name in self.random.sample(list(LOGS), 3)]
+        for path in [self.root] if self.random.random() < 0.3 else filter(os.path.exists, paths):
+            path.chmod(0)
+
+    def allow(self):
+        for path in [self.root, *self.root.rglob("*")]:
+            path.chmod(0o755 if path.is_dir() else 0o644)
+
+
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 30))])
+def test_random_rotations_keep_each_line_with_its_log(start_metlog, tmp_path, seed):
+    site = Site(tmp_path, seed)
+    for name in LOGS:
+        site.write(name)
+    metlog = start_metlog(extra=site.configuration(), before_exec=obey_permissions)
+    wait_for(metlog, site.rows)
+    # A log shows where its rotations go by the first that is seen, so each log is first rotated once by itself.
+    for name in LOGS:
+        site.rotate(name)
+    wait_for(metlog, site.rows)
+    for hindrances in site.random.sample([[], [], ["stop"], ["deny"], ["stop", "deny"]], 5):
+        if "stop" in hindrances:
+            metlog.kill()
+        if "deny" in hindrances:
+            site.deny()
+        site.work()
+        if "stop" in hindrances:
+            metlog.start()
+        if "deny" in hindrances:
+            # A denial keeps no line from a listener that has the file open, or that has read all of it.
+            until("the denial is reported, or harmless", lambda: is_denied(metlog) or has_all(metlog, site.rows))
+            site.allow()
+        wait_for(metlog, site.rows)
+    for name in LOGS:
+        site.write(name)
+    until("the last line arrives", lambda: {row[0] for row in site.rows} <= set(payloads(metlog)))
+    rows = metlog.sql("select payload, logger, fields['email'] as email from messages order by 1")
+    assert [tuple(row.values()) for row in rows] == site.rows, site.options
+
+
+@pytest.mark.parametrize("pattern", ["*/*.log", "**/*.log", "*/app.log", "app/*.log"])
+def test_start_at_the_end_waits_for_a_closed_directory(start_metlog, tmp_path, pattern):
+    log = tmp_path / "app/app.log"
+    for directory in ["app", "lost+found"]:
+        (tmp_path / directory).mkdir(0)
+    append(log, "old")
+    files = f'[[listener.files]]\npaths = ["{tmp_path}/{pattern}"]\nstart_at = "end"\n'
+    metlog = start_metlog(extra=files, before_exec=obey_permissions)
+    until("the pattern is scanned", lambda: str(tmp_path) in json.dumps(metlog.health()))
+    metlog.stop()
+    log.parent.chmod(0o755)
+    metlog.start()
+    until("the file is known", lambda: [it["lag_bytes"] for it in json.loads(metlog.get("/api/files"))["files"]] == [0])
+    later = tmp_path / ("app/next.log" if pattern.endswith("*.log") else "next/app.log")
+    later.parent.mkdir(exist_ok=True)
+    append(log, "new")
+    append(later, "next")
+    until("the new lines arrive", lambda: {"new", "next"} <= set(payloads(metlog)))
+    assert payloads(metlog) == ["new", "next"]
+
+
+@pytest.mark.parametrize("options", ["copytruncate", "create\ncompress"])
+def test_start_at_the_end_follows_an_unreadable_file_through_its_rotation(start_metlog, tmp_path, options):
+    log = tmp_path / "logs/app.log"
+    log.parent.mkdir()
+    append(log, "old 1", "old 2")
+    log.chmod(0)
+    metlog = start_metlog(
+        extra=f'[[listener.files]]\npaths = ["{log}"]\nstart_at = "end"\n', before_exec=obey_permissions
+    )
+    until("the denial is reported", lambda: is_denied(metlog))
+    later = [f"later {number}" for number in range(9)]
+    append(log, later[0])
+    config = tmp_path / "logrotate.conf"
+    config.write_text(f"{log} {{\nrotate 9\n{options}\n}}\n")
+    config.chmod(0o644)
+    subprocess.run(["logrotate", "--force", "--state", tmp_path / "state", config], check=True)
+    append(log, *later[1:])
+    for path in log.parent.iterdir():
+        path.chmod(0o644)
+    until("the later lines arrive", lambda: set(later) <= set(payloads(metlog)))
+    assert payloads(metlog) == later
