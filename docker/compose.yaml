@@ -92,7 +92,10 @@ services:
       - sh
       - -c
       - sed -i 's/^MAX_CREATES_PER_MINUTE.*/MAX_CREATES_PER_MINUTE = inf/' /opt/graphite/conf/carbon.conf && exec /entrypoint
-    volumes: [graphite:/opt/graphite/storage]
+    volumes:
+      - graphite:/opt/graphite/storage
+      - ./carbon/storage-schemas.conf:/opt/graphite/conf/storage-schemas.conf:ro
+      - ./carbon/storage-aggregation.conf:/opt/graphite/conf/storage-aggregation.conf:ro
     ports: [127.0.0.1:2003:2003, 127.0.0.1:8080:80]
 
   login:

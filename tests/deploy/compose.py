@@ -13,6 +13,7 @@ from host import DOCKER, column, eventually, folder, get, sh
 from image import build, volume, wait_healthy
 from kafka_broker import CONSOLE_CONSUMER, format_storage, java, write_properties
 
+GRAPHITE_SETTINGS = "/opt/graphite/conf"
 GRAPHITE_STORAGE = "/opt/graphite/storage"
 
 
@@ -41,12 +42,13 @@ def graphite(service):
     settings = [f"{name}_DIR = {GRAPHITE_STORAGE}" for name in ("STORAGE", "LOG", "PID")]
     settings += [f"LOCAL_DATA_DIR = {GRAPHITE_STORAGE}/whisper", "ENABLE_TAGS = False", "MAX_CREATES_PER_MINUTE = 50"]
     settings += ["LINE_RECEIVER_INTERFACE = 0.0.0.0", "LINE_RECEIVER_PORT = 2003"]
-    schemas = "[all]\npattern = .*\nretentions = 10s:1h\n"
-    directory = folder({"carbon.conf": "\n".join(["[cache]", *settings]), "storage-schemas.conf": schemas})
+    # The service mounts its own files over these.
+    replaced = {"storage-schemas.conf": "", "storage-aggregation.conf": ""}
+    directory = folder({"carbon.conf": "\n".join(["[cache]", *settings]), **replaced})
     *shell, script = service["entrypoint"]
-    sh(*shell, script.replace("/opt/graphite/conf", str(directory)).replace("exec /entrypoint", "true"))
+    sh(*shell, script.replace(GRAPHITE_SETTINGS, str(directory)).replace("exec /entrypoint", "true"))
     assert "MAX_CREATES_PER_MINUTE = inf" in (directory / "carbon.conf").read_text()
-    return stand_in("carbon-cache", "--config=/conf/carbon.conf", "--nodaemon", "start", mounts={"/conf": directory})
+    return stand_in("carbon-cache", f"--config={GRAPHITE_SETTINGS}/carbon.conf", "--nodaemon", "start", mounts={GRAPHITE_SETTINGS: directory})
 
 
 def image_of(service, metlog):

@@ -595,5 +595,5 @@ def test_hosts_that_overwrite_each_other_in_carbon_are_reported_at_their_gateway
     until("all are announced", lambda: "cured" in report()[1] and "overwrite" in report()[1])
     code, text = report()
     carbon.close()
-    assert code == 1 and "with db, so they overwrite" in text and "with web, so they overwrite" in text, text
+    assert code == 0 and "with db, so they overwrite" in text and "with web, so they overwrite" in text, text
     assert "cured shares" not in text

@@ -1,4 +1,4 @@
-"""Listeners that overwrite each other's paths in carbon are reported, and no others are."""
+"""Listeners that share their paths in carbon get a warning, and fail `status` if they send the same series."""
 
 import json
 import subprocess
@@ -52,7 +52,7 @@ def reports(metlog):
 
 def assert_reported(metlog, other, cure=CURE):
     for code, text in reports(metlog):
-        assert code in (1, None) and f"with {other}, so they overwrite" in text and cure in text, text
+        assert code in (0, None) and f"with {other}, so they overwrite" in text and cure in text, text
 
 
 def assert_quiet(metlog, codes=(0, 0, 0, None)):
@@ -66,14 +66,14 @@ def test_listeners_with_one_file_are_reported_until_one_is_cured(start, carbon):
     second = start("b", address=f"localhost:{carbon.port}", command="listen")
     assert_reported(first, "b")
     code, text = run(second, "status", "--json")
-    assert code == 1 and "b shares its paths" in json.loads(text.splitlines()[0])["health"]["problems"][0]
+    assert code == 0 and "b shares its paths" in json.loads(text.splitlines()[0])["health"]["warnings"][-1]
 
     second.stop()
     assert_quiet(first)
     code, text = run(second, "check", "--online")
-    assert code == 1 and "with a, so they overwrite" in text and CURE in text
+    assert code == 0 and "with a, so they overwrite" in text and CURE in text
     second.config.write_text(second.config.read_text().replace("[sink.graphite]\n", f"[sink.graphite]\n{BY_HOST}"))
-    assert run(second, "check", "--online")[0] == 0
+    assert "overwrite" not in run(second, "check", "--online")[1]
     second.start()
     until("it is up", lambda: first.one("select count(*) from listeners where state = 'up'") == 2)
     assert_quiet(first)
@@ -95,6 +95,23 @@ def test_paths_are_compared_as_carbon_gets_them(start, first, second, cure):
         assert_reported(metlog, "b", cure)
     else:
         assert_quiet(metlog)
+
+
+def test_status_fails_only_for_a_series_that_both_send(start):
+    first, second, apart = start("a"), start("b", command="listen"), start("c", graphite=BY_HOST)
+
+    def send(lines_by_listener, rows):
+        for metlog, lines in lines_by_listener:
+            metlog.send(metlog.statsd, ["\n".join(lines)])
+        until("the windows have closed", lambda: first.one("select count(*) from metrics") == rows)
+
+    others = ["invoices:1|c", "logins:1|g", "logins:1|c|#zone:b"]
+    send([(first, ["logins:1|c|#zone:a"]), (second, others), (apart, ["logins:1|c|#zone:a"])], 5)
+    assert_reported(first, "b")
+    send([(second, ["logins:1|c|#zone:a"])], 6)
+    for code, text in [run(first, "status"), run(first, "status", "--fleet"), run(apart, "status", "--fleet")]:
+        assert code == 1 and "a and b both send logins" in text, text
+    assert run(apart, "status")[0] == 0
 
 
 def test_a_listener_that_replaces_a_killed_one_is_not_reported(start):

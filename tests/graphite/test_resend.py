@@ -198,10 +198,11 @@ def test_any_part_of_a_merged_range_is_sent_as_it_was(start, clock):
     warehouse = Path(re.search(r'"file://(.*)"', metlog.config.read_text())[1])
     assert [file for file in warehouse.rglob("*.parquet") if "merged" in str(file) and "metrics" in file.parts]
 
-    assert_same(resent(metlog, first, last), carbon.last(), first, last)
+    longer = ["--finest-retention", "2d"]
+    assert_same(resent(metlog, first, last, *longer), carbon.last(), first, last)
     for _ in range(3):
         part = sorted(chance.choices(range(first + 5, now + 1), k=2))
-        assert_same(resent(metlog, *part, "--listener", "of_it_s"), carbon.last(), *part)
+        assert_same(resent(metlog, *part, *longer, "--listener", "of_it_s"), carbon.last(), *part)
 
 
 def total(points, path):
@@ -278,6 +279,43 @@ def test_an_aggregator_gets_nothing_unless_forced(start):
     carbon.close()
 
 
+def test_an_aggregators_sums_are_restored_from_exactly_the_hosts_that_feed_it(start):
+    aggregator = Carbon()
+    first = clock.now() - 5
+    sums = "running_totals = false\n"
+    for name, graphite, count in [("other", f'{sums}prefix = "dc2"\n', 100), ("a", sums, 1), ("b", sums, 10)]:
+        metlog = start(name, aggregator.port, graphite=graphite)
+        metlog.send(metlog.statsd, [f"n:{count}|c"])
+    until("the windows have closed", lambda: metlog.one("select sum(count) from metrics") == 111)
+    last = clock.now()
+    assert total(resent(metlog, first, last, "--all-listeners"), "stats.counters.n.count") == 11
+    assert clock.now() > last + 6, "the aggregator could still have replaced the restored sums"
+    done = resend(metlog, first, last, "--listener", "b", "--force")
+    assert done.returncode == 2 and "would replace its sums by ones without a:" in done.stderr, done
+    aggregator.close()
+
+
+def test_a_range_beyond_the_finest_retention_is_refused(start):
+    metlog = start("a", free_port())
+    now = int(clock.now())
+    metlog.send(metlog.statsd, [f"n:1|c|T{now - 7 * 3600}"])
+    all_stored(metlog)
+    carbon = Carbon()
+    to_carbon = ["--address", f"127.0.0.1:{carbon.port}"]
+    for seconds, arguments in [(8 * 3600, []), (6 * 3600 - 60, []), (7200, ["--finest-retention", "1h"])]:
+        done = resend(metlog, now - seconds, now, *to_carbon, *arguments)
+        assert done.returncode == 2 and "beyond carbon's finest retention" in done.stderr, done
+    carbon.close()
+    assert not carbon.lines
+    assert not resent(metlog, now - 5 * 3600, now - 60)
+    assert (
+        total(resent(metlog, now - 8 * 3600, now - 60, "--finest-retention", "1d"), "hosts.a.stats.counters.n.count")
+        == 1
+    )
+    metlog.config.write_text(metlog.config.read_text().replace(BY_HOST, f'{BY_HOST}finest_retention = "1d"\n'))
+    assert total(resent(metlog, now - 8 * 3600, now - 60), "hosts.a.stats.counters.n.count") == 1
+
+
 @pytest.mark.parametrize("is_killed", [True, False])
 def test_rows_that_cannot_be_read_are_reported_and_not_replaced_by_zeros(start, tmp_path, is_killed):
     """The listener is down, or else outside the fleet."""
@@ -309,6 +347,7 @@ def test_mistakes_are_named(start):
     for times, arguments, code, message in [
         ((now, now - 10), [], 2, "--from is later than --to"),
         ((now, now), ["--address", "carbon"], 2, "expected a host and a port"),
+        ((now, now), ["--finest-retention", "long"], 2, "expected a duration"),
         ((now, now), ["--warehouse", "file:///no/such/warehouse"], 1, "there is no warehouse in"),
         ((now - 10, now + 10), [], 1, "refused"),
     ]:

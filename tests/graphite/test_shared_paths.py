@@ -89,8 +89,9 @@ def test_timestamped_values_add_up_across_segments_and_kills(start_metlog):
 def test_without_running_totals_the_points_add_up_to_the_count(start_metlog):
     carbon = Carbon()
     settings = f'[sink.graphite]\naddress = "127.0.0.1:{carbon.port}"\nrunning_totals = false\n'
-    metlog = start_metlog(command="listen", extra=settings, roll="100ms")
-    then = int(clock.now()) - 120
+    # With long windows, the aggregator still remembers the time.
+    metlog = start_metlog(command="listen", extra=settings, roll="100ms", flush="60s")
+    then = int(clock.now()) - 60
     for step, value in enumerate([1, 10, 100], 1):
         metlog.send(metlog.statsd, [f"n:{value}|c|T{then}"])
         until("its segment is stored", lambda step=step: metlog.ledger()["stored"] == step)

@@ -4,6 +4,7 @@
 """
 
 import contextlib
+import functools
 import json
 import os
 import random
@@ -14,10 +15,11 @@ import urllib.parse
 from collections import Counter
 
 import pytest
-from carbon_cache import in_doubt, windows
+from carbon_cache import has_left_queue, in_doubt, run_printed_commands, status_of, windows
 from faulty_proxy import FAULTS, FaultyProxy
+from graphite_models import ModelGraphite
 from metlog_process import Carbon, Receiver, all_stored, until
-from reloading import command, reload
+from reloading import reload
 from stub_store import RemoteMetlog, StubStore
 
 SEEDS = range(int(os.environ.get("METLOG_FAULT_SEEDS", "2")))
@@ -26,15 +28,6 @@ CONFIRM_AFTER = 'confirm_after = "500ms"\n'
 
 def counts(carbon):
     return {at: value for (path, at), value in carbon.last().items() if path == "stats.counters.hits.count" and value}
-
-
-def status(metlog):
-    return command(metlog, "status", "--server", f"127.0.0.1:{metlog.http}")
-
-
-def is_clean(metlog):
-    done = status(metlog)
-    return done.returncode == 0 and not in_doubt(done.stdout)
 
 
 def send(metlog, port, datagrams):
@@ -119,15 +112,21 @@ def test_receivers_end_with_what_was_sent(binary, tmp_path, seed):
         expected = windows(metlog, "hits", sum(hits))
         missing = expected.keys() - counts(carbon).keys()
         assert missing
-        until(f"status names the windows {missing}", lambda: missing <= in_doubt(status(metlog).stdout), 60)
-        assert status(metlog).returncode == 1
+        until(f"status names the windows {missing}", lambda: missing <= in_doubt(status_of(metlog).stdout), 60)
+        assert status_of(metlog).returncode == 1
 
         metlog.kill()
         to_carbon.set(None)
         metlog.start()
         assert sorted(row["payload"] for row in metlog.sql("select payload from messages")) == sorted(payloads)
-        until("status is clean", lambda: is_clean(metlog), 60)
+        until("the queue has caught up", lambda: has_left_queue(metlog, max(expected)), 120)
+        until("nothing fails", lambda: status_of(metlog).returncode == 0, 60)
+        status = status_of(metlog).stdout
         metlog.stop(120)
+        # Only a batch that was closed late, or a frozen carbon's, is left to the operator.
+        assert expected.keys() - counts(carbon).keys() <= in_doubt(status)
+        if counts(carbon) != expected:
+            run_printed_commands(metlog, status)
 
     assert counts(carbon) == expected
     assert all(len(set(bodies)) == 1 for bodies in receiver.documents.values())
@@ -135,69 +134,85 @@ def test_receivers_end_with_what_was_sent(binary, tmp_path, seed):
     assert sorted(received) == sorted(payloads)
 
 
-def hits_received(carbons, prefix):
-    """For each time, the values other than zero that the carbons got for a listener's counter."""
-    found = {}
-    for path, value, at in (line.split() for carbon in carbons for line in list(carbon.lines)):
-        if path == f"{prefix}.stats.counters.hits.count" and float(value):
-            found.setdefault(int(at), []).append(float(value))
-    return found
+# The step and retention of each of whisper's archives, in seconds.
+ARCHIVES = [(1, 600), (5, 3600)]
+COARSE_STEP = ARCHIVES[1][0]
 
 
-@pytest.mark.parametrize("receiver_sums", [False, True])
-@pytest.mark.parametrize("seed", SEEDS)
-def test_two_listeners_behind_a_balancer(start_metlog, seed, receiver_sums):
-    """Carbon-cache ends with every window. A receiver that sums gets none twice, and `status` names the missing."""
-    chance = random.Random(seed)
-    carbons = [Carbon() for _ in range(3)]
+def rolled_up(counts_by_time):
     totals = Counter()
+    for at, count in counts_by_time.items():
+        totals[at - at % COARSE_STEP] += count
+    return totals
+
+
+@pytest.mark.parametrize("receiver", ["cache", "aggregator"])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_graphite_has_the_totals_of_sql_after_the_commands_of_status(start_metlog, tmp_path, clock, seed, receiver):
+    """Two listeners send through balancers to a carbon-cache, or to an aggregator that forgets.
+
+    There are two rounds of faults. By the second, whisper has rolled up the first, which no command may destroy.
+    """
+    chance = random.Random(seed)
+    graphite = ModelGraphite(ARCHIVES)
+    sent = []
+
+    def start(name, balancer):
+        sink = f'[sink.graphite]\naddress = "127.0.0.1:{balancer.port}"\nfinest_retention = "10m"\n{CONFIRM_AFTER}'
+        if receiver == "cache":
+            sink += 'prefix = "{hostname}"\n'
+        else:
+            sink += f'running_totals = false\ncache_address = "127.0.0.1:{graphite.servers["cache"].port}"\n'
+        options = {"extra": f'{sink}[fleet]\ntimeout = "30s"\n', "warehouse": tmp_path / "warehouse", "roll": "3s"}
+        return start_metlog(name=name, listener=f'hostname = "{name}"\n', **options)
 
     def send_some():
-        for name, metlog in listeners.items():
-            count = chance.randint(1, 1000)
-            totals[name] += count
-            send(metlog, metlog.statsd, [f"hits:{count}|c"])
+        for metlog in listeners:
+            sent.append(chance.randint(1, 1000))
+            send(metlog, metlog.statsd, [f"hits:{sent[-1]}|c"])
 
-    with contextlib.ExitStack() as stack:
-        for carbon in carbons:
-            stack.callback(carbon.close)
-        backends = [stack.enter_context(FaultyProxy(carbon.port)) for carbon in carbons]
-        balancer = stack.enter_context(FaultyProxy(*(backend.port for backend in backends)))
-        sink = f'[sink.graphite]\naddress = "127.0.0.1:{balancer.port}"\nprefix = "{{hostname}}"\n{CONFIRM_AFTER}'
-        sink += f"running_totals = {json.dumps(not receiver_sums)}\n"
-        listeners = {
-            name: start_metlog(name=name, listener=f'hostname = "{name}"\n', extra=sink, roll="3s")
-            for name in ["web1", "web2"]
-        }
-
-        faults = chance.sample([*FAULTS, "silent", None] * 2, 14)
-        disturbances = chance.sample(["stop", "kill", "kill", None, None, None, None] * 2, len(faults))
+    def run_faults():
+        faults = chance.sample([*FAULTS, "silent", "late", None], len(FAULTS) + 3)
+        disturbances = chance.sample(["stop", "kill", "kill", *[None] * 5], len(faults))
         for step, (fault, disturbance) in enumerate(zip(faults, disturbances, strict=True)):
-            # The fault hits one carbon, or the balancer itself.
-            faulty = chance.choice([*backends, balancer])
-            for proxy in [*backends, balancer]:
+            # The fault hits one of the ways to Graphite, or all that one listener sends.
+            faulty = chance.choice([chance.choice(backends), chance.choice(balancers)])
+            for proxy in [*backends, *balancers]:
                 set_carbon_fault(proxy, fault if proxy is faulty else None, chance)
             send_some()
             time.sleep(chance.uniform(0.8, 2.2))
-            disturb(chance.choice(list(listeners.values())), disturbance, step)
-
-        for proxy in [*backends, balancer]:
+            disturb(chance.choice(listeners), disturbance, step)
+        # One listener's last windows are late, for longer than the aggregator remembers.
+        for proxy in [*backends, *balancers]:
             proxy.set(None)
+        faulty = chance.choice(balancers)
+        faulty.set(chance.choice(["refuse", "stall"]))
         send_some()
-        for name, metlog in listeners.items():
-            expected = windows(metlog, "hits", totals[name])
-            last = max(expected)
-            until(f"{name} has caught up", lambda name=name, last=last: last in hits_received(carbons, name), 120)
-            until("nothing fails", lambda metlog=metlog: not metlog.health()["problems"], 60)
-            if receiver_sums:
-                doubted = in_doubt(status(metlog).stdout)
-                received = hits_received(carbons, name)
-                assert received == {at: [count] for at, count in expected.items() if at in received}
-                assert expected.keys() - received.keys() <= doubted
-            else:
-                metlog.stop(120)
-                received = {at: set(values) for at, values in hits_received(carbons, name).items()}
-                assert received == {at: {count} for at, count in expected.items()}
+        time.sleep(8)
+        faulty.set(None)
+
+    def restore():
+        expected = windows(listeners[0], "hits", sum(sent))
+        for metlog in listeners:
+            until("the queue has caught up", functools.partial(has_left_queue, metlog, max(expected)), 120)
+        for metlog in listeners:
+            run_printed_commands(metlog, status_of(metlog).stdout)
+        assert graphite.totals(".hits.count", COARSE_STEP) == rolled_up(expected)
+
+    with contextlib.ExitStack() as stack:
+        stack.callback(graphite.close)
+        backends = [stack.enter_context(FaultyProxy(graphite.servers[receiver].port)) for _ in range(3)]
+        balancers = [stack.enter_context(FaultyProxy(*(backend.port for backend in backends))) for _ in range(2)]
+        listeners = [start(name, balancer) for name, balancer in zip(["web1", "web2"], balancers, strict=True)]
+        run_faults()
+        restore()
+        for metlog in listeners:
+            metlog.stop(120)
+        clock.set(int(clock.now()) + 900)
+        for metlog in listeners:
+            metlog.start()
+        run_faults()
+        restore()
 
 
 def test_a_dead_carbon_keeps_no_messages_in_the_journal(start_metlog):

@@ -6,15 +6,15 @@ import socket
 import threading
 import time
 
+import clock
 import pytest
-from carbon_cache import in_doubt
+from carbon_cache import given_up, has_left_queue, in_doubt, run_printed_commands, status_of
 from metlog_process import until
-from reloading import command
 
 # The seconds after which each proxy gives up.
-PROXY_PATIENCE = {"nginx without carbon": 1, "HAProxy without carbon": 5, "a patient proxy": 8}
+PROXY_PATIENCE = {"nginx without carbon": 1, "HAProxy without carbon": 5}
 # The seconds that each slow carbon takes to close.
-CLOSING_DELAY = {"closes late": 3, "closes very late": 15}
+CLOSING_DELAY = {"closes late": 3, "closes very late": 15, "closes too late for a kill": 120}
 
 
 class Receiver:
@@ -33,12 +33,7 @@ class Receiver:
         while True:
             connection, _ = self.server.accept()
             self.connections.append(connection)
-            threading.Thread(target=self.read, args=(connection, self.next_habit()), daemon=True).start()
-
-    def next_habit(self):
-        if self.habit == "every other server is dead":
-            return ["HAProxy without carbon", "like carbon"][len(self.connections) % 2]
-        return self.habit
+            threading.Thread(target=self.read, args=(connection, self.habit), daemon=True).start()
 
     def read(self, connection, habit):
         self.is_running.wait()
@@ -80,7 +75,7 @@ def test_a_receiver_that_never_closes_gets_each_window_once_and_a_stop_ends(star
     until(
         "it is in doubt", lambda: at in in_doubt(str((now := metlog.health()).get("warnings"))) and not now["problems"]
     )
-    status = command(metlog, "status", "--server", f"127.0.0.1:{metlog.http}")
+    status = status_of(metlog)
     assert status.returncode == 0 and at in in_doubt(status.stdout)
     assert re.search(r"from (\S+) to (\S+) are in doubt.*`metlog resend --from \1 --to \2", status.stdout)
     metlog.send(metlog.statsd, ["logins:5|c"])
@@ -101,33 +96,54 @@ def test_a_carbon_that_was_only_frozen_ends_the_doubt(start_metlog):
     assert list(dict(receiver.logins).values()) == [7]
 
 
-def test_a_carbon_that_has_become_slow_gets_only_one_batch_again(start_metlog):
+@pytest.mark.parametrize("habit", ["closes late", pytest.param("closes very late", marks=pytest.mark.full)])
+def test_a_carbon_that_closes_late_gets_each_window_once(start_metlog, habit):
     receiver = Receiver("like carbon")
     metlog = start_confirmed(start_metlog, receiver, 'confirm_after = "100ms"\n')
-    receiver.habit = "closes late"
-    until("a batch is late", lambda: "no confirmation within" in metlog.log())
+    receiver.habit = habit
+    until("a batch is late", lambda: in_doubt(str(metlog.health().get("warnings"))), 60)
     metlog.send(metlog.statsd, ["logins:5|c"])
-    until("carbon confirms again", lambda: len(receiver.logins) > 1 and not metlog.health()["problems"], 60)
+    at, _ = until("the window arrives", lambda: receiver.logins[1:], 60)[0]
+    until("it is in doubt", lambda: at in in_doubt(str(metlog.health().get("warnings"))), 60)
+    receiver.habit = "like carbon"
     metlog.send(metlog.statsd, ["logins:3|c"])
-    until("the last window arrives", lambda: len(receiver.logins) > 2)
+    until("the last window arrives", lambda: receiver.logins[2:], 60)
     assert [value for _, value in receiver.logins] == [7, 5, 3]
 
 
-@pytest.mark.full
-def test_a_carbon_that_is_later_than_any_batch_allows_is_confirmed_in_the_end(start_metlog):
-    receiver = Receiver("like carbon")
-    metlog = start_confirmed(start_metlog, receiver, 'confirm_after = "100ms"\n')
-    receiver.habit = "closes very late"
-    metlog.send(metlog.statsd, ["logins:5|c"])
-    at, _ = until("the window arrives", lambda: receiver.logins[1:], 60)[0]
-    until("it is confirmed", lambda: list(metlog.folder.glob(f"data/graphite/read_*_{at}_{at}_*")), 180)
+class PausingReceiver(Receiver):
+    """Stops reading for two seconds after each 200 kB, as carbon's flow control does."""
+
+    def read(self, connection, _):
+        unpaused_bytes = 0
+        with contextlib.suppress(OSError), connection, connection.makefile() as lines:
+            for line in lines:
+                path, value, at = line.split()
+                if path == "stats.counters.logins.count" and float(value):
+                    self.logins.append((int(at), float(value)))
+                unpaused_bytes += len(line)
+                if unpaused_bytes > 200_000:
+                    unpaused_bytes = 0
+                    time.sleep(2)
 
 
-@pytest.mark.parametrize(("proxy", "confirm_after"), [("nginx", "4s"), ("HAProxy", "100ms")])
-def test_a_stop_takes_no_receipt_from_a_proxy_that_gives_up(start_metlog, proxy, confirm_after):
+def test_a_slow_carbon_catches_up_without_repeats(start_metlog):
+    receiver = PausingReceiver("like carbon")
+    extra = f'{receiver.section}confirm_after = "100ms"\n'
+    metlog = start_metlog(command="listen", extra=extra, statsd='idle_after = "1s"\n')
+    until("carbon has confirmed", (metlog.folder / "data/graphite/receiver_closes").exists)
+    for window in range(8):
+        timers = [f"shop.api.route{window}.step{nth}:5|ms" for nth in range(300)]
+        metlog.send(metlog.statsd, ["\n".join(timers[nth : nth + 30]) for nth in range(0, 300, 30)] + ["logins:1|c"])
+        time.sleep(1)
+    until("carbon has every window", lambda: sum(dict(receiver.logins).values()) == 8, 120)
+    assert sum(value for _, value in receiver.logins) == 8
+
+
+def test_a_stop_takes_no_receipt_from_a_proxy_that_gives_up(start_metlog):
     receiver = Receiver("like carbon")
-    metlog = start_confirmed(start_metlog, receiver, f'confirm_after = "{confirm_after}"\n')
-    receiver.habit = f"{proxy} without carbon"
+    metlog = start_confirmed(start_metlog, receiver, "")
+    receiver.habit = "nginx without carbon"
     until("the proxy has given up", lambda: metlog.health()["problems"])
     metlog.send(metlog.statsd, ["logins:5|c"])
     metlog.process.terminate()
@@ -137,43 +153,58 @@ def test_a_stop_takes_no_receipt_from_a_proxy_that_gives_up(start_metlog, proxy,
     until("carbon has both windows", lambda: sum(dict(receiver.logins).values()) == 12)
 
 
-AGGREGATOR = 'confirm_after = "100ms"\nrunning_totals = false\n'
-
-
-def test_a_start_during_an_outage_keeps_an_aggregators_backlog(start_metlog):
-    receiver = Receiver("like carbon")
-    metlog = start_confirmed(start_metlog, receiver, AGGREGATOR)
-    receiver.habit = "a patient proxy"
-    until("the proxy has given up", lambda: metlog.health()["problems"])
-    metlog.send(metlog.statsd, ["logins:5|c"])
-    metlog.process.terminate()
-    assert metlog.process.wait(60) == 1
-    metlog.start()
-    connections = len(receiver.connections)
-    until("the new process has tried twice", lambda: len(receiver.connections) > connections + 1, 60)
-    receiver.habit = "like carbon"
-    until("the backlog arrives", lambda: receiver.logins[1:], 60)
-    assert [value for _, value in receiver.logins] == [7, 5]
-
-
-def test_a_balancer_with_a_dead_server_costs_an_aggregator_only_one_batch(start_metlog):
-    receiver = Receiver("like carbon")
-    metlog = start_confirmed(start_metlog, receiver, AGGREGATOR)
-    receiver.habit = "every other server is dead"
-    until("a batch is in doubt", lambda: "--force" in str(metlog.health().get("warnings")))
-    connections = len(receiver.connections)
-    metlog.send(metlog.statsd, ["logins:5|c"])
-    until("each server was tried twice", lambda: len(receiver.connections) > connections + 4, 90)
-    receiver.habit = "like carbon"
-    until("the backlog arrives", lambda: receiver.logins[1:], 60)
-    assert [value for _, value in receiver.logins] == [7, 5]
-
-
 def test_a_proxy_that_gives_up_a_second_after_the_write_confirms_nothing(start_metlog):
     receiver = Receiver("like carbon")
     metlog = start_confirmed(start_metlog, receiver, "")
     receiver.habit = "HAProxy without carbon"
+    until("the proxy has given up", lambda: in_doubt(str(metlog.health().get("warnings"))), 60)
     metlog.send(metlog.statsd, ["logins:5|c"])
-    until("the proxy has given up", lambda: metlog.health()["problems"], 60)
+    last = int(clock.now()) + 2
+    until("the window is in doubt", lambda: last in in_doubt(str(metlog.health().get("warnings"))), 60)
     receiver.habit = "like carbon"
-    until("carbon has both windows", lambda: sum(dict(receiver.logins).values()) == 12, 60)
+    assert sum(dict(receiver.logins).values()) == 7
+    run_printed_commands(metlog, status_of(metlog).stdout)
+    assert sum(dict(receiver.logins).values()) == 12
+
+
+def test_a_repeat_is_reported_in_case_the_receiver_is_an_aggregator(start_metlog):
+    receiver = Receiver("like carbon")
+    metlog = start_confirmed(start_metlog, receiver, 'confirm_after = "100ms"\n')
+    assert "twice" not in status_of(metlog).stdout
+    metlog.stop()
+    # The next process waits before its first write, so that batch has the count.
+    metlog.config.write_text(metlog.config.read_text().replace('"100ms"', '"4s"'))
+    receiver.habit = "closes too late for a kill"
+    metlog.start()
+    metlog.send(metlog.statsd, ["logins:5|c"])
+    at, _ = until("the window arrives", lambda: receiver.logins[1:], 60)[0]
+    metlog.kill()
+    receiver.habit = "like carbon"
+    metlog.start()
+    until("the window arrives again", lambda: receiver.logins[2:], 60)
+    assert "An aggregator counts them twice" in status_of(metlog).stdout
+
+    metlog.kill()
+    metlog.config.write_text(metlog.config.read_text() + "running_totals = false\n")
+    metlog.start()
+    status = status_of(metlog).stdout
+    assert at in in_doubt(status) and "--all-listeners --address CACHE_HOST:PORT" in status
+
+
+def test_an_aggregator_gets_no_old_timestamp_and_no_old_backlog(start_metlog):
+    receiver = Receiver("like carbon")
+    metlog = start_confirmed(start_metlog, receiver, 'confirm_after = "100ms"\nrunning_totals = false\n')
+    long_ago = int(clock.now()) - 60
+    metlog.send(metlog.statsd, [f"orders:2|c|T{long_ago}"])
+    until("the count is given up", lambda: long_ago in given_up(str(metlog.health())))
+    metlog.stop()
+    receiver.habit = "nginx without carbon"
+    metlog.config.write_text(metlog.config.read_text().replace('"100ms"', '"2s"'))
+    metlog.start()
+    metlog.send(metlog.statsd, ["logins:5|c"])
+    last = int(clock.now()) + 2
+    until("the window is too old", lambda: clock.now() > last + 5)
+    receiver.habit = "like carbon"
+    until("the backlog has left the queue", lambda: has_left_queue(metlog, last), 60)
+    assert [value for _, value in receiver.logins] == [7]
+    assert last in given_up(status_of(metlog).stdout)

@@ -4,7 +4,7 @@ import contextlib
 from collections import Counter
 
 import pytest
-from carbon_cache import in_doubt
+from carbon_cache import given_up, in_doubt
 from metlog_process import Carbon, until
 from release_archives import ARCHIVES, MIDNIGHT, NO_COMPACTOR, listener
 
@@ -58,7 +58,9 @@ def test_batch_in_flight_is_sent_again_and_a_held_count_joins_a_window(recorded,
 def test_batch_in_flight_is_in_doubt_for_an_aggregator(recorded, deliver):
     queued = recorded["batches"]["in-flight"]
     lines, health = deliver("in-flight", AGGREGATOR)
-    assert times_received(lines, queued) == {"sending": {0}, "waiting": {1}}
+    # The aggregator has forgotten the waiting windows, which are a minute old.
+    assert times_received(lines, queued) == {"sending": {0}, "waiting": {0}}
+    assert given_up(str(health["problems"])) >= seconds(queued["waiting"])
     assert in_doubt(str(health["warnings"])) >= seconds(queued["sending"])
 
 

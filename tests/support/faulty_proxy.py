@@ -12,6 +12,8 @@ from metlog_process import free_port
 FAULTS = ["refuse", "close", "stall", "slow", "reset"]
 # With Debian's settings, HAProxy tries to reach a silent host for this long. The fault "silent" does the same.
 SILENT_SECONDS = 20
+# The fault "late" passes everything on, but delays the close by up to this time.
+LATE_SECONDS = 4
 
 
 class FaultyProxy:
@@ -92,6 +94,7 @@ class FaultyProxy:
             if client not in self.clients or (self.fault == "reset" and passed > self.amount * 3000):
                 raise ConnectionResetError
             if not data:
+                time.sleep(self.amount * LATE_SECONDS if self.fault == "late" else 0)
                 target.shutdown(socket.SHUT_WR)
                 return
             target.sendall(data)

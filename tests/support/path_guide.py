@@ -16,7 +16,7 @@ def open_guide(binary, seaweedfs, tmp_path_factory):
     """Yields a `Reader` at the top of the page. Clients with its `environment` send to its metlog."""
     create_bucket(seaweedfs, "metlog")
     graphite = tmp_path_factory.mktemp("graphite")
-    with CarbonCache(graphite / "whisper", "10s") as carbon, run_graphite_web(carbon) as web:
+    with CarbonCache(graphite / "whisper") as carbon, run_graphite_web(carbon) as web:
         ports = {2003: carbon.ports["plaintext"], 8080: web, 8333: int(seaweedfs.rpartition(":")[2])}
         paths = {"python3": sys.executable}
         with Reader(binary, PAGE, tmp_path_factory.mktemp("guide"), ports=ports, paths=paths) as reader:
