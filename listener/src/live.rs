@@ -1,6 +1,7 @@
 //! Broadcasts rows to live readers, such as a live tail, as the rows arrive. A slow reader misses some rows, and is
 //! told how many per table.
 use arrow::array::RecordBatch;
+use metlog_model::streams::{Measured, Meter, expand};
 use metlog_model::table::{Table, TableMap};
 use metlog_runtime::budget::{Budget, Reservation, Use};
 use std::sync::Arc;
@@ -74,10 +75,9 @@ impl Broadcast {
             self.rows[table].fetch_add(batch.num_rows() as u64, Ordering::Relaxed);
             let batches_before = self.batches.fetch_add(1, Ordering::Relaxed);
             // If there is no memory for a batch, all readers miss it, and the next batch reports that.
-            let Ok(batch) = metlog_model::streams::expand(batch) else { return };
-            let Some(reservation) = self.budget.reserve(Use::Live, batch.get_array_memory_size() as u64) else {
-                return;
-            };
+            let Measured { held, shared } = Meter::default().add(batch);
+            let Some(reservation) = self.budget.reserve(Use::Live, (held + shared) as u64) else { return };
+            let Ok(batch) = expand(batch) else { return };
             let rows = LiveRows { table, batch };
             let _ = self.sender.send(Sent { rows, rows_before, batches_before, _reservation: Arc::new(reservation) });
         }

@@ -23,13 +23,13 @@ def post(port, path, body, **headers):
 def test_request_that_can_never_fit_is_refused_for_good(binary):
     port, otlp = free_port(), free_port()
     ports = f'http = "127.0.0.1:{port}"\notlp_http = "127.0.0.1:{otlp}"\n'
-    entries = [["1700000000000000000", "x" * 900]] * 4_000
+    entries = [["1700000000000000000", "x" * 900]] * 5_000
     loki = json.dumps({"streams": [{"stream": {"app": "a"}, "values": entries}]}).encode()
     with running(binary, command="listen", listener=ports, extra=SMALL) as metlog:
         for to, path, body in [
             (port, "/api/messages", b'{"type":"a"}' + b" " * 6 * MIB),
             (port, "/api/messages", b'{"type":"a"}\n' * 200_000),
-            (port, "/loki/api/v1/push", loki.replace(b'"a"', b'"' + b"a" * 900 + b'"')),
+            (port, "/loki/api/v1/push", loki),
             (otlp, "/v1/traces", b"{}" + b" " * 12 * MIB),
         ]:
             status, text = post(to, path, gzip.compress(body, 1), **{"Content-Encoding": "gzip"})

@@ -135,6 +135,10 @@ pub struct Bulk {
     has_streams: bool,
     /// The last record's shared fields, and the number of their stream in the open datagram.
     last_stream: Option<(Arc<Fields>, usize)>,
+    /// The size of the fields in `last_stream`.
+    stream_bytes: usize,
+    /// The part of `bytes` that is not in the datagrams, because a message has the same stream as the previous one.
+    saved_bytes: usize,
 }
 
 impl Bulk {
@@ -142,7 +146,17 @@ impl Bulk {
     pub fn new(hostname: &str) -> Bulk {
         let origin = Origin { hostname: hostname.to_owned(), ..Origin::default() };
         let writer = Writer::new(origin.encoder(BULK_BYTES));
-        Bulk { writer, origin, datagrams: Vec::new(), bytes: 0, has_streams: false, last_stream: None }
+        let datagrams = Vec::new();
+        Bulk {
+            writer,
+            origin,
+            datagrams,
+            bytes: 0,
+            has_streams: false,
+            last_stream: None,
+            stream_bytes: 0,
+            saved_bytes: 0,
+        }
     }
 
     /// Creates a collector that writes the fields which records share only once per datagram, in the format of
@@ -172,15 +186,20 @@ impl Bulk {
             // Stream 0 stands for no shared fields.
             return self.writer.push(&draft, tokens, record.fields.iter(), 0).is_ok();
         };
-        let stream = match &self.last_stream {
-            Some((fields, stream)) if Arc::ptr_eq(fields, shared) => *stream,
+        let (stream, saved_bytes) = match &self.last_stream {
+            Some((fields, stream)) if Arc::ptr_eq(fields, shared) => (*stream, self.stream_bytes),
             _ => {
                 let stream = self.writer.stream(shared.iter());
                 self.last_stream = Some((Arc::clone(shared), stream));
-                stream
+                self.stream_bytes = shared.bytes();
+                (stream, 0)
             }
         };
-        self.writer.push(&draft, tokens, record.fields.own(), stream).is_ok()
+        let fits = self.writer.push(&draft, tokens, record.fields.own(), stream).is_ok();
+        if fits {
+            self.saved_bytes += saved_bytes;
+        }
+        fits
     }
 
     /// Adds a datagram of another format.
@@ -194,10 +213,17 @@ impl Bulk {
         self.bytes
     }
 
+    /// The approximate memory of everything added, in which consecutive messages share their stream.
+    #[doc(hidden)]
+    pub fn held_bytes(&self) -> usize {
+        self.bytes - self.saved_bytes
+    }
+
     /// Takes all datagrams, and leaves the collector empty.
     pub fn take(&mut self) -> Vec<Vec<u8>> {
         self.close(0);
         self.bytes = 0;
+        self.saved_bytes = 0;
         std::mem::take(&mut self.datagrams)
     }
 

@@ -299,7 +299,7 @@ impl Fields {
     }
 
     /// An upper bound of the fields' size on the wire.
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let own: usize = self.spans.iter().map(|span| text_bytes(span.key.len()) + text_bytes(span.value.len())).sum();
         own + self.shared.as_ref().map_or(0, |shared| shared.bytes())
     }

@@ -181,8 +181,9 @@ impl<'r> Batch<'r> {
         if self.items > ITEMS_MAX || bytes.max(self.label_bytes) > BYTES_MAX {
             return Err(Error::TooLarge);
         }
-        if bytes > self.reserved {
-            self.reserved = bytes.next_multiple_of(STEP_BYTES);
+        let held_bytes = self.bulk.held_bytes() + self.response_bytes;
+        if held_bytes > self.reserved {
+            self.reserved = held_bytes.next_multiple_of(STEP_BYTES);
             if !(self.reserve)(self.reserved) {
                 return Err(Error::Busy);
             }

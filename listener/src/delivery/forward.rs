@@ -120,9 +120,10 @@ async fn offer(
                 Err(error) => tracing::error!("{NAME}: cannot take a new name: {error}"),
             }
         }
-        // Either the file is damaged, or the gateway is too old to decode it. Only damage, which a local recount shows,
-        // justifies sending the segment without some of its messages.
-        if refused.kinds.contains(&Kind::Undecodable) && !attempts.is_recounted {
+        // Either this host cannot decode some records either, or the gateway is too old or too small. Only the former,
+        // which a local recount shows, justifies sending the segment without some of its messages.
+        let is_undecoded = refused.kinds.iter().any(|kind| matches!(kind, Kind::Undecodable | Kind::TooLarge));
+        if is_undecoded && !attempts.is_recounted {
             attempts.is_recounted = true;
             attempts.messages = blocking(outbox, move |outbox| outbox.recount(number)).await?;
             if attempts.messages != messages {

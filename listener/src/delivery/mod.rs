@@ -341,7 +341,8 @@ fn set_aside_unreadable(
     states: &SinkStates,
 ) -> std::io::Result<()> {
     if messages > 0 {
-        set_aside(outbox, number, sink, messages, "some of its records cannot be read back")?;
+        let why = "some of its records cannot be read back: they are damaged, or too large for `limits.memory`";
+        set_aside(outbox, number, sink, messages, why)?;
         states.lock().entry(sink).or_default().set_aside += messages;
     }
     Ok(())

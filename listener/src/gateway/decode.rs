@@ -8,10 +8,10 @@
 use super::memory::Room;
 use super::refusal::Refusal;
 use crate::journal::envelope::{Label, Opened};
-use crate::journal::replay::{self, Collector};
+use crate::journal::replay::{self, Collector, Replayed};
 use crate::journal::state_file;
 use arrow::array::RecordBatch;
-use metlog_model::streams::{Measured, Meter};
+use metlog_model::streams::Meter;
 use metlog_model::table::{Table, TableMap};
 use metlog_model::window::Window;
 use metlog_sink::Batch;
@@ -80,8 +80,12 @@ pub fn decode(
     }
     let unreadable = |error: io::Error| Refusal::Unreadable(error.to_string());
     // A replay calls the messages that it accepted *facts*.
-    let messages = replayed.map_err(unreadable)?.facts;
+    let Replayed { facts: messages, left_out, .. } = replayed.map_err(unreadable)?;
     if messages != label.messages {
+        // A record that was left out is a reason to refuse the segment, unless the host has left it out too.
+        if left_out > 0 {
+            return Err(Refusal::TooLarge(rows.room.bytes_max));
+        }
         return Err(Refusal::Miscounted { read: messages, counted: label.messages });
     }
     let origin = label.origin(segment).map_err(unreadable)?;
@@ -112,10 +116,7 @@ impl Collector for Rows<'_> {
             return;
         }
         if batch.num_rows() > 0 {
-            // `held` is the batch's own memory. `shared` is what its rows would add if each had its own copy of the
-            // fields that they share. Count both: the store makes those copies if it has to compare with stored rows.
-            let Measured { held, shared } = self.meter.add(&batch);
-            self.bytes += ROW_COPIES * held as u64 + shared as u64;
+            self.bytes += ROW_COPIES * self.meter.add(&batch).held as u64;
             self.rows[table].push(batch);
         }
         self.refusal = self.room.grow_to(self.bytes + self.series * SERIES_BYTES).err();
@@ -125,6 +126,10 @@ impl Collector for Rows<'_> {
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch) {
         self.series = self.series.max(window.rows.len() as u64);
         self.rows(Table::Metrics, rows);
+    }
+
+    fn record_bytes_max(&self) -> Option<usize> {
+        Some(usize::try_from(self.room.bytes_max).unwrap_or(usize::MAX))
     }
 }
 

@@ -13,7 +13,8 @@ pub struct Memory {
 #[derive(Debug)]
 pub struct Room {
     reservations: [Reservation; 2],
-    bytes_max: u64,
+    /// The gateway's whole share.
+    pub bytes_max: u64,
 }
 
 impl Memory {

@@ -66,6 +66,7 @@ async fn messages(
     let append = move |submit: &Submit, room: &mut Room| {
         let text = body.into_text(room)?;
         let items = split_within(&text, ITEMS_MAX, room)?;
+        room.charge(metlog_json::RECORD_CODE, items.iter().copied())?;
         Ok::<_, Failure>(submit.append_items(metlog_json::RECORD_CODE, items.into_iter(), source, Trust::Signature)?)
     };
     Ok(answer(&submit.run_and_confirm(room, append).await?))

@@ -63,7 +63,7 @@ impl InOrder for Ordered {
     }
 
     /// Turns a running total into an increase, for a segment of the first revision. `increase` does so for the second
-    /// revision, and `advance` for the current one.
+    /// revision, and `advance` for the later ones.
     fn grown(&mut self, series: &[u8], total: Total, received_at: i64) -> Result<Delta, &'static str> {
         self.senders.totals.first_revision_increase(series, total, received_at, self.context.windows.series_max)
     }
@@ -120,6 +120,7 @@ pub(crate) fn enter_observed(
     }
     decoded.rows.of::<MessageRows>().set_constants(&scratch.constants);
     decoded.rows.of::<SpanRows>().set_constants(&scratch.constants);
+    decoded.rows.of::<SpanRows>().set_charged(scratch.revision >= Revision::Fourth);
     decoded.rows.of::<MetricRows>().set_constants(&scratch.constants);
     ordered.aggregator.set_constants(&constants);
     ordered.aggregator.set_input(input);

@@ -70,6 +70,8 @@ const FLAGS_AT: usize = 13;
 const INPUT_AT: usize = 14;
 /// The flag for a request with unique content. An identical later request is a retry, and is not stored again.
 const UNIQUE: u8 = 1;
+/// The flag for a record whose replay has ended the process. Only `metlog recover` and queries decode it again.
+const FATAL: u8 = 2;
 /// Maximum buffer capacity kept between records.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 /// Largest plausible payload: far more than one append writes.
@@ -179,7 +181,7 @@ pub struct Record<'a> {
 
 impl<'a> Record<'a> {
     /// The datagrams in a datagram payload.
-    pub fn datagrams(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    pub fn datagrams(&self) -> impl Iterator<Item = &'a [u8]> + Clone + use<'a> {
         let mut rest = self.payload;
         std::iter::from_fn(move || {
             let (length, after) = rest.split_first_chunk::<4>()?;
@@ -390,6 +392,21 @@ pub(super) fn digest(record: &[u8]) -> Option<Digest> {
     }
     let (_, Record { code, payload, .. }) = parsed.open_constants();
     Some(Digest::new(code, payload))
+}
+
+/// True if a valid record has the flag `FATAL`.
+pub(super) fn is_fatal(record: &[u8]) -> bool {
+    record[FLAGS_AT] & FATAL != 0
+}
+
+/// The header that gives a valid record the flag `FATAL`.
+pub(crate) fn fatal_header(framing: Framing, record: &[u8]) -> Vec<u8> {
+    let (header, payload) = record.split_at(HEADER_BYTES);
+    let mut header = header.to_vec();
+    header[FLAGS_AT] |= FATAL;
+    let crc = crc32c::crc32c_append(framing.crc(&header), payload);
+    header[CHECKSUM].copy_from_slice(&crc.to_le_bytes());
+    header
 }
 
 /// The number of a valid record's input.

@@ -14,20 +14,26 @@
 //! Replaying segment 7 gives the rows of window 40. The values of window 41 go into the start state of segment 8.
 //!
 //! An `Aggregator` holds the open window, and a `Closer` turns each closed window into rows.
+//!
+//! A replay with a memory limit *leaves out* each record that would exceed the limit, or that has ended an earlier
+//! replay. The record's messages count as accepted but are missing from the rows, so delivery sets the segment aside.
 use crate::aggregate::{Aggregator, Closer, Closing};
+use crate::config::scale::replayed_bytes_max;
 use crate::journal::begin::Begin;
 use crate::journal::ordered::{self, Ordered};
 use crate::journal::reader::{Entry, Reader};
-use crate::journal::record::{Framing, Record, code, digest, input};
+use crate::journal::record::{Framing, Opened, Record, code, digest, input, is_fatal};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, v01};
 use crate::ledger::Totals;
 use crate::retries::Note;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
+use metlog_formats::cost::{Terms, estimate};
 use metlog_formats::{Decoded, Revision, Scratch};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::window::Window;
+use metlog_runtime::budget::Budget;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -71,6 +77,38 @@ pub trait Collector {
     fn rows(&mut self, table: Table, batch: RecordBatch);
     /// Receives a closed window, with its `metrics` rows, if any.
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch);
+    /// The most memory that decoding one record may take; `None` to decode every record.
+    fn record_bytes_max(&self) -> Option<usize> {
+        None
+    }
+    /// Learns the offset of the record that is decoded next, and then `None` once that is done.
+    fn decodes(&mut self, _offset: Option<u64>) {}
+}
+
+/// Gives a collector a limit on the memory for one record.
+#[derive(Debug)]
+pub struct Limited<C> {
+    pub collector: C,
+    record_bytes_max: Option<usize>,
+}
+
+impl<C> Limited<C> {
+    /// Limits a collector to what a listener with this budget can decode.
+    pub fn new(collector: C, budget: &Budget) -> Limited<C> {
+        Limited { collector, record_bytes_max: Some(replayed_bytes_max(budget)) }
+    }
+}
+
+impl<C: Collector> Collector for Limited<C> {
+    fn rows(&mut self, table: Table, batch: RecordBatch) {
+        self.collector.rows(table, batch);
+    }
+    fn window(&mut self, window: Arc<Window>, rows: RecordBatch) {
+        self.collector.window(window, rows);
+    }
+    fn record_bytes_max(&self) -> Option<usize> {
+        self.record_bytes_max
+    }
 }
 
 /// A collector that keeps everything in memory. Its batches may be [compact](metlog_model::streams).
@@ -124,6 +162,8 @@ pub struct Replayed {
     pub totals: Totals,
     /// The number of *facts* (accepted messages): the segment's rows, plus the values in windows that closed in it.
     pub facts: u64,
+    /// The number of messages in the records that were left out. `totals` counts them as facts, and `facts` does not.
+    pub left_out: u64,
     /// Byte ranges of corrupt records, from the start of the file.
     pub corrupt: Vec<Range<u64>>,
     /// Byte ranges of records from a newer program.
@@ -195,6 +235,11 @@ fn read_head<R: Read + Seek>(segment: R) -> io::Result<Option<(Head, Reader<R>)>
 /// # Errors
 /// If a file cannot be read.
 pub fn state_at(folder: &Path, segment: u64) -> io::Result<Option<StateAt>> {
+    state_within(folder, segment, None)
+}
+
+/// Like [`state_at`], with a limit on the memory for one record of the earlier segments.
+pub fn state_within(folder: &Path, segment: u64, record_bytes_max: Option<usize>) -> io::Result<Option<StateAt>> {
     let Some(head) = head(&journal::path(folder, segment))? else { return Ok(None) };
     if let Some(state) = head.state {
         return Ok(Some(*state));
@@ -218,7 +263,7 @@ pub fn state_at(folder: &Path, segment: u64) -> io::Result<Option<StateAt>> {
     while from < segment {
         let sealed = self::head(&journal::path(folder, from + 1))?.map(|head| head.begin.sealed());
         let file = File::open(journal::path(folder, from))?;
-        state = replay(file, state, sealed, &mut Discard)?.state();
+        state = replay(file, state, sealed, &mut Limited { collector: Discard, record_bytes_max })?.state();
         from += 1;
     }
     Ok(Some(state))
@@ -261,7 +306,7 @@ pub fn segment_from(
     let path = journal::path(folder, number);
     let file = File::open(&path)?;
     // While `state_at` runs, another thread may write the state file and remove the previous segment, so look again.
-    let state = match state_at(folder, number)? {
+    let state = match state_within(folder, number, collector.record_bytes_max())? {
         None => state_file::read(folder, number),
         found => found,
     };
@@ -311,8 +356,18 @@ pub fn replay(
     let corrupt = Vec::new();
     let unknown = Vec::new();
     let last_received_at = head.begun_at;
-    let replayed =
-        Replayed { ordered, closer, totals, facts: 0, corrupt, unknown, torn: None, records: 0, last_received_at };
+    let replayed = Replayed {
+        ordered,
+        closer,
+        totals,
+        facts: 0,
+        left_out: 0,
+        corrupt,
+        unknown,
+        torn: None,
+        records: 0,
+        last_received_at,
+    };
     let mut reading = Reading::new(replayed, framing, collector);
     while let Some((range, entry)) = reader.next()? {
         match entry {
@@ -371,9 +426,38 @@ impl<'k> Reading<'k> {
                 self.replayed.unknown.push(range);
                 return Ok(());
             }
-            _ => return self.datagrams(record, bytes),
+            _ => {
+                self.collector.decodes(Some(range.start));
+                if !self.leave_out_if_too_large(record, is_fatal(bytes)) {
+                    self.datagrams(record, bytes)?;
+                }
+                self.collector.decodes(None);
+            }
         }
         Ok(())
+    }
+
+    /// If a record of datagrams cannot be decoded within the collector's limit, counts its messages and returns true.
+    fn leave_out_if_too_large(&mut self, record: &Record<'_>, is_fatal: bool) -> bool {
+        let Some(bytes_max) = self.collector.record_bytes_max() else { return false };
+        let bytes_max = if is_fatal { 0 } else { bytes_max };
+        let Opened { constants, positions, input } = record.open();
+        let terms = Terms { constants: &constants, revision: self.scratch.revision, ..Terms::new(bytes_max) };
+        let cost = estimate(input.code, input.datagrams(), &terms);
+        if cost.bytes(&terms) <= bytes_max {
+            return false;
+        }
+        // The lines of the record are kept with it, and must not be read from their files again.
+        if let Some(positions) = positions {
+            self.replayed.ordered.senders.positions.apply(positions);
+        }
+        let messages = cost.items.max(1) as u64;
+        let mebibytes = cost.bytes(&terms) >> 20;
+        tracing::error!("a journal record is left out: it has {messages} messages, and decodes to {mebibytes} MiB");
+        self.counted.received += messages;
+        self.counted.facts += messages;
+        self.replayed.left_out += messages;
+        true
     }
 
     /// Closes the open window and opens the one that ends at `end`.

@@ -18,6 +18,7 @@
 //! - `unrecorded` counts the messages that get into no journal record: those that are rejected before the journal,
 //!   filtered out by rules, or dropped. A replay cannot count such messages, so `journal_counts` saves their counts.
 mod append;
+mod charge;
 mod outcome;
 
 pub use outcome::{Contents, IngestOutcome};
@@ -44,6 +45,7 @@ use metlog_runtime::budget::Budget;
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// Once the journal uses more than 1/n of its budget, input that would be rejected anyway is not journaled.
 const LOW_SPACE_FRACTION: u64 = 2;
@@ -111,6 +113,8 @@ pub struct Ingest {
     /// The fragments of incomplete datagrams. No other lock is taken while this one is held.
     fragments: Mutex<Reassembly>,
     pub undated: UndatedSenders,
+    /// True if a sink needs each row with its own copy of the fields that rows share.
+    pub has_copy_sink: AtomicBool,
 }
 
 impl Ingest {
@@ -125,7 +129,7 @@ impl Ingest {
         let writer = active.writer.clone();
         let fragments = Default::default();
         let undated = Default::default();
-        Ingest { admission, writer, active, counters, memory, syncer, fragments, undated }
+        Ingest { admission, writer, active, counters, memory, syncer, fragments, undated, has_copy_sink: false.into() }
     }
 
     /// The memory budget, which inputs charge for data that they buffer before passing it on.
@@ -145,7 +149,13 @@ impl Ingest {
         code: u8,
         datagrams: impl Iterator<Item = (&'d [u8], Source)>,
     ) -> IngestOutcome {
-        self.ingest(inlet.into(), code, datagrams, Trust::Signature, Retry::Never, None)
+        let inlet = inlet.into();
+        // A record from a socket is small. Only Jaeger's spans can make it large, by repeating their process.
+        if code == metlog_formats::jaeger::CODE {
+            let fitting = self.keep_fitting(inlet, code, datagrams);
+            return self.ingest(inlet, code, fitting.into_iter(), Trust::Signature, Retry::Never, None);
+        }
+        self.ingest(inlet, code, datagrams, Trust::Signature, Retry::Never, None)
     }
 
     /// Checks, journals and applies the input of a source that can wait. If the journal refuses the batch, nothing is

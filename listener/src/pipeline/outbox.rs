@@ -14,7 +14,7 @@ use crate::checkpoint::Checkpoints;
 use crate::config::Config;
 use crate::journal::cold::Cold;
 use crate::journal::receipts::write_receipts;
-use crate::journal::replay::{self, Collected, Sealed};
+use crate::journal::replay::{self, Collected, Limited, Sealed};
 use crate::journal::segment::{Content, Segments};
 use crate::ledger::Receipts;
 use arrow::array::RecordBatch;
@@ -251,9 +251,9 @@ impl Outbox {
         match content {
             Content { rows: Some(rows), windows: Some(windows), .. } if !in_order => Ok(Collected { rows, windows }),
             _ => {
-                let mut collected = Collected::default();
-                replay::segment(&self.writer.folder, number, sealed, &mut collected)?;
-                Ok(collected)
+                let mut limited = Limited::new(Collected::default(), &self.config.budget);
+                replay::segment(&self.writer.folder, number, sealed, &mut limited)?;
+                Ok(limited.collector)
             }
         }
     }
@@ -272,7 +272,8 @@ impl Outbox {
     /// # Errors
     /// If the segment cannot be read at all.
     pub fn recount(&self, number: u64) -> io::Result<u64> {
-        Ok(replay::segment(&self.writer.folder, number, self.sealed(number), &mut replay::Discard)?.facts)
+        let mut limited = Limited::new(replay::Discard, &self.config.budget);
+        Ok(replay::segment(&self.writer.folder, number, self.sealed(number), &mut limited)?.facts)
     }
 
     /// True if a sealed segment is known to have nothing for the store.

@@ -7,9 +7,11 @@ use crate::journal::reader::Reader;
 use crate::journal::record::{Builder, code};
 use crate::journal::segment::Segments;
 use crate::ledger::{Receipts, Totals};
+use metlog_runtime::atomic_file::{self, Readers};
 use std::fs::File;
 use std::io::{self, Write};
 use std::ops::Range;
+use std::path::Path;
 
 /// Damage found in the journal; all of it is counted, and none of it prevents start-up.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub struct Damage {
     pub healed: u64,
     /// Completely unreadable segments; their files are in `set_aside`.
     pub unreadable_segments: u64,
+    /// Messages in records of the newest segment that are too large to decode, or that ended earlier starts.
+    pub left_out: u64,
 }
 
 /// Logs which segments are missing between the existing ones, or since the last one that the store received.
@@ -74,9 +78,15 @@ pub fn keep_region(
     at: u64,
 ) -> io::Result<()> {
     let path = config.data.join("set_aside").join(format!("{}.{}", journal::file_name(number), at));
-    let mut file = File::create(path)?;
-    file.write_all(&segment.framing().head())?;
-    segment.read_range(region, |piece| file.write_all(piece))
+    write_copy(&path, |file| {
+        file.write_all(&segment.framing().head())?;
+        segment.read_range(region, |piece| file.write_all(piece))
+    })
+}
+
+/// Writes a file in `set_aside` durably, because the segment that the content comes from will be deleted.
+fn write_copy(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    atomic_file::replace_with(path, &path.with_extension("new"), Readers::Default, write)
 }
 
 /// Copies records from a newer version to a separate segment in `set_aside`, which that version's `metlog recover` can
@@ -104,12 +114,10 @@ pub fn keep_unknown(config: &Config, number: u64, segment: &mut Reader<File>, ra
         journal::file_name(number),
         path.display()
     );
-    let mut file = File::create(path)?;
     let framing = segment.framing();
-    file.write_all(&framing.head())?;
-    file.write_all(Builder::of(code::BEGIN, &begin.encode()).finish(framing, 0))?;
-    for range in ranges {
-        segment.read_range(range.clone(), |piece| file.write_all(piece))?;
-    }
-    Ok(())
+    write_copy(&path, |file| {
+        file.write_all(&framing.head())?;
+        file.write_all(Builder::of(code::BEGIN, &begin.encode()).finish(framing, 0))?;
+        ranges.iter().try_for_each(|range| segment.read_range(range.clone(), |piece| file.write_all(piece)))
+    })
 }

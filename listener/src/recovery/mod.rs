@@ -14,6 +14,7 @@
 //! - The *reserve* is a file that only takes up space. `reserve.with` deletes that file if a write finds the disk full.
 mod damage;
 mod redeliver;
+mod watch;
 
 pub use damage::Damage;
 pub use redeliver::{Redelivered, redeliver, redeliver_all};
@@ -25,7 +26,7 @@ use crate::journal::ordered::Ordered;
 use crate::journal::reader::{Entry, Reader};
 use crate::journal::receipts::{self, write_receipts};
 use crate::journal::record::length_of;
-use crate::journal::replay::{self, Head, MissingState, Replayed, Sealed};
+use crate::journal::replay::{self, Collector, Discard, Head, Limited, MissingState, Replayed, Sealed};
 use crate::journal::reserve::Reserve;
 use crate::journal::segment::{Bounded, Content, Segment, Segments};
 use crate::journal::state_file::{self, StateAt};
@@ -37,6 +38,7 @@ use std::collections::VecDeque;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use watch::Watched;
 
 /// The size of a *spare* file: a segment's file that was created in advance, and has a header but no records.
 const SPARE_BYTES: u64 = 16;
@@ -47,7 +49,7 @@ const SPARE_BYTES: u64 = 16;
 /// If another process has the lock, or the folder cannot be created.
 pub fn lock(data: &Path) -> io::Result<File> {
     for folder in ["journal", "set_aside"] {
-        fs::create_dir_all(data.join(folder))?;
+        atomic_file::create_directory(&data.join(folder))?;
     }
     let file = File::create(data.join("lock"))?;
     match file.try_lock() {
@@ -119,6 +121,8 @@ pub fn open(
     let saved_receipts = receipts::read_receipts(&config.data)?;
     // Find the segments on disk, and which of them each sink already has.
     let list = scan_segments(config, &folder, &saved_receipts, store, &reserve, &mut damage)?;
+    // Unreadable receipts and segments have been moved there.
+    atomic_file::sync_directory(&config.data.join("set_aside"))?;
     let oldest_number = list.front().map(|segment| segment.number);
     let oldest_begin = list.front().map(|segment| &segment.head.begin);
     let receipts = receipts::for_sinks(saved_receipts, sinks, store, oldest_number, oldest_begin, now);
@@ -136,7 +140,7 @@ pub fn open(
         let begin_and_number = (found.head.begin.clone(), found.number);
         let is_delivered = segments.receipts.sinks.values().any(|last| *last >= found.number);
         let segment = match &following {
-            Some((next, next_number)) => load_older_segment(&folder, found, next, *next_number)?,
+            Some((next, next_number)) => load_older_segment(config, &folder, found, next, *next_number)?,
             None => {
                 let (segment, end) =
                     replay_newest_segment(config, options, &folder, found, is_delivered, now, &mut damage)?;
@@ -144,6 +148,9 @@ pub fn open(
                 segment
             }
         };
+        // A killed process may have left any segment unsynced, also a sealed one. A power cut must not lose records
+        // that the new segment's counts include, or whose retries are acknowledged as duplicates.
+        File::open(&segment.path)?.sync_all()?;
         segments.list.push_front(segment);
         following = Some(begin_and_number);
     }
@@ -336,15 +343,22 @@ fn is_unused(path: &Path) -> io::Result<bool> {
 /// Loads a segment that has a successor, without its rows. `next` is the successor's first record. The number of
 /// accepted messages is the difference between the two segments' starting counts, so the segment usually need not be
 /// replayed.
-fn load_older_segment(folder: &Path, found: OnDisk, next: &Begin, next_number: u64) -> io::Result<Segment> {
+fn load_older_segment(
+    config: &Config,
+    folder: &Path,
+    found: OnDisk,
+    next: &Begin,
+    next_number: u64,
+) -> io::Result<Segment> {
     let OnDisk { number, bytes, path, head, healed, has_state } = found;
     let sealed = next.sealed();
     let mut facts = next.closed_facts().saturating_sub(head.begin.closed_facts());
     // If a first record was rebuilt, or segments between the two are gone, the difference does not count this segment
     // alone.
     if healed || next_number != number + 1 {
-        facts =
-            replay::segment_from(folder, number, Some(sealed), MissingState::StartEmpty, &mut replay::Discard)?.facts;
+        let mut limited = Limited::new(Discard, &config.budget);
+        let replayed = replay::segment_from(folder, number, Some(sealed), MissingState::StartEmpty, &mut limited)?;
+        facts = replayed.facts + replayed.left_out;
     }
     let content = Content::cold(facts);
     Ok(Segment { content, sealed: Some(sealed), bytes, has_state, ..Segment::new(number, path) })
@@ -368,7 +382,7 @@ fn heal(
     // Work out the state and the counts with which the segment began.
     let saved_state = state_file::read(&folder, number);
     let (rebuilt_state, totals) = match previous {
-        Some(previous) => state_after(&folder, previous, receipts, last_stored)?,
+        Some(previous) => state_after(config, &folder, previous, receipts, last_stored)?,
         None => (StateAt::default(), Totals::default()),
     };
     // The state is in a separate file, and may be intact.
@@ -406,19 +420,20 @@ fn heal(
 
 /// Replays the segment `previous`, and returns the state and the counts at its end, where the next segment begins.
 fn state_after(
+    config: &Config,
     folder: &Path,
     previous: &OnDisk,
     receipts: &Receipts,
     last_stored: u64,
 ) -> io::Result<(StateAt, Totals)> {
-    let mut replayed =
-        replay::segment_from(folder, previous.number, None, MissingState::StartEmpty, &mut replay::Discard)?;
+    let mut limited = Limited::new(Discard, &config.budget);
+    let mut replayed = replay::segment_from(folder, previous.number, None, MissingState::StartEmpty, &mut limited)?;
     // Only the store's receipt reveals whether the last statsd window closed before or after the seal: if the
     // store has all messages of the previous segment, the window closed before.
     let all_stored = receipts.stored + receipts.set_aside >= replayed.totals.facts;
     if last_stored == previous.number && all_stored {
         let end = replayed.ordered.aggregator.window_end();
-        replayed.close_window(end, &mut replay::Discard)?;
+        replayed.close_window(end, &mut Discard)?;
     }
     let totals = replayed.totals.clone();
     Ok((replayed.state(), totals))
@@ -436,12 +451,16 @@ fn replay_newest_segment(
     damage: &mut Damage,
 ) -> io::Result<(Segment, StartState)> {
     let OnDisk { number, path, has_state, mut bytes, .. } = found;
-    if !has_state && replay::state_at(folder, number)?.is_none() {
+    // Keep the rows in memory up to the limit; beyond the limit, only count them.
+    let limited = Limited::new(Bounded { content: Content::empty(), bytes_max: config.memory_bytes }, &config.budget);
+    if !has_state && replay::state_within(folder, number, limited.record_bytes_max())?.is_none() {
         tracing::error!("the start state of {} is lost: series and senders start afresh", path.display());
     }
-    // Keep the rows in memory up to the limit; beyond the limit, only count them.
-    let mut collected = Bounded { content: Content::empty(), bytes_max: config.memory_bytes };
-    let mut replayed = replay::segment_from(folder, number, None, MissingState::StartEmpty, &mut collected)?;
+    let mut watched = Watched::new(limited, &config.data, number, &path)?;
+    let replayed = replay::segment_from(folder, number, None, MissingState::StartEmpty, &mut watched);
+    let mut collected = watched.finish().collector;
+    let mut replayed = replayed?;
+    damage.left_out = replayed.left_out;
     // Keep a copy of the corrupt regions, and of the records of a newer version, for an operator.
     let mut reader = Reader::open(&path)?.ok_or(io::ErrorKind::InvalidData)?;
     for region in &replayed.corrupt {
@@ -453,8 +472,6 @@ fn replay_newest_segment(
         bytes -= torn.end - torn.start;
         damage.torn_tails += 1;
     }
-    // Sync the segment, so that a power cut cannot lose records that the new segment's counts include.
-    File::open(&path)?.sync_all()?;
     // No value arrived after the segment's last record, so the window that was open then can be closed. The exception
     // is a segment that a sink already has, for example because a power cut destroyed the next one. That sink has not
     // received the window, so the window carries over into the new segment.
@@ -462,13 +479,13 @@ fn replay_newest_segment(
         replayed.close_window(now, &mut collected)?;
     }
     let state = replayed.state();
-    let Replayed { totals, facts, .. } = replayed;
+    let Replayed { totals, facts, left_out, .. } = replayed;
     let start_state = StartState::new(config, options, state, totals, now);
     let sealed = Some(Sealed {
         serial: start_state.ordered.aggregator.window_serial(),
         until: start_state.ordered.aggregator.window_end(),
         by_start: true,
     });
-    collected.content.facts = facts;
+    collected.content.facts = facts + left_out;
     Ok((Segment { content: collected.content, sealed, bytes, has_state, ..Segment::new(number, path) }, start_state))
 }

@@ -172,6 +172,10 @@ impl Rules {
         self.privacy.is_empty() && self.message_rules.is_empty() && self.span_rules.is_empty()
     }
 
+    pub(crate) fn has_span_rules(&self) -> bool {
+        !self.span_rules.is_empty()
+    }
+
     /// The constant fields of an input, including the listener's. `extra_fields` holds the fields of an input that has
     /// no key in `[listener]`, such as a log file.
     pub(crate) fn constants(

@@ -33,6 +33,12 @@ impl Listener {
         warnings.extend(self.input_warnings());
         warnings.extend(self.inner.pipeline.outbox.queue_warnings());
         warnings.extend(self.inner.pipeline.restore_warning());
+        if let messages @ 1.. = self.inner.damage.left_out {
+            warnings.push(format!(
+                "{messages} messages in the journal could not be decoded at start-up, and are set aside: \
+                 run `metlog recover` with more memory than `limits.memory`"
+            ));
+        }
         warnings.extend(self.kernel_drops().into_iter().map(|(address, count)| {
             format!("datagrams dropped by the kernel at {address} since the server started: {count}")
         }));

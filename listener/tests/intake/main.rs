@@ -13,6 +13,7 @@ mod damage;
 mod files;
 mod formats;
 mod http;
+mod large_records;
 mod losses;
 mod memory;
 mod options;

@@ -17,11 +17,14 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod arrival;
+#[doc(hidden)]
+pub mod cost;
 mod decoded;
 mod describe;
 #[doc(hidden)]
 pub mod edit;
 mod fate;
+mod grammar;
 pub mod jaeger;
 pub mod metlog_json;
 pub mod oslo_metrics;
@@ -116,6 +119,18 @@ pub trait Format {
     /// The number of messages in a datagram, which is at least 1: an unreadable datagram counts as one message.
     fn count(datagram: &[u8]) -> u64;
 
+    /// Adds the memory that decoding the datagram takes. A format must replace this method if a few bytes of a large
+    /// input can become a row, or if its rows repeat a part of the input.
+    #[doc(hidden)]
+    fn weigh(datagram: &[u8], scale: &mut cost::Scale<'_>) {
+        scale.cost.own += datagram.len();
+        if scale.is_exact {
+            scale.cost.items += Self::count(datagram) as usize;
+        } else {
+            scale.doubt += datagram.len();
+        }
+    }
+
     /// Checks that one of the keys signed the datagram, if the format supports signatures.
     ///
     /// # Errors
@@ -209,6 +224,14 @@ macro_rules! formats {
                 return $module::$format::count(datagram);
             })*
             1
+        }
+
+        /// Adds the memory that decoding a datagram takes. An unreadable datagram counts as one item.
+        fn weigh(code: u8, datagram: &[u8], scale: &mut cost::Scale<'_>) {
+            $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
+                return $module::$format::weigh(datagram, scale);
+            })*
+            scale.cost.items += 1;
         }
 
         /// Checks that one of the keys signed the datagram, if its format supports signatures.
@@ -326,9 +349,19 @@ pub enum Revision {
     /// A row keeps only the increase of an OTLP point, and does not record the type of a statsd timer. A cumulative
     /// series' whole total counts as an increase after each new start time, and also when the start time is missing.
     Second,
+    /// The items of a request are rejected once their copies of resources and scopes exceed a limit.
+    Third,
     /// The current rules, as each format's documentation describes them.
     #[default]
-    Third,
+    Fourth,
+}
+
+impl Revision {
+    /// The limit on the copies of resources and scopes in one OTLP request of logs or metrics. Current requests have
+    /// none, because their [cost] is charged before they are journaled.
+    fn copies_bytes_max(self) -> usize {
+        if self < Revision::Fourth { 64 << 20 } else { usize::MAX }
+    }
 }
 
 impl From<u32> for Revision {
@@ -337,7 +370,8 @@ impl From<u32> for Revision {
         match number {
             ..=1 => Revision::First,
             2 => Revision::Second,
-            _ => Revision::Third,
+            3 => Revision::Third,
+            _ => Revision::Fourth,
         }
     }
 }

@@ -1,8 +1,9 @@
-//! Tests that a small OTLP request cannot make a decoder, or the privacy rules, copy a large resource without a limit.
+//! Tests that the copies of an OTLP resource are part of a request's cost, and that nothing makes them without a limit.
 use crate::otlp::decode;
 use crate::otlp_odd_values::Permissive;
+use metlog_schemas::format::cost::{Terms, estimate};
 use metlog_schemas::format::otlp::{self, Signal, json};
-use metlog_schemas::format::{self, Decoded, otlp_logs};
+use metlog_schemas::format::{self, otlp_logs};
 use serde_json::{Value, json};
 
 const MEBIBYTE: usize = 1 << 20;
@@ -30,30 +31,39 @@ fn request(signal: Signal, attributes: &[Value], scopes: &[Value]) -> Vec<u8> {
     json::to_protobuf(signal.request(), request.to_string().as_bytes()).unwrap()
 }
 
-/// Of 1,000 items that each copy [`LARGE`] bytes, those beyond the limit of 64 MiB must be refused and counted.
+/// Checks a request of 70 items that each have [`LARGE`] bytes in common: every copy is charged, and all are kept.
 #[track_caller]
-fn assert_64_are_accepted(out: &Decoded, case: &str) {
-    assert_eq!(out.counts.facts, 64, "{case}");
-    assert_eq!(out.counts.rejected, [("resource_too_large", 936)], "{case}");
-    assert!(out.rows.text_bytes() <= 65 * MEBIBYTE, "{case}: the rows hold {} bytes", out.rows.text_bytes());
+fn assert_copies_are_charged(signal: Signal, request: &[u8], case: &str) {
+    let cost = estimate(signal.code(), std::iter::once(request), &Terms::new(usize::MAX));
+    assert_eq!((cost.items, (cost.repeated + cost.shared + MEBIBYTE / 2) / MEBIBYTE), (70, 70), "{case}");
+    let out = decode(signal, request);
+    assert_eq!((out.counts.facts, out.counts.rejected), (70, vec![]), "{case}");
 }
 
 #[test]
-fn copies_of_a_resource_are_bounded() {
+fn copies_of_a_resource_are_charged() {
     for signal in [Signal::Logs, Signal::Metrics] {
         for key in ["k", "service.name", "host.name"] {
-            let out = decode(signal, &request(signal, &[attribute(key, LARGE)], &[scope(signal, 1_000)]));
-            assert_64_are_accepted(&out, &format!("{signal:?} {key}"));
+            let request = request(signal, &[attribute(key, LARGE)], &[scope(signal, 70)]);
+            assert_copies_are_charged(signal, &request, &format!("{signal:?} {key}"));
         }
     }
 }
 
 #[test]
-fn copies_of_the_name_and_unit_of_a_metric_are_bounded() {
+fn copies_of_the_name_and_unit_of_a_metric_are_charged() {
     for member in ["name", "unit"] {
-        let mut scope = scope(Signal::Metrics, 1_000);
+        let mut scope = scope(Signal::Metrics, 70);
         scope["metrics"][0][member] = "x".repeat(LARGE).into();
-        assert_64_are_accepted(&decode(Signal::Metrics, &request(Signal::Metrics, &[], &[scope])), member);
+        assert_copies_are_charged(Signal::Metrics, &request(Signal::Metrics, &[], &[scope]), member);
+    }
+}
+
+#[test]
+fn a_request_is_not_described_with_a_gigabyte_of_copies() {
+    for signal in [Signal::Logs, Signal::Metrics] {
+        let request = request(signal, &[attribute("k", LARGE)], &[scope(signal, 1_000)]);
+        assert_eq!(format::describe(signal.code(), &request), Err("its 1000 items would take 1000 MiB".to_owned()));
     }
 }
 

@@ -237,6 +237,11 @@ impl Chosen {
 
 /// Returns the requested portion of the selected rows of these batches. The rows are computed as the stream is read.
 fn select(selector: Arc<Selector>, portion: Portion, batches: Vec<RecordBatch>) -> Batches {
+    // A filter gives each row a copy of the fields that rows share, which can be far larger than the batch.
+    let batches = match batches.iter().map(metlog_model::streams::pieces).collect::<Result<Vec<_>, _>>() {
+        Ok(pieces) => pieces.concat(),
+        Err(error) => return stream::once(ready(Err(error))).boxed(),
+    };
     if portion == Portion::All {
         return select_chosen(selector, batches.into_iter().map(|batch| Chosen { batch, rows: None }).collect());
     }

@@ -369,6 +369,14 @@ impl Tally {
 
     /// The key of each row. A row gets `None` if no row of the batch has its time, because then it cannot match.
     fn keys(&self, rows: &RecordBatch) -> Result<Vec<Option<Key>>, ArrowError> {
+        let mut keys = Vec::with_capacity(rows.num_rows());
+        for piece in metlog_model::streams::pieces(rows)? {
+            keys.append(&mut self.keys_of_piece(&piece)?);
+        }
+        Ok(keys)
+    }
+
+    fn keys_of_piece(&self, rows: &RecordBatch) -> Result<Vec<Option<Key>>, ArrowError> {
         // Fields that are stored once for several rows are copied to each row, so that equal rows hash alike.
         let rows = &metlog_model::streams::expand(rows)?;
         // Hash each value as text, which is the same for every encoding. A column that an object lacks counts as null.

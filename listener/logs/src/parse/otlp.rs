@@ -7,19 +7,13 @@ use metlog_formats::otlp::{Signal, json};
 use metlog_formats::otlp_logs;
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 
-/// The limit on the total size of a line's records. Each record repeats its resource, so a short line could otherwise
-/// expand without bound.
-const RECORDS_BYTES_MAX: usize = 64 << 20;
-
-/// Decodes the records of a request. A record without a time gets `now`. Returns `None` unless every record is valid.
+/// Decodes the records of a request. A record without a time gets `now`. Returns `None` unless every record is valid,
+/// and all of them together, each with a copy of its resource, are within the limit of `for_each_message`.
 pub fn records(text: &str, now: i64) -> Option<Vec<Record>> {
     let request = json::to_protobuf(Signal::Logs.request(), text.as_bytes()).ok()?;
     let mut records = Vec::new();
-    let mut bytes = 0;
     otlp_logs::for_each_message(&request, |message| {
         let (message, time) = message.ok()?;
-        // The record keeps only the start of these names, but each message has had a whole copy.
-        bytes += message.logger.len() + message.hostname.len();
         let record = Record {
             timestamp: storable(time.unwrap_or(now))?,
             r#type: short(&message.r#type).to_owned(),
@@ -31,13 +25,11 @@ pub fn records(text: &str, now: i64) -> Option<Vec<Record>> {
             fields: message.fields.into(),
             ..Record::default()
         };
-        let record_bytes = record.bytes(NAME_BYTES_MAX);
-        if record_bytes >= RECORD_BYTES_MAX - SOURCE_FIELDS_BYTES {
+        if record.bytes(NAME_BYTES_MAX) >= RECORD_BYTES_MAX - SOURCE_FIELDS_BYTES {
             return None;
         }
-        bytes += record_bytes;
         records.push(record);
-        (bytes <= RECORDS_BYTES_MAX).then_some(())
+        Some(())
     })?;
     Some(records)
 }
@@ -57,5 +49,16 @@ mod tests {
         };
         assert_eq!(decoded(63), Some(63));
         assert_eq!(decoded(64), None);
+    }
+
+    #[test]
+    fn empty_records_count_towards_the_limit() {
+        let decoded = |count: usize| {
+            let line =
+                format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{}{{}}]}}]}}]}}"#, "{},".repeat(count - 1));
+            records(&line, 0).map(|records| records.len())
+        };
+        assert_eq!(decoded(8_192), Some(8_192));
+        assert_eq!(decoded(100_000), None);
     }
 }

@@ -158,8 +158,10 @@ fn reads_the_escapes_of_labels() {
 fn labels_count_towards_the_size_limit_for_each_entry() {
     let body = protobuf_request(&format!("{{path=\"{}\"}}", "x".repeat(1 << 20)), vec![entry(NOW * 1_000, ""); 65]);
     assert_eq!(decode_protobuf(&body), Err(Error::TooLarge));
-    let mut reserve_below_3_mib = |bytes: usize| bytes < 3 << 20;
-    assert_eq!(read_protobuf(&body, &mut Batch::new(NOW, &mut reserve_below_3_mib)), Err(Error::Busy));
+    // In memory, the entries share one copy of the label.
+    let read_within = |bytes_max: usize| read_protobuf(&body, &mut Batch::new(NOW, &mut |bytes| bytes < bytes_max));
+    assert_eq!(read_within(1 << 20), Err(Error::Busy));
+    assert_eq!(read_within(2 << 20), Err(Error::TooLarge));
 }
 
 /// Up to three labels. The names and values include some that have a special meaning, such as `level` and `warn`.

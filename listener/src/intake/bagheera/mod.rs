@@ -134,7 +134,8 @@ impl Intake {
         let ending = ending(&logger, id.as_deref());
         let items: Vec<_> = items.into_iter().map(|item| with_ending(item, &ending)).collect();
         let submit = self.submit.clone();
-        let append = move |submit: &Submit, _: &mut Room| {
+        let append = move |submit: &Submit, room: &mut Room| {
+            room.charge(metlog_json::RECORD_CODE, items.iter().map(Vec::as_slice))?;
             submit.append_fitting(metlog_json::RECORD_CODE, &items, source, Trust::Authorised).map_err(Failure::from)
         };
         // A separate task keeps running if the client disconnects: the id of anything journaled must be remembered.

@@ -66,7 +66,7 @@ async fn export(submit: &Submit, received: Received, source: Source, room: Room)
     };
     let exported = submit.submit_request(signal.code(), source, room, is_unique, prepare).await;
     match &exported {
-        Err(Failure::TooLong(_)) => submit.refuse("otlp_too_long", source, b""),
+        Err(Failure::TooLong(_) | Failure::TooMany(_)) => submit.refuse("otlp_too_long", source, b""),
         Err(Failure::Invalid(_)) => submit.refuse(UNREADABLE, source, b""),
         _ => (),
     }

@@ -17,6 +17,7 @@ use super::peer::peer_of;
 use super::response::refusal;
 use super::shippers::allow;
 use super::submit::{Room, Submit};
+use crate::config::scale::decoded_bytes_max;
 use crate::config::submit::SubmitConfig;
 use crate::pipeline::{Source, Trust};
 use active::ACTIVE_MINUTES;
@@ -161,10 +162,14 @@ fn prepare(
     let body = body.into_bytes(room)?;
     let privacy = submit.ingest.privacy_rules();
     let mut admission = active.begin(&privacy);
-    let mut prepared = prometheus::prepare(version, &body, &mut admission).map_err(|invalid| match invalid {
+    let bytes_max = decoded_bytes_max(submit.ingest.budget()).min(ROW_BYTES_MAX);
+    let prepared = prometheus::prepare_within(version, &body, &mut admission, bytes_max);
+    let mut prepared = prepared.map_err(|invalid| match invalid {
         Invalid::TooLarge => {
-            let why = format!("its samples and their labels exceed {ROW_BYTES_MAX} bytes: send fewer at a time");
-            Failure::TooMany(why)
+            let origin = if bytes_max < ROW_BYTES_MAX { ", a quarter of `limits.memory`" } else { "" };
+            Failure::TooMany(format!(
+                "its samples and their labels exceed {bytes_max} bytes{origin}: send fewer at a time"
+            ))
         }
         _ => {
             let why = "the body is not the protobuf message that its content type declares";

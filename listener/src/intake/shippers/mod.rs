@@ -164,6 +164,7 @@ fn decode_and_append<T>(
     let response = decode(body, &mut batch).map_err(|error| refusal.take().unwrap_or_else(|| error.into()))?;
     // `undated` counts the messages that had no readable time, and `truncated` counts those that were cut short.
     let Decoded { datagrams, rejected, undated, truncated } = batch.finish();
+    room.charge(metlog_formats::streams::CODE, datagrams.iter().map(Vec::as_slice))?;
     Ok(submit.append_logs(&datagrams, source, trust, |counts| {
         // Count rejections only after journaling, since a request that the journal refuses will be sent again.
         for Rejection { reason, count, sample } in &rejected {

@@ -1,7 +1,8 @@
 //! Intake for requests that get a response. Many requests run at once, and each is answered once its data is on disk.
 //!
 //! 1. `Submit::begin` reserves a `Room`: memory that counts both against a limit for all requests, and against the
-//!    budget of the whole process. The handler grows the `Room` as it reads the body.
+//!    budget of the whole process. The handler grows the `Room` as it reads the body, and then *charges* it with
+//!    what the body will decode to.
 //! 2. An `append_*` method writes the request to the journal. In each, `code` names the format, `source` is the
 //!    sender's address, and `trust` says whether the sender must sign its messages if keys are configured.
 //! 3. A `run_*` method runs step 2 on a thread that may block, and then waits until the journal is synced.
@@ -22,7 +23,7 @@ use super::cors::Origins;
 use super::failure::{Failure, Unavailable};
 use super::former::FormerFields;
 use crate::config::Options;
-use crate::config::scale::{is_small, scaled};
+use crate::config::scale::{decoded_bytes_max, is_small, scaled};
 use crate::journal::record::code;
 use crate::ledger::Totals;
 use crate::pipeline::{Contents, Ingest, IngestOutcome, Inlet, Pipeline, Source, Syncer, Trust};
@@ -122,6 +123,29 @@ impl Room {
             // `Unavailable` is part of the released API, so it cannot get a variant for this case.
             _ => Unavailable::Busy(Duration::MAX),
         })
+    }
+
+    /// Grows the room by the memory that decoding a request's datagrams will take, before they are journaled. `code`
+    /// names their format. Fails with `TooMany` if the rows can never fit, and with `Busy` if not now.
+    pub(super) fn charge<'d>(
+        &mut self,
+        code: u8,
+        datagrams: impl Iterator<Item = &'d [u8]> + Clone,
+    ) -> Result<(), Failure> {
+        let Submit { ingest, input, .. } = &self.submit;
+        let bytes_max = decoded_bytes_max(ingest.budget());
+        let decoded_bytes = ingest.decoded_bytes(*input, code, datagrams.clone(), bytes_max);
+        if decoded_bytes > bytes_max {
+            return Err(Failure::TooMany(format!(
+                "the request would take {} MiB once decoded, and the limit is {} MiB, which follows from \
+                 `limits.memory`: send less at a time",
+                decoded_bytes.div_ceil(1 << 20),
+                bytes_max >> 20
+            )));
+        }
+        // A request at the limit takes all of a small listener's memory for requests, and so runs alone.
+        let request_bytes: usize = datagrams.map(<[u8]>::len).sum();
+        self.grow((request_bytes + decoded_bytes).min(bytes_max))
     }
 
     /// Grows the room to `bytes` in total. Fails with `OverBudget` if that can never fit, and with `Busy` if not now.
@@ -236,7 +260,7 @@ impl Submit {
     /// identifies the items' format in the journal; `room` is released once the outcome is known.
     ///
     /// # Errors
-    /// [`Unavailable`], in which case nothing from the request is counted.
+    /// [`Unavailable`], in which case nothing from the request is counted, unless its sync failed.
     pub async fn submit(
         &self,
         code: u8,
@@ -251,7 +275,7 @@ impl Submit {
     /// Journals the items of a sender that needs no signature, and returns once they are on disk.
     ///
     /// # Errors
-    /// [`Unavailable`], in which case nothing from the request is counted.
+    /// [`Unavailable`], in which case nothing from the request is counted, unless its sync failed.
     pub async fn submit_authorised(
         &self,
         code: u8,
@@ -295,7 +319,8 @@ impl Submit {
         if self.storing.as_ref().is_some_and(|storing| storing.is_stalled()) {
             return Err(Failure::NotStoring);
         }
-        let (Appended { outcome, position, window }, mut room) = self.run_keeping_room(room, append).await?;
+        let (Appended { outcome, position, window }, mut room) =
+            self.run_keeping_room(room, append, || Failure::NotSynced).await?;
         let (Some(storing), Some(position)) = (&self.storing, position) else { return Ok(outcome) };
         // Free the request's memory for others, but keep one permit so that a stop still waits for the response.
         let _in_flight = room.permit.split(1);
@@ -309,14 +334,16 @@ impl Submit {
         room: Room,
         append: impl FnOnce(&Submit, &mut Room) -> Result<Appended<T>, E> + Send + 'static,
     ) -> Result<T, E> {
-        self.run_keeping_room(room, append).await.map(|(appended, _)| appended.outcome)
+        self.run_keeping_room(room, append, || E::from(FULL)).await.map(|(appended, _)| appended.outcome)
     }
 
     /// Runs `append` on a thread that may block, and waits for the sync. Returns `room` too, so the caller can keep it.
+    /// `not_synced` makes the error for a record that is journaled, but whose sync has failed.
     async fn run_keeping_room<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
         &self,
         mut room: Room,
         append: impl FnOnce(&Submit, &mut Room) -> Result<Appended<T>, E> + Send + 'static,
+        not_synced: fn() -> E,
     ) -> Result<(Appended<T>, Room), E> {
         let this = self.clone();
         let thread = self.threads.clone().acquire_owned().await.map_err(|_| Unavailable::Stopping)?;
@@ -335,7 +362,7 @@ impl Submit {
         if let Some(position) = appended.position
             && !self.syncer.synced(position).wait().await
         {
-            return Err(FULL.into());
+            return Err(not_synced());
         }
         Ok((appended, room))
     }
@@ -344,7 +371,7 @@ impl Submit {
     /// reported in the result. `make` produces the bytes to journal, on a thread that may block.
     ///
     /// # Errors
-    /// The error from `make`, or [`Unavailable`]; in either case nothing from the request is counted.
+    /// The error from `make`, or [`Unavailable`]; nothing from the request is counted, unless its sync failed.
     pub async fn submit_whole<B, E>(
         &self,
         code: u8,
@@ -375,6 +402,7 @@ impl Submit {
     ) -> Result<Whole, Failure> {
         let append = move |this: &Submit, room: &mut Room| {
             let request = make(room)?;
+            room.charge(code, std::iter::once(request.as_ref()))?;
             this.append_whole(code, request.as_ref(), source, is_unique(request.as_ref())).map_err(Failure::from)
         };
         self.run_and_confirm(room, append).await

@@ -72,7 +72,7 @@ async fn take(
         (format.to_journal)(bytes).map_err(|error| Failure::Invalid(error.to_string()))
     };
     let taken = submit.submit_request(format.code, source, room, format.has_spans, prepare).await;
-    if matches!(taken, Err(Failure::TooLong(_) | Failure::Invalid(_))) {
+    if matches!(taken, Err(Failure::TooLong(_) | Failure::TooMany(_) | Failure::Invalid(_))) {
         submit.refuse(format.unreadable, source, b"");
     }
     taken

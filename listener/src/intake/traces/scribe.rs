@@ -124,8 +124,10 @@ async fn journal_entries(submit: &Submit, list: Vec<u8>, peer: SocketAddr, room:
     match take(submit, LOG, Encoding::Identity, list, Some(peer), room).await {
         // Reply OK even if some entries were rejected: those are counted, and a retry would be rejected too.
         Ok(_) => Reply::Result(OK),
-        Err(Failure::Unavailable(_) | Failure::NotStoring) => Reply::Result(TRY_LATER),
-        Err(failure @ Failure::OverBudget) => Reply::Exception(PROTOCOL_ERROR, failure.to_string()),
+        Err(Failure::Unavailable(_) | Failure::NotStoring | Failure::NotSynced) => Reply::Result(TRY_LATER),
+        Err(failure @ (Failure::OverBudget | Failure::TooMany(_))) => {
+            Reply::Exception(PROTOCOL_ERROR, failure.to_string())
+        }
         Err(_) => Reply::Exception(PROTOCOL_ERROR, "bad arguments".to_owned()),
     }
 }

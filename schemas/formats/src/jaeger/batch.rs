@@ -9,6 +9,7 @@
 //! skipped.
 use super::fields::{batch_field, log_field, process_field, reference_field, span_field, tag_field, tag_type};
 use super::tags::{self, DerivedColumns};
+use crate::cost::{ATTRIBUTE_BYTES, Scale};
 use crate::thrift::{Error, FieldType, Protocol, Result};
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
@@ -55,6 +56,30 @@ pub(super) fn count<'a, P: Protocol<'a>>(reader: &mut P) -> Result<u64> {
         }
         None => Ok(0),
     }
+}
+
+/// Weighs a batch, without its text. Its spans share the process, but each has a copy of the service's name, and of a
+/// letter for the type of each tag.
+pub(super) fn weigh<'a, P: Protocol<'a>>(mut reader: P, scale: &mut Scale<'_>) -> Result<()> {
+    let Parts { process, spans } = parts(&mut reader)?;
+    let spans = spans.map_or(0, |spans| scale.add_thrift_spans(spans));
+    let Some(mut process) = process else { return Ok(()) };
+    let start = process.rest().len();
+    let mut last_field_id = 0;
+    while let Some((id, kind)) = process.field(&mut last_field_id)? {
+        match (id, kind) {
+            (process_field::SERVICE_NAME, FieldType::Bytes) => {
+                scale.cost.repeated += spans * String::from_utf8_lossy(process.bytes()?).len();
+            }
+            (process_field::TAGS, FieldType::List) => each_tag(&mut process, |_, _| {
+                scale.cost.repeated += spans;
+                scale.cost.shared += spans * ATTRIBUTE_BYTES;
+            })?,
+            _ => process.skip(kind)?,
+        }
+    }
+    scale.cost.shared += spans * (start - process.rest().len());
+    Ok(())
 }
 
 /// Decodes a batch into rows. After a Thrift error the rest of the batch is unreadable, so the remaining spans are

@@ -5,6 +5,7 @@
 //! to the listener so that lost batches are counted.
 use super::fields::call_field;
 use super::{batch, proto, sender};
+use crate::cost::Scale;
 use crate::thrift::{Binary, Call, Compact, Error, FieldType, Protocol};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, zipkin};
 use metlog_wire::v1::SigningKey;
@@ -46,6 +47,15 @@ impl Format for Jaeger {
             _ => count_thrift::<Binary<'_>>(datagram),
         };
         count.unwrap_or(1).max(1)
+    }
+
+    fn weigh(datagram: &[u8], scale: &mut Scale<'_>) {
+        scale.cost.own += datagram.len();
+        match datagram.first() {
+            Some(&COMPACT) => weigh_thrift::<Compact<'_>>(datagram, scale),
+            Some(&PROTO) => proto::weigh(datagram, scale),
+            _ => weigh_thrift::<Binary<'_>>(datagram, scale),
+        }
     }
 
     /// Accepts every datagram, because Jaeger's protocols have no signatures.
@@ -122,6 +132,15 @@ fn count_thrift<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Result<u64, Error> {
             let (_, len) = reader.list()?;
             Ok(len as u64)
         }
+    }
+}
+
+fn weigh_thrift<'a, P: Protocol<'a>>(datagram: &'a [u8], scale: &mut Scale<'_>) {
+    let mut reader = P::new(datagram);
+    match read_call(&mut reader) {
+        Ok(Method::Batch) => _ = batch::weigh(reader, scale),
+        Ok(Method::Zipkin) => _ = scale.add_thrift_spans(reader),
+        Ok(Method::Unknown) | Err(_) => (),
     }
 }
 

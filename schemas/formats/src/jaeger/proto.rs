@@ -9,6 +9,7 @@
 //! input to keep as an example; `out.counts.fact` counts an accepted span.
 use super::batch::{Reference, rows, write_flags, write_link};
 use super::tags::{self, DerivedColumns};
+use crate::cost::{ATTRIBUTE_BYTES, EVENT_BYTES, LINK_BYTES, SPAN_BYTES, Scale};
 use crate::otlp::proto::{Cursor, Malformed, Value as Field};
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
@@ -106,6 +107,43 @@ pub(super) fn each(message: &[u8], field: u32) -> impl Iterator<Item = &[u8]> {
 /// The number of spans in the readable part of a request.
 pub(super) fn count(request: &[u8]) -> u64 {
     each(request, BATCH).map(|batch| each(batch, batch_field::SPANS).count() as u64).sum()
+}
+
+/// Weighs a request, without its text. Spans share their batch's process, but each has a copy of the service's name,
+/// and of a letter for the type of each tag.
+pub(super) fn weigh(request: &[u8], scale: &mut Scale<'_>) {
+    for batch in each(request, BATCH) {
+        let process = each(batch, batch_field::PROCESS).last().unwrap_or_default();
+        let service = each(process, process_field::SERVICE_NAME).last().unwrap_or_default();
+        let tags = each(process, process_field::TAGS).count();
+        let repeated = String::from_utf8_lossy(service).len() + tags;
+        for span in each(batch, batch_field::SPANS) {
+            weigh_span(span, scale);
+            scale.cost.repeated += repeated;
+            scale.cost.shared += process.len() + tags * ATTRIBUTE_BYTES;
+        }
+    }
+}
+
+fn weigh_span(span: &[u8], scale: &mut Scale<'_>) {
+    let mut bytes = SPAN_BYTES;
+    let mut parts = 0;
+    let mut cursor = Cursor::new(span);
+    while let Ok(Some((number, field))) = cursor.next() {
+        let tags_of = |number| each(field.bytes().unwrap_or_default(), number).count();
+        let (part_bytes, tags) = match number {
+            span_field::TAGS => (ATTRIBUTE_BYTES, 0),
+            span_field::WARNINGS => (EVENT_BYTES, 0),
+            // A link has an attribute for the kind of reference.
+            span_field::REFERENCES => (2 * LINK_BYTES, 0),
+            span_field::LOGS => (EVENT_BYTES, tags_of(log_field::FIELDS)),
+            span_field::PROCESS => (0, tags_of(process_field::TAGS)),
+            _ => continue,
+        };
+        bytes += part_bytes + tags * ATTRIBUTE_BYTES;
+        parts += 1 + tags;
+    }
+    scale.add_item(bytes, parts);
 }
 
 /// Decodes a request. Each span becomes a row or is refused individually; invalid protobuf between spans ends the

@@ -1,5 +1,6 @@
 //! The [`Format`] implementation for Metlog JSON, which has one or more objects per datagram.
 use super::{Decoder, is_json, objects, redact, statistic};
+use crate::cost::{ATTRIBUTE_BYTES, MESSAGE_BYTES, Scale, count_bytes};
 use crate::{Decoded, Entry, Format, InOrder, Options, OwnedSample, Redacted, Redactor, Socket, describe};
 use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_wire::v1::SigningKey;
@@ -34,6 +35,17 @@ impl Format for MetlogJson {
 
     fn count(datagram: &[u8]) -> u64 {
         objects(datagram).count().max(1) as u64
+    }
+
+    fn weigh(datagram: &[u8], scale: &mut Scale<'_>) {
+        if scale.is_exact {
+            return weigh_exactly(datagram, scale);
+        }
+        // Nearly every field and token follows a comma, and every further message a line break.
+        let separators = count_bytes(datagram, |byte| byte == b',' || byte == b'\n');
+        scale.add_item(MESSAGE_BYTES + datagram.len() + separators * ATTRIBUTE_BYTES, 0);
+        // A nested field repeats the keys above it, and a counter or timer becomes a sample with three texts.
+        scale.doubt += (separators + 1) * (super::PATH_BYTES_MAX + MESSAGE_BYTES);
     }
 
     /// Always fails, because Metlog JSON cannot carry a signature.
@@ -83,6 +95,23 @@ impl Format for MetlogJson {
         }
         Ok(values)
     }
+}
+
+/// Weighs the messages of a datagram by decoding one at a time, because flattening decides the size of their fields.
+fn weigh_exactly(datagram: &[u8], scale: &mut Scale<'_>) {
+    let mut rows = std::mem::take(&mut scale.rows);
+    let mut decoder = Decoder::default();
+    for object in objects(datagram) {
+        // No row is committed, so the builder holds only this message.
+        let mut bytes = object.len();
+        let mut fields = 0;
+        if let Ok(row) = decoder.decode(object, &mut rows) {
+            fields = row.field_count();
+            bytes = bytes.max(row.field_bytes() + row.get(Text::Payload).len());
+        }
+        scale.add_item(MESSAGE_BYTES + bytes + fields * ATTRIBUTE_BYTES, fields);
+    }
+    scale.rows = rows;
 }
 
 /// The tags of a counter or timer message, in statsd's syntax `key:value,key:value`. `options.json_tags` names the

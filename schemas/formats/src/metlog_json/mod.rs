@@ -192,23 +192,30 @@ pub fn array_items(array: &[u8]) -> Result<Vec<&[u8]>, String> {
 /// # Errors
 /// A description of the error, if the part that was read is not the start of a JSON array.
 pub fn first_array_items(array: &[u8], count: usize) -> Result<Vec<&[u8]>, String> {
+    let mut items = Vec::new();
+    each_array_item(array, |item| {
+        items.push(item);
+        items.len() < count
+    })?;
+    Ok(items)
+}
+
+/// Calls `visit` with each raw item of a JSON array, for as long as `visit` returns true.
+pub(crate) fn each_array_item<'a>(array: &'a [u8], mut visit: impl FnMut(&'a [u8]) -> bool) -> Result<(), String> {
     // `jiter` refuses lone surrogates, so it reads a copy without any. The copy has the same length, so offsets in the
     // copy are valid in `array`.
     let repaired = replace_surrogates(array);
     let mut jiter = Jiter::new(repaired.as_deref().unwrap_or(array)).with_allow_inf_nan();
-    let mut items = Vec::new();
     let mut next = jiter.next_array().map_err(|error| error.description(&jiter))?;
     while let Some(peek) = next {
         let start = jiter.current_index();
         jiter.known_skip(peek).map_err(|error| error.description(&jiter))?;
-        items.push(&array[start..jiter.current_index()]);
-        if items.len() >= count {
-            return Ok(items);
+        if !visit(&array[start..jiter.current_index()]) {
+            return Ok(());
         }
         next = jiter.array_step().map_err(|error| error.description(&jiter))?;
     }
-    jiter.finish().map_err(|error| error.description(&jiter))?;
-    Ok(items)
+    jiter.finish().map_err(|error| error.description(&jiter))
 }
 
 /// Decodes messages, reusing its buffers.

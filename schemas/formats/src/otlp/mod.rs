@@ -8,6 +8,7 @@
 //! request > resource (ResourceSpans) > scope (ScopeSpans) > span
 //! request > resource (ResourceMetrics) > scope (ScopeMetrics) > metric > data point
 //! ```
+pub(crate) mod cost;
 pub(crate) mod fields;
 pub mod json;
 pub mod messages;

@@ -4,10 +4,10 @@ use super::proto::{Cursor, Malformed, Value as Field, WIRE_TYPE_BITS, wire_type}
 use metlog_model::span::Value;
 
 /// The tags of the two length-delimited fields of a `KeyValue`.
-const KEY_TAG: u8 = short_tag(pair_field::KEY);
-const VALUE_TAG: u8 = short_tag(pair_field::VALUE);
+pub(super) const KEY_TAG: u8 = short_tag(pair_field::KEY);
+pub(super) const VALUE_TAG: u8 = short_tag(pair_field::VALUE);
 /// The tag of a string in an `AnyValue`.
-const STRING_TAG: u8 = short_tag(any_field::STRING);
+pub(super) const STRING_TAG: u8 = short_tag(any_field::STRING);
 
 /// The one-byte tag of a length-delimited field whose number is below 16.
 const fn short_tag(number: u32) -> u8 {

@@ -7,10 +7,11 @@
 //! each log record as accepted (a *fact*) or refused. `each(message, number, visit)` calls `visit` with every value of
 //! one protobuf field. A `pair` is an encoded `KeyValue`, and `Value::Nested` holds an encoded list or map, which
 //! `flatten` turns into fields such as `user.id`.
+use super::super::otlp::cost::{DESCRIPTION_BYTES_MAX, check_copies};
 use super::super::otlp::fields::{log_field, request_field, resource_group_field, scope_group_field};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each, value};
-use super::super::{Decoded, Entry, decoded, describe as described};
+use super::super::{Decoded, Entry, Revision, decoded, describe as described};
 use super::nested::{flatten, text};
 use super::shared::{Resource, Shared};
 use metlog_model::rows::{MessageRows, Row, Text};
@@ -23,16 +24,15 @@ use serde_json::Value as Json;
 const MALFORMED: &str = "otlp_malformed";
 /// The type of a record without an event name.
 const TYPE: &str = "log";
-/// The limit on the bytes of resources and scopes in one request. These bytes are counted once per log record, because
-/// a reader gets a copy with each record.
-const SHARED_BYTES_MAX: usize = 64 << 20;
+/// The limit on the memory of a request's records as messages, each of which has a copy of its resource and scope.
+const MESSAGES_BYTES_MAX: usize = 64 << 20;
 const NANOS_PER_MICRO: u64 = 1_000;
 
 /// Appends a row for each log record of a request, and counts the records that are refused.
-pub(super) fn decode(request: &[u8], entry: Entry, out: &mut Decoded) {
-    let mut shared_bytes = 0;
+pub(super) fn decode(request: &[u8], entry: Entry, revision: Revision, out: &mut Decoded) {
+    let mut copies_left = Some(revision.copies_bytes_max());
     let walked = each(request, request_field::RESOURCES, |resource_logs| {
-        if decode_resource(resource_logs, entry, out, &mut shared_bytes).is_err() {
+        if decode_resource(resource_logs, entry, out, &mut copies_left).is_err() {
             let records = otlp::count_in(otlp::Signal::Logs, resource_logs).unwrap_or(1);
             out.reject(entry, MALFORMED, records, resource_logs);
         }
@@ -43,16 +43,16 @@ pub(super) fn decode(request: &[u8], entry: Entry, out: &mut Decoded) {
     }
 }
 
-/// Adds the records of a `ResourceLogs`. `shared_bytes` is the request's running total for [`SHARED_BYTES_MAX`].
+/// Adds the records of a `ResourceLogs`. `copies_left` is what remains of [`Revision::copies_bytes_max`].
 fn decode_resource(
     resource_logs: &[u8],
     entry: Entry,
     out: &mut Decoded,
-    shared_bytes: &mut usize,
+    copies_left: &mut Option<usize>,
 ) -> Result<(), Malformed> {
     let resource = Resource::read(resource_logs)?;
     each(resource_logs, resource_group_field::SCOPES, |scope_logs| {
-        decode_scope(scope_logs, &resource, entry, out, shared_bytes)
+        decode_scope(scope_logs, &resource, entry, out, copies_left)
     })
 }
 
@@ -62,7 +62,7 @@ fn decode_scope(
     resource: &Resource,
     entry: Entry,
     out: &mut Decoded,
-    shared_bytes: &mut usize,
+    copies_left: &mut Option<usize>,
 ) -> Result<(), Malformed> {
     // A malformed scope is refused with all of its records, and the other scopes are still decoded.
     let Ok(shared) = Shared::read(resource, scope_logs) else {
@@ -77,8 +77,8 @@ fn decode_scope(
     // The stream is created for the first record, so that a scope without records adds none.
     let mut stream = None;
     each(scope_logs, scope_group_field::ITEMS, |bytes| {
-        *shared_bytes += shared.bytes;
-        if *shared_bytes > SHARED_BYTES_MAX {
+        *copies_left = copies_left.and_then(|left| left.checked_sub(shared.bytes));
+        if copies_left.is_none() {
             out.reject(entry, "resource_too_large", 1, bytes);
             return Ok(());
         }
@@ -129,7 +129,10 @@ fn fill_row(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
             log_field::TIME => time = field.fixed64()?,
             log_field::SEVERITY_NUMBER => severity_number = field.varint()? as i32,
             log_field::SEVERITY_TEXT => severity_text = field.text()?,
-            log_field::BODY => row.text(Text::Payload, &text(value::value(field.bytes()?)?)?),
+            log_field::BODY => match value::value(field.bytes()?)? {
+                Value::Str(body) => row.text(Text::Payload, body),
+                body => row.text(Text::Payload, &text(body)?),
+            },
             log_field::ATTRIBUTES => {
                 let (key, value) = value::attribute(field.bytes()?)?;
                 match value {
@@ -225,8 +228,9 @@ fn severity(number: i32) -> Option<Severity> {
 
 /// Describes each log record as a message, for an operator.
 pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
+    check_copies(otlp::Signal::Logs, request, DESCRIPTION_BYTES_MAX)?;
     let mut values = Vec::new();
-    let read = for_each_message(request, |message| {
+    let read = visit_messages(request, |message| {
         values.push(match message {
             Ok((message, timestamp)) => described::message(&message, timestamp),
             Err(bytes) => described::refused(MALFORMED, bytes),
@@ -237,8 +241,18 @@ pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
 }
 
 /// Calls `visit` for each log record: with the message and its own time, or with the record's bytes if they are
-/// malformed. Returns `None` if the request is malformed, or as soon as `visit` returns `None`.
+/// malformed. Returns `None` if the request is malformed or its messages would take more than 64 MiB, or as soon as
+/// `visit` returns `None`.
 pub fn for_each_message(
+    request: &[u8],
+    visit: impl FnMut(Result<(Message, Option<i64>), &[u8]>) -> Option<()>,
+) -> Option<()> {
+    check_copies(otlp::Signal::Logs, request, MESSAGES_BYTES_MAX).ok()?;
+    visit_messages(request, visit)
+}
+
+/// Like [`for_each_message`], without a limit.
+fn visit_messages(
     request: &[u8],
     mut visit: impl FnMut(Result<(Message, Option<i64>), &[u8]>) -> Option<()>,
 ) -> Option<()> {

@@ -16,7 +16,9 @@ mod nested;
 mod shared;
 
 pub use decode::for_each_message;
+pub(crate) use nested::flattened_bytes_max;
 
+use super::cost::Scale;
 use super::otlp::{self, Signal, count};
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_wire::v1::SigningKey;
@@ -49,6 +51,10 @@ impl Format for OtlpLogs {
         count(Signal::Logs, request).unwrap_or(1)
     }
 
+    fn weigh(request: &[u8], scale: &mut Scale<'_>) {
+        otlp::cost::weigh(Signal::Logs, request, scale);
+    }
+
     /// Accepts every request, because OTLP has no signatures. Signing keys apply only to the sockets for Metlog
     /// messages.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
@@ -61,8 +67,8 @@ impl Format for OtlpLogs {
 
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
-    fn decode(request: &[u8], entry: Entry, _: &mut super::Scratch, out: &mut Decoded) {
-        decode::decode(request, entry, out);
+    fn decode(request: &[u8], entry: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
+        decode::decode(request, entry, scratch.revision, out);
     }
 
     fn describe(request: &[u8]) -> Result<Vec<Value>, String> {

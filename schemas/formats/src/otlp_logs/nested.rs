@@ -10,9 +10,14 @@ use metlog_model::span::Value;
 const EXPANSION_FACTOR: usize = 4;
 const EXPANSION_BYTES: usize = 256;
 
+/// The most bytes of keys and values that an attribute of this size is flattened into.
+pub(crate) fn flattened_bytes_max(attribute_bytes: usize) -> usize {
+    EXPANSION_FACTOR * attribute_bytes + EXPANSION_BYTES
+}
+
 /// Calls `add` with the key and text of each scalar nested in `any`, which is the `AnyValue` of the attribute `key`.
 pub(super) fn flatten(key: &str, any: &[u8], add: &mut dyn FnMut(&str, &str)) -> Result<(), Malformed> {
-    let bytes_left = EXPANSION_FACTOR * (key.len() + any.len()) + EXPANSION_BYTES;
+    let bytes_left = flattened_bytes_max(key.len() + any.len());
     Flattener { path: key.to_owned(), bytes_left, add }.members(any)
 }
 

@@ -12,13 +12,14 @@
 //!
 //! - `Shared` holds the tags of a resource and scope, which all of their points have.
 //! - A `Revision` is a version of the decoding rules. A journal is replayed under the revision that wrote the journal,
-//!   so the older `First` and `Second` remain beside the current `Third`.
+//!   so the older ones remain beside the current one.
 //! - PromQL must return the totals as they were sent. `Sent` is the extra data from which a reader restores a row's
 //!   total, and its `Link` says how: by adding the increase to the previous row's total (the default), by taking the
 //!   increase as the total (`Restart`), or by reading a stored total. The module `keep` builds this data.
 //! - `entry` holds the request's place in its journal record and its time of receipt. `out` collects the rows, and
 //!   counts each point as accepted (a *fact*) or refused.
 use super::super::decoded::in_range;
+use super::super::otlp::cost::{DESCRIPTION_BYTES_MAX, check_copies};
 use super::super::otlp::fields::{data_field, metric_field, request_field, resource_group_field, scope_group_field};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each};
@@ -32,8 +33,6 @@ use serde_json::{Value as Json, json};
 
 /// The refusal reason for items with invalid protobuf or an invalid histogram.
 const MALFORMED: &str = "otlp_malformed";
-/// The limit on the bytes that the data points of one request copy from their resources, scopes and metrics.
-const SHARED_BYTES_MAX: usize = 64 << 20;
 const NANOS_PER_MICRO: u64 = 1_000;
 /// The values of the protobuf enum `AggregationTemporality`.
 const DELTA: u64 = 1;
@@ -222,7 +221,7 @@ struct RowWriter<'a, S> {
     revision: Revision,
     /// Computes the buckets and bounds that a row stores for PromQL.
     keeper: Keeper,
-    /// The request's running total for [`SHARED_BYTES_MAX`].
+    /// The request's running total for [`Revision::copies_bytes_max`].
     shared_bytes: usize,
     /// The number of points that have become rows.
     accepted: u64,
@@ -236,14 +235,14 @@ impl<S: InOrder> RowWriter<'_, S> {
         // requests in older journals could.
         let other_bytes = shared.other_bytes() + metric.name.len() + metric.unit.len();
         self.shared_bytes += shared.tag_bytes().max(other_bytes);
-        if self.shared_bytes > SHARED_BYTES_MAX {
+        if self.shared_bytes > self.revision.copies_bytes_max() {
             return Err("resource_too_large");
         }
         let (mut point, series) = metric.point(shared, bytes)?;
         point.check(metric.kind).map_err(|Malformed| "otlp_bad_histogram")?;
         let mut converted = convert_total(metric, &series, &mut point, self.entry, self.revision, self.state)?;
         let row = build_row(metric, shared, &series, &point, converted.is_whole, self.entry)?;
-        // Only the current revision stores the sender's own numbers, for PromQL.
+        // The first two revisions do not store the sender's own numbers, which PromQL needs.
         let mut sent = None;
         if self.revision >= Revision::Third {
             converted.sent.buckets = self.keeper.buckets(&point, metric.kind, row.sketch.as_deref());
@@ -372,6 +371,7 @@ fn build_row<'a>(
 
 /// Describes each point as JSON, as it was sent, for an operator.
 pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
+    check_copies(otlp::Signal::Metrics, request, DESCRIPTION_BYTES_MAX)?;
     let mut values = Vec::new();
     let mut refusals = Vec::new();
     let walked = walk(

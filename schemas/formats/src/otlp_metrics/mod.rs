@@ -17,6 +17,7 @@ mod keep;
 mod point;
 mod series;
 
+use super::cost::Scale;
 use super::otlp::{self, Signal, count};
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_wire::v1::SigningKey;
@@ -47,6 +48,10 @@ impl Format for OtlpMetrics {
 
     fn count(request: &[u8]) -> u64 {
         count(Signal::Metrics, request).unwrap_or(1)
+    }
+
+    fn weigh(request: &[u8], scale: &mut Scale<'_>) {
+        otlp::cost::weigh(Signal::Metrics, request, scale);
     }
 
     /// Accepts every request, because OTLP has no signatures. Signing keys apply only to the sockets for Metlog

@@ -3,6 +3,7 @@
 //! A span that is malformed or lacks ids is refused individually; the rest of the request is accepted.
 mod decode;
 
+use super::cost::Scale;
 use super::otlp::{self, Signal, count};
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_wire::v1::SigningKey;
@@ -33,6 +34,10 @@ impl Format for OtlpTraces {
 
     fn count(request: &[u8]) -> u64 {
         count(Signal::Traces, request).unwrap_or(1)
+    }
+
+    fn weigh(request: &[u8], scale: &mut Scale<'_>) {
+        otlp::cost::weigh(Signal::Traces, request, scale);
     }
 
     /// Accepts every request, because OTLP has no signatures. Signing keys apply only to the sockets for Metlog

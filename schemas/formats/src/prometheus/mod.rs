@@ -141,11 +141,23 @@ impl Prepared {
 /// # Errors
 /// [`Invalid`], if the request is malformed or too large.
 pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -> Result<Prepared, Invalid> {
-    let samples = Vec::with_capacity(request.len());
-    let mut reader = Reader { prepared: Prepared { samples, ..Prepared::default() }, seen: HashSet::new(), receiver };
+    prepare_within(version, request, receiver, ROW_BYTES_MAX)
+}
+
+/// Like [`prepare`], but gives up as soon as the rows exceed `bytes_max`, if that is less than [`ROW_BYTES_MAX`].
+#[doc(hidden)]
+pub fn prepare_within(
+    version: Version,
+    request: &[u8],
+    receiver: &mut impl Receiver,
+    bytes_max: usize,
+) -> Result<Prepared, Invalid> {
+    let bytes_max = bytes_max.min(ROW_BYTES_MAX);
+    let prepared = Prepared { samples: Vec::with_capacity(request.len()), ..Prepared::default() };
+    let mut reader = Reader { prepared, bytes_max, seen: HashSet::new(), receiver };
     let (series_field, symbols) = match version {
         Version::First => (SERIES, None),
-        Version::Second => (V2_SERIES, Some(symbols(request)?)),
+        Version::Second => (V2_SERIES, Some(symbols(request, bytes_max)?)),
     };
     let mut series = Series::default();
     let mut fields = super::otlp::proto::Cursor::new(request);
@@ -174,12 +186,12 @@ pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -
 }
 
 /// Reads the symbol table of a version 2.0 request. A symbol that is not UTF-8 becomes `None`.
-fn symbols(request: &[u8]) -> Result<Vec<Option<&str>>, Invalid> {
+fn symbols(request: &[u8], bytes_max: usize) -> Result<Vec<Option<&str>>, Invalid> {
     let mut symbols = Vec::new();
     let mut is_complete = true;
     each(request, V2_SYMBOLS, |symbol| {
         // The table may have as many symbols as a request may have rows.
-        is_complete = symbols.len() < ROW_BYTES_MAX / ROW_BYTES;
+        is_complete = symbols.len() < bytes_max / ROW_BYTES;
         if is_complete {
             symbols.push(std::str::from_utf8(symbol).ok());
         }
@@ -191,6 +203,8 @@ fn symbols(request: &[u8]) -> Result<Vec<Option<&str>>, Invalid> {
 /// Collects the parts of one request that are kept.
 struct Reader<'a, 'r, R> {
     prepared: Prepared,
+    /// The limit on the size of the rows.
+    bytes_max: usize,
     /// The request's metadata so far, so that each is written once.
     seen: HashSet<Metadata<'a>>,
     receiver: &'r mut R,
@@ -203,7 +217,7 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
         // The encoded length of the labels stands in for their `label_bytes`, which is no larger. If that estimate
         // exceeds the limit, the caller parses the series to learn the exact size.
         let row_bytes = |label_bytes: usize| (label_bytes + ROW_BYTES).saturating_mul(samples);
-        if row_bytes(labels.len()) > ROW_BYTES_MAX - self.prepared.row_bytes {
+        if row_bytes(labels.len()) > self.bytes_max - self.prepared.row_bytes {
             return false;
         }
         let Some(label_bytes) = self.receiver.admit_again(labels, ends, newest) else { return false };
@@ -257,17 +271,20 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
     fn add_metadata(&mut self, metadata: Option<Metadata<'a>>) -> Result<(), Invalid> {
         let Some(metadata) = metadata else { return Ok(()) };
         let texts = [metadata.name, metadata.kind(), metadata.help, metadata.unit];
-        self.spend(texts.iter().map(|text| text.len()).sum::<usize>() + ROW_BYTES)?;
-        if self.seen.insert(metadata) && self.receiver.wants_metadata(texts) {
+        let is_new = self.seen.insert(metadata);
+        // The set of the metadata so far may have twice the room that it needs.
+        let seen_bytes = if is_new { 2 * size_of::<Metadata<'_>>() } else { 0 };
+        self.spend(texts.iter().map(|text| text.len()).sum::<usize>() + ROW_BYTES + seen_bytes)?;
+        if is_new && self.receiver.wants_metadata(texts) {
             metadata.write(&mut self.prepared.metadata);
         }
         Ok(())
     }
 
-    /// Adds to the size of the request's rows, and fails once that exceeds [`ROW_BYTES_MAX`].
+    /// Adds to the size of the request's rows, and fails once that exceeds the limit.
     fn spend(&mut self, bytes: usize) -> Result<(), Invalid> {
         self.prepared.row_bytes += bytes;
-        if self.prepared.row_bytes > ROW_BYTES_MAX { Err(Invalid::TooLarge) } else { Ok(()) }
+        if self.prepared.row_bytes > self.bytes_max { Err(Invalid::TooLarge) } else { Ok(()) }
     }
 }
 

@@ -12,6 +12,7 @@
 //! The type `Entry`, in the argument `at`, is something else: the datagram's place in its journal record, and its time
 //! of receipt. `out` collects the rows, and counts each message as accepted (a *fact*) or refused.
 use super::milo;
+use crate::cost::{MESSAGE_BYTES, SPAN_BYTES, Scale};
 use crate::thrift::write::{Writer, code};
 use crate::thrift::{Binary, Error, FieldType, Protocol, Result as ThriftResult};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, zipkin};
@@ -117,6 +118,23 @@ impl Format for Scribe {
         counts.sum::<u64>().max(1)
     }
 
+    fn weigh(datagram: &[u8], scale: &mut Scale<'_>) {
+        scale.cost.own += datagram.len();
+        for entry in each(datagram) {
+            match entry {
+                Ok((milo::CATEGORY, message)) => milo::weigh(message, scale),
+                Ok((CATEGORY_ZIPKIN, message)) if !scale.is_exact => {
+                    scale.add_item(SPAN_BYTES, 0);
+                    scale.doubt_thrift(message.len());
+                }
+                Ok((CATEGORY_ZIPKIN, message)) => {
+                    scale.add_thrift_span(&mut Binary::new(&zipkin_span(message).unwrap_or_default()));
+                }
+                _ => scale.add_item(MESSAGE_BYTES, 0),
+            }
+        }
+    }
+
     /// Accepts every request, because Scribe's protocol has no signatures.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Ok(())
@@ -145,9 +163,13 @@ impl Format for Scribe {
     }
 }
 
+/// The span in an entry of the category `zipkin`; `None` if the message is not base64.
+fn zipkin_span(message: &[u8]) -> Option<Vec<u8>> {
+    std::str::from_utf8(message.trim_ascii()).ok().and_then(unbase64)
+}
+
 fn decode_zipkin(message: &[u8], at: Entry, out: &mut Decoded) {
-    let span = std::str::from_utf8(message.trim_ascii()).ok().and_then(unbase64);
-    match span {
+    match zipkin_span(message) {
         Some(span) => zipkin::thrift::decode_one(Binary::new(&span), at, out),
         None => out.reject(at, "scribe_not_base64", 1, message),
     }

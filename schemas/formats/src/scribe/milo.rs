@@ -17,6 +17,7 @@
 //!
 //! `entry` holds the message's time of receipt. `out` collects the rows, and counts each span as accepted (a *fact*) or
 //! refused. A row's *extras* hold data that OTLP has no field for.
+use crate::cost::{SPAN_BYTES, Scale};
 use crate::thrift::{Binary, FieldType, Protocol, Result};
 use crate::{Decoded, Entry};
 use metlog_model::span::{SpanKind, SpanRow, SpanRows, Value};
@@ -70,6 +71,18 @@ fn span_of(frame: &[u8]) -> Option<&[u8]> {
     let rest = frame.strip_prefix(&MAGIC)?;
     let (length, rest) = rest.split_first_chunk::<4>()?;
     rest.get(..u32::from_be_bytes(*length) as usize)
+}
+
+/// Weighs a Scribe message, without its text.
+pub(super) fn weigh(message: &[u8], scale: &mut Scale<'_>) {
+    for frame in frames(message) {
+        if scale.is_exact {
+            scale.add_thrift_span(&mut Binary::new(span_of(frame).unwrap_or_default()));
+        } else {
+            scale.add_item(SPAN_BYTES, 0);
+            scale.doubt_thrift(frame.len());
+        }
+    }
 }
 
 /// Decodes a Scribe message. Each frame becomes a row or is refused individually; invalid framing ends the message.

@@ -5,7 +5,7 @@
 //!
 //! `entry` holds the datagram's time of receipt. `out` collects the rows, and counts each span as accepted (a *fact*)
 //! or refused.
-use super::{Item, Span};
+use super::{Span, each_span};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_model::span::proto::{self, AnyValue, KeyValue, any_value};
 use metlog_model::span::{SpanRow, SpanRows, Value};
@@ -20,7 +20,7 @@ pub struct Spans;
 /// The format's journal record code.
 pub(super) const CODE: u8 = 43;
 
-/// The first byte of a datagram, which is the protobuf tag of the only field of [`Item`].
+/// The first byte of a datagram, which is the protobuf tag of the only field of [`super::Item`].
 const SPANS_TAG: u8 = 0x0a;
 /// The refusal reason for a datagram that redaction cannot have written.
 const MALFORMED: &str = "spans_bad_protobuf";
@@ -43,7 +43,10 @@ impl Format for Spans {
     }
 
     fn count(datagram: &[u8]) -> u64 {
-        Item::decode(datagram).map_or(1, |item| item.spans.len().max(1) as u64)
+        let mut spans = 0;
+        let read = each_span(datagram, |_| spans += 1);
+        // The unreadable rest of a datagram counts as one message.
+        (spans + u64::from(read.is_err())).max(1)
     }
 
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
@@ -59,12 +62,12 @@ impl Format for Spans {
     fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
-        let Ok(item) = Item::decode(datagram) else { return out.reject(entry, MALFORMED, 1, datagram) };
-        for span in &item.spans {
-            match write(span, entry, out.rows.of::<SpanRows>()) {
-                Ok(()) => out.counts.fact(),
-                Err(reason) => out.reject(entry, reason, 1, b""),
-            }
+        let read = each_span(datagram, |span| match write(&span, entry, out.rows.of::<SpanRows>()) {
+            Ok(()) => out.counts.fact(),
+            Err(reason) => out.reject(entry, reason, 1, b""),
+        });
+        if read.is_err() {
+            out.reject(entry, MALFORMED, 1, datagram);
         }
     }
 

@@ -14,6 +14,8 @@ pub use format::Spans;
 pub(super) use redact::redact;
 
 use super::fate::{Fate, Judge};
+use super::otlp::each;
+use super::otlp::proto::Malformed;
 use super::{Decoded, Entry, Format, Redacted};
 use metlog_model::rows::MessageRows;
 use metlog_model::span::SpanRows;
@@ -64,8 +66,7 @@ pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
     fn only_span(data: &TracesData) -> Option<&metlog_model::span::proto::Span> {
         data.resource_spans.first()?.scope_spans.first()?.spans.first()
     }
-    let Ok(mut item) = Item::decode(datagram) else { return Redacted::refused("spans_bad_protobuf") };
-    item.spans.retain_mut(|span| {
+    let mut apply_fate = |span: &mut Span| {
         let Some(original) = span.traces.as_ref().and_then(only_span) else { return true };
         let data = match judge(&original.span_id) {
             Fate::Keep => return true,
@@ -77,8 +78,23 @@ pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
         span.extras.retain(|extra| extra.key != "zipkin.tags");
         span.traces = Some(data);
         true
+    };
+    let mut kept = Vec::new();
+    let read = each_span(datagram, |mut span| {
+        if apply_fate(&mut span) {
+            kept.append(&mut Item { spans: vec![span] }.encode_to_vec());
+        }
     });
-    Redacted { datagram: (!item.spans.is_empty()).then(|| item.encode_to_vec()), ..Redacted::default() }
+    match read {
+        Ok(()) => Redacted { datagram: (!kept.is_empty()).then_some(kept), ..Redacted::default() },
+        Err(Malformed) => Redacted::refused("spans_bad_protobuf"),
+    }
+}
+
+/// Decodes the spans of an [`Item`] one at a time, because a span takes several times its size as a value.
+fn each_span(datagram: &[u8], mut visit: impl FnMut(Span)) -> Result<(), Malformed> {
+    const SPANS_FIELD: u32 = 1;
+    each(datagram, SPANS_FIELD, |span| Span::decode(span).map(&mut visit).map_err(|_| Malformed))
 }
 
 /// Decodes one datagram with fresh scratch space, without touching the listener's state.

@@ -33,15 +33,16 @@ pub(crate) fn redact<F: Format>(datagram: &[u8], rules: &dyn Redactor) -> Redact
     let (Ok(spans), Ok(messages)) = (spans, messages) else {
         return Redacted::refused(crate::UNREADABLE);
     };
-    let mut item = Item::default();
+    // A span takes several times its size as a value, so each is encoded at once. Concatenated items are one item.
+    let mut encoded = Vec::new();
     for span in spans.iter() {
         match redact_span(span, rules) {
-            Ok(span) => item.spans.push(span),
+            Ok(span) => encoded.append(&mut Item { spans: vec![span] }.encode_to_vec()),
             Err(reason) => reject(&mut redacted, reason),
         }
     }
-    if !item.spans.is_empty() {
-        redacted.moved.push((format::CODE, item.encode_to_vec()));
+    if !encoded.is_empty() {
+        redacted.moved.push((format::CODE, encoded));
     }
     for mut message in messages_of(&messages) {
         match rules.message(&mut message) {

@@ -14,8 +14,9 @@ mod tests;
 pub(crate) use datagram::MAGIC;
 pub use datagram::{Pairs, Reader, Writer, put_fields, read_fields};
 
+use super::cost::{ATTRIBUTE_BYTES, Scale};
 use super::metlog_json::MetlogJson;
-use super::wire::Wire;
+use super::wire::{self, Wire};
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, decoded, describe};
 use metlog_model::rows::MessageRows;
 use metlog_wire::Message;
@@ -61,6 +62,34 @@ fn with_stream(view: &MessageView<'_>, stream: &[(&str, &str)]) -> Message {
     message
 }
 
+/// Weighs a datagram with streams. A row shares its stream, unless a key would then occur twice in the row.
+fn weigh_streams(datagram: &[u8], scale: &mut Scale<'_>) {
+    let Ok(mut reader) = Reader::new(datagram) else { return };
+    let size = |fields: &Pairs<'_>| fields.iter().map(|(key, value)| key.len() + value.len() + ATTRIBUTE_BYTES).sum();
+    let sizes: Vec<usize> = reader.streams.iter().map(size).collect();
+    if !scale.is_exact {
+        let copies = reader.flat_bytes().saturating_sub(datagram.len());
+        scale.cost.shared += copies;
+        scale.doubt += copies;
+        return wire::weigh_roughly(datagram.len(), scale);
+    }
+    // A stream is held twice: in its column, and in the index that finds it again.
+    scale.cost.own += datagram.len() + sizes.iter().sum::<usize>();
+    reader.streams.iter_mut().for_each(|fields| fields.sort_unstable());
+    let has_repeats = |fields: &Pairs<'_>| fields.windows(2).any(|pair| pair[0].0 == pair[1].0);
+    let have_repeats: Vec<bool> = reader.streams.iter().map(has_repeats).collect();
+    for (message, stream) in reader.messages().flatten() {
+        wire::weigh_message(&message, scale);
+        let is_taken = |(key, _): (&str, &str)| {
+            reader.streams[stream].binary_search_by_key(&key, |(key, _)| key).is_ok()
+                || scale.constants.iter().any(|(constant, _)| *constant == key)
+        };
+        let is_copied = have_repeats[stream] || datagram::own_fields(&message).any(is_taken);
+        let copies = if is_copied { &mut scale.cost.repeated } else { &mut scale.cost.shared };
+        *copies += sizes[stream];
+    }
+}
+
 impl Format for Streams {
     const NAME: &'static str = "streams";
     const CODE: u8 = CODE;
@@ -76,6 +105,14 @@ impl Format for Streams {
             Kind::Streams => Reader::new(datagram).map_or(1, |reader| reader.messages().count().max(1) as u64),
             Kind::Wire => Wire::count(datagram),
             Kind::Json => MetlogJson::count(datagram),
+        }
+    }
+
+    fn weigh(datagram: &[u8], scale: &mut Scale<'_>) {
+        match kind(datagram) {
+            Kind::Streams => weigh_streams(datagram, scale),
+            Kind::Wire => Wire::weigh(datagram, scale),
+            Kind::Json => MetlogJson::weigh(datagram, scale),
         }
     }
 

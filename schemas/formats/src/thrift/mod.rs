@@ -179,7 +179,7 @@ pub trait Protocol<'a>: Clone {
     /// # Errors
     /// If the input is truncated or invalid.
     fn skip(&mut self, kind: FieldType) -> Result<()> {
-        skip(self, kind, false, DEPTH_MAX)
+        skip(self, kind, false, DEPTH_MAX, &mut 0)
     }
 
     /// Skips a list or map element.
@@ -187,13 +187,24 @@ pub trait Protocol<'a>: Clone {
     /// # Errors
     /// If the input is truncated or invalid.
     fn skip_element(&mut self, kind: FieldType) -> Result<()> {
-        skip(self, kind, true, DEPTH_MAX)
+        skip(self, kind, true, DEPTH_MAX, &mut 0)
     }
 }
 
+/// Skips a struct, and adds the number of elements in all its lists and maps to `elements`.
+pub(crate) fn count_elements<'a>(reader: &mut impl Protocol<'a>, elements: &mut usize) -> Result<()> {
+    skip(reader, FieldType::Struct, true, DEPTH_MAX, elements)
+}
+
 /// Skips a value that may be nested at most `depth` levels. `is_element` is true inside a list or map, where the
-/// compact protocol encodes a `bool` differently.
-fn skip<'a, P: Protocol<'a>>(reader: &mut P, kind: FieldType, is_element: bool, depth: u32) -> Result<()> {
+/// compact protocol encodes a `bool` differently. `elements` counts the elements of lists and maps.
+fn skip<'a, P: Protocol<'a>>(
+    reader: &mut P,
+    kind: FieldType,
+    is_element: bool,
+    depth: u32,
+    elements: &mut usize,
+) -> Result<()> {
     let Some(depth_left) = depth.checked_sub(1) else { return Err(Error::TooDeep) };
     match kind {
         FieldType::Bool if is_element => drop(reader.bool_element()?),
@@ -208,20 +219,22 @@ fn skip<'a, P: Protocol<'a>>(reader: &mut P, kind: FieldType, is_element: bool, 
         FieldType::Struct => {
             let mut last = 0;
             while let Some((_, kind)) = reader.field(&mut last)? {
-                skip(reader, kind, false, depth_left)?;
+                skip(reader, kind, false, depth_left, elements)?;
             }
         }
         FieldType::List => {
             let (kind, len) = reader.list()?;
+            *elements += len;
             for _ in 0..len {
-                skip(reader, kind, true, depth_left)?;
+                skip(reader, kind, true, depth_left, elements)?;
             }
         }
         FieldType::Map => {
             let (key, value, len) = reader.map()?;
+            *elements += len;
             for _ in 0..len {
-                skip(reader, key, true, depth_left)?;
-                skip(reader, value, true, depth_left)?;
+                skip(reader, key, true, depth_left, elements)?;
+                skip(reader, value, true, depth_left, elements)?;
             }
         }
     }

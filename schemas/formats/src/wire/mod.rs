@@ -21,11 +21,12 @@ pub(crate) use redact::draft_of;
 pub use span::describe as describe_span;
 
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, Verdict, decoded, describe};
+use crate::cost::{ATTRIBUTE_BYTES, MESSAGE_BYTES, SPAN_BYTES, Scale};
 use metlog_model::rows::MessageRows;
 use metlog_model::span::SpanRows;
 use metlog_model::table::{pings, probes};
 use metlog_wire::limits::PORT_METLOG;
-use metlog_wire::v1::{Datagram, Frame, MAGIC, SigningKey};
+use metlog_wire::v1::{Datagram, Frame, MAGIC, MessageView, SigningKey};
 use serde_json::{Value, json};
 
 /// The wire format, in which metlog's clients send their datagrams.
@@ -48,6 +49,22 @@ impl Scratch {
 
 /// The code that marks the journal records with this format's datagrams.
 const CODE: u8 = 2;
+
+/// The most that a datagram grows by when it is decoded: a frame of 8 bytes inherits two names of 255 bytes.
+const GROWTH_FACTOR_MAX: usize = 80;
+
+/// Weighs a message, without its text on the wire.
+pub(crate) fn weigh_message(message: &MessageView<'_>, scale: &mut Scale<'_>) {
+    let parts = message.tokens.count() + message.fields.count() / 2;
+    scale.add_item(MESSAGE_BYTES + parts * ATTRIBUTE_BYTES, parts);
+    scale.cost.repeated += message.logger.len() + message.hostname.len();
+}
+
+/// Adds the likely cost of this many bytes of frames, and the doubt about it.
+pub(crate) fn weigh_roughly(bytes: usize, scale: &mut Scale<'_>) {
+    scale.cost.own += 2 * bytes;
+    scale.doubt += GROWTH_FACTOR_MAX * bytes;
+}
 
 impl Format for Wire {
     const NAME: &'static str = "wire";
@@ -79,6 +96,19 @@ impl Format for Wire {
 
     fn count(datagram: &[u8]) -> u64 {
         Datagram::decode(datagram).map_or(1, |datagram| datagram.frames().count().max(1) as u64)
+    }
+
+    fn weigh(datagram: &[u8], scale: &mut Scale<'_>) {
+        if !scale.is_exact {
+            return weigh_roughly(datagram.len(), scale);
+        }
+        scale.cost.own += datagram.len();
+        for frame in Datagram::decode(datagram).iter().flat_map(Datagram::frames) {
+            match frame {
+                Ok(Frame::Message(message)) => weigh_message(&message, scale),
+                _ => scale.add_item(SPAN_BYTES, 0),
+            }
+        }
     }
 
     fn verify(datagram: &[u8], keys: &[SigningKey]) -> Result<(), &'static str> {

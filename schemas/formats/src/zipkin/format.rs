@@ -1,5 +1,6 @@
 //! The [`Format`] implementation for Zipkin, which dispatches on a request's first byte.
 use super::{json, proto, thrift};
+use crate::cost::Scale;
 use crate::metlog_json::array_items;
 use crate::thrift::{Binary, Protocol};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
@@ -36,6 +37,15 @@ impl Format for Zipkin {
             _ => proto::count(datagram),
         };
         count.max(1) as u64
+    }
+
+    fn weigh(datagram: &[u8], scale: &mut Scale<'_>) {
+        scale.cost.own += datagram.len();
+        match datagram.first() {
+            Some(b'[') => json::weigh(datagram, scale),
+            Some(&THRIFT) => _ = scale.add_thrift_spans(Binary::new(datagram)),
+            _ => proto::weigh(datagram, scale),
+        }
     }
 
     /// Accepts every request, because Zipkin's protocols have no signatures.

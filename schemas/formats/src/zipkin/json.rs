@@ -7,13 +7,33 @@
 //! receipt, and `bytes` is the offending input.
 use super::span::{Endpoint, Span, id};
 use super::v1::{self, Annotation, BinaryAnnotation, V1Span};
-use crate::metlog_json::{array_items, replace_surrogates};
+use crate::cost::{ATTRIBUTE_BYTES, EVENT_BYTES, SPAN_BYTES, Scale, WORKING_BYTES, count_bytes};
+use crate::metlog_json::{array_items, each_array_item, replace_surrogates};
 use crate::{Decoded, Entry};
 use metlog_model::span::SpanKind;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use std::borrow::Cow;
 use std::fmt;
+
+/// Weighs a JSON array of spans, without its text. Nearly every span, annotation and tag follows a comma.
+pub(super) fn weigh(list: &[u8], scale: &mut Scale<'_>) {
+    let commas = |json| count_bytes(json, |byte| byte == b',');
+    if !scale.is_exact {
+        scale.cost.own += list.len() / 2;
+        scale.doubt += (commas(list) + 1) * (SPAN_BYTES + WORKING_BYTES);
+        return;
+    }
+    // Nothing of an invalid array is decoded.
+    let _ = each_array_item(list, |span| {
+        let objects = count_bytes(span, |byte| byte == b'{' || byte == b'[');
+        let members = commas(span);
+        // Commas in a tag's text, as in SQL, are no parts. A part has quotes or brackets.
+        let parts = members.min(objects + count_bytes(span, |byte| byte == b'"') / 2);
+        scale.add_item(SPAN_BYTES + objects * (EVENT_BYTES - ATTRIBUTE_BYTES) + parts * ATTRIBUTE_BYTES, parts);
+        true
+    });
+}
 
 /// Decodes a JSON array of spans.
 pub(super) fn decode(list: &[u8], entry: Entry, out: &mut Decoded) {

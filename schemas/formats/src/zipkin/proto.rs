@@ -5,6 +5,7 @@
 //! and its time of receipt, and `bytes` is the offending input.
 use super::span::{Endpoint, Span, id_of_bytes};
 use super::thrift::{ipv4, ipv6};
+use crate::cost::{ATTRIBUTE_BYTES, EVENT_BYTES, SPAN_BYTES, Scale};
 use crate::otlp::proto::{Cursor, Malformed, Value};
 use crate::{Decoded, Entry};
 use metlog_model::span::SpanKind;
@@ -65,6 +66,22 @@ pub(super) fn count(list: &[u8]) -> usize {
         }
     }
     spans
+}
+
+/// Weighs a `ListOfSpans`, without its text.
+pub(super) fn weigh(list: &[u8], scale: &mut Scale<'_>) {
+    let mut spans = Cursor::new(list);
+    while let Ok(Some((number, value))) = spans.next() {
+        let (list_field::SPANS, Value::Bytes(span)) = (number, value) else { continue };
+        let mut annotations = 0;
+        let mut tags = 0;
+        let mut fields = Cursor::new(span);
+        while let Ok(Some((number, _))) = fields.next() {
+            annotations += usize::from(number == span_field::ANNOTATIONS);
+            tags += usize::from(number == span_field::TAGS);
+        }
+        scale.add_item(SPAN_BYTES + annotations * EVENT_BYTES + tags * ATTRIBUTE_BYTES, annotations + tags);
+    }
 }
 
 /// Decodes a `ListOfSpans`. Each span becomes a row or is refused individually; invalid protobuf between spans ends the

@@ -1,5 +1,5 @@
 //! Validates the structure of Zipkin's span lists, before any span of a request is accepted.
-use crate::metlog_json::array_items;
+use crate::metlog_json::each_array_item;
 use crate::otlp::proto::Cursor;
 use crate::thrift::{Binary, FieldType, Protocol};
 
@@ -8,7 +8,7 @@ use crate::thrift::{Binary, FieldType, Protocol};
 /// # Errors
 /// A description of the error, if the bytes are not a JSON array.
 pub fn check_json(bytes: &[u8]) -> Result<(), String> {
-    array_items(bytes).map(drop)
+    each_array_item(bytes, |_| true)
 }
 
 /// True for a list of structs in Thrift's binary protocol.

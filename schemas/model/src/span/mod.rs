@@ -34,6 +34,7 @@ pub const SPAN_PARTS_MAX: usize = 128 * 1024;
 /// Maximum bytes of text per resource or scope. The limit is low because each span gets a copy.
 pub const SHARED_BYTES_MAX: usize = 64 * 1024;
 /// Maximum bytes of copied resources and scopes per journal record, so that a small request cannot expand to gigabytes.
+/// A listener lifts this limit, because it charges a request's rows to its memory budget beforehand.
 pub const SHARED_RECORD_BYTES_MAX: usize = 256 << 20;
 /// Maximum nesting depth of an attribute value, chosen to fit protobuf readers with a limit of 100 nested messages.
 pub const NESTING_MAX: usize = 30;

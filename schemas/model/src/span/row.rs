@@ -355,7 +355,7 @@ impl<'r> SpanRow<'r> {
             Some(Refusal::NoSpanId)
         } else if !(crate::time::TIMESTAMP_MIN..crate::time::TIMESTAMP_END).contains(&timestamp) {
             Some(Refusal::Timestamp)
-        } else if record_bytes > SHARED_RECORD_BYTES_MAX {
+        } else if record_bytes > SHARED_RECORD_BYTES_MAX && !self.rows.is_charged {
             Some(Refusal::ResourceTooLarge)
         } else {
             self.rows.resource.fault().or_else(|| self.rows.scope.fault())

@@ -111,6 +111,8 @@ pub struct SpanRows {
     /// The bytes of resources and scopes, counted once for each row of the current journal record, which is a group of
     /// inputs that were journaled together. A span that would take this sum over its limit is refused.
     pub(super) shared_bytes: usize,
+    /// True if `shared_bytes` has no limit.
+    pub(super) is_charged: bool,
     /// True if a row was begun and not committed, so that the columns may hold parts of that row.
     pub(super) has_open_row: bool,
 }
@@ -301,6 +303,12 @@ impl SpanRows {
     #[doc(hidden)]
     pub fn reset_shared_bytes(&mut self) {
         self.shared_bytes = 0;
+    }
+
+    /// Lifts the limit on copied resource and scope bytes, for a caller that has made sure that the rows fit in memory.
+    #[doc(hidden)]
+    pub fn set_charged(&mut self, is_charged: bool) {
+        self.is_charged = is_charged;
     }
 
     /// Sets attributes that are added to all later resources. A resource's own attribute takes precedence over a

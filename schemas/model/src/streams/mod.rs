@@ -27,7 +27,8 @@ pub use memory::{Measured, Meter, memory_bytes};
 pub use texts::{TextColumn, with_shared_texts};
 
 use crate::packed::{Packed, map};
-use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray};
+use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray, UInt32Array};
+use arrow::compute::take_record_batch;
 use arrow::datatypes::{Schema, SchemaRef, UInt32Type};
 use arrow::error::ArrowError;
 use std::collections::BTreeMap;
@@ -105,6 +106,23 @@ pub fn expand(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
 /// About how much memory [`expand`] adds to a batch.
 pub fn shared_bytes(batch: &RecordBatch) -> usize {
     batch.columns().iter().map(|column| shared_column_bytes(column)).sum()
+}
+
+/// Splits a batch into consecutive pieces, to each of which [`expand`] adds little. Most batches stay whole.
+///
+/// # Errors
+/// Only if Arrow refuses the columns, which would be a bug.
+pub fn pieces(batch: &RecordBatch) -> Result<Vec<RecordBatch>, ArrowError> {
+    const COPIES_BYTES_MAX: usize = 4 << 20;
+    let rows = batch.num_rows();
+    if rows < 2 || shared_bytes(batch) <= COPIES_BYTES_MAX {
+        return Ok(vec![batch.clone()]);
+    }
+    // Unlike a slice, a copy of some rows has only their own values in its buffers.
+    let half = |rows: Range<usize>| {
+        pieces(&take_record_batch(batch, &UInt32Array::from_iter_values(rows.map(|row| row as u32)))?)
+    };
+    Ok([half(0..rows / 2)?, half(rows / 2..rows)?].concat())
 }
 
 /// The size of the copies that expanding one column would make; 0 if the column is not compact.

@@ -32,6 +32,19 @@ fn fields(batch: &RecordBatch) -> Vec<Vec<(&str, &str)>> {
 }
 
 #[test]
+fn pieces_expand_to_little_and_have_all_rows_in_order() {
+    let label = "x".repeat(100_000);
+    let mut rows = MessageRows::default();
+    for number in 0..101 {
+        add(&mut rows, &[("n", &number.to_string())], Some(&[("label", &label)]));
+    }
+    let batch = rows.finish_compact().unwrap();
+    let expanded = Vec::from_iter(pieces(&batch).unwrap().iter().map(|piece| expand(piece).unwrap()));
+    assert_eq!(Vec::from_iter(expanded.iter().map(RecordBatch::num_rows)), [25, 25, 25, 26]);
+    assert!(expanded.iter().flat_map(fields).eq(fields(&expand(&batch).unwrap())));
+}
+
+#[test]
 fn a_compact_batch_expands_to_the_rows_that_copies_give() {
     let lists: [Pairs<'_>; 6] = [
         &[],

@@ -1,0 +1,396 @@
+//! Weighs an OTLP request: estimates the memory of its rows from its structure.
+//!
+//! Invalid protobuf ends only the message in which it occurs, so at least as much is weighed as a decoder reads.
+//!
+//! A resource and a scope are *common* to their items, and the three tables hold them differently:
+//!
+//! ```text
+//! table      shared by the rows              repeated in each row
+//! messages   the attributes of both          the names of service and host; all attributes if a key would occur twice
+//! spans      the text of the resource        the service's name, the resource's nested values, the scope
+//! metrics    nothing                         everything
+//! ```
+use super::fields::{
+    any_field, data_field, event_field, exponential_field, histogram_field, link_field, list_field, log_field,
+    metric_field, number_field, pair_field, request_field, resource_field, resource_group_field, scope_field,
+    scope_group_field, span_field, summary_field,
+};
+use super::proto::{Cursor, Value};
+use super::value::{KEY_TAG, STRING_TAG, VALUE_TAG};
+use super::{DEPTH_MAX, Signal, is_metric_data};
+use crate::cost::{
+    ATTRIBUTE_BYTES, EVENT_BYTES, LINK_BYTES, MESSAGE_BYTES, POINT_BYTES, SPAN_BYTES, Scale, Terms, count_bytes,
+    estimate,
+};
+use crate::otlp_logs::flattened_bytes_max;
+use std::collections::HashSet;
+use std::hash::BuildHasher;
+
+/// The most text that a number becomes.
+const NUMBER_BYTES: usize = 24;
+/// What a row may keep for each byte of an exponential histogram's buckets.
+const BUCKET_BYTES: usize = 24;
+/// The length of the prefix that the key of a common attribute gets, such as `resource.`.
+const PREFIX_BYTES: usize = 10;
+/// Up to this many keys of a resource or scope are compared. More are assumed to have a repeated one.
+const COMPARED_KEYS_MAX: usize = 1_024;
+/// The size of an item as a value of its own, such as a `Message`, without its text.
+const OWNED_ITEM_BYTES: usize = 1_024;
+/// The most memory that the description of a request may take.
+pub(crate) const DESCRIPTION_BYTES_MAX: usize = 512 << 20;
+
+/// Checks that a request's items take at most `bytes_max`, as separate values that each have their resource and scope.
+pub(crate) fn check_copies(signal: Signal, request: &[u8], bytes_max: usize) -> Result<(), String> {
+    let cost = estimate(signal.code(), std::iter::once(request), &Terms::new(bytes_max));
+    let bytes = cost.items * OWNED_ITEM_BYTES + cost.repeated + cost.shared + cost.working;
+    if bytes > bytes_max { Err(format!("its {} items would take {} MiB", cost.items, bytes >> 20)) } else { Ok(()) }
+}
+
+/// Weighs a request.
+pub(crate) fn weigh(signal: Signal, request: &[u8], scale: &mut Scale<'_>) {
+    scale.cost.own += request.len();
+    // The hashes of the resources and scopes that the rows hold. A Collector's batch repeats them many times.
+    let mut held = HashSet::new();
+    for group in values(request, request_field::RESOURCES) {
+        let resource = Common::from_resource(signal, group);
+        let resource_hash = held.hasher().hash_one(resource.encoded);
+        for scope_group in values(group, resource_group_field::SCOPES) {
+            let mut scope = Common::from_scope(signal, scope_group);
+            scope.bytes += scale.constant_bytes();
+            scale.work_on(resource.parts + scope.parts);
+            let items_before = scale.cost.items;
+            let items = values(scope_group, scope_group_field::ITEMS);
+            let (held_hash, held_bytes) = match signal {
+                Signal::Logs => {
+                    add_records(items, &resource, &scope, scale);
+                    (held.hasher().hash_one((resource_hash, scope.encoded)), resource.bytes + scope.bytes)
+                }
+                Signal::Traces => {
+                    add_spans(items, &resource, &scope, scale);
+                    (resource_hash, resource.bytes)
+                }
+                Signal::Metrics => {
+                    items.for_each(|metric| add_metric(metric, &resource, &scope, scale));
+                    continue;
+                }
+            };
+            // Shared text is held twice: in its column, and in the index that finds it again.
+            if scale.cost.items > items_before && (resource.is_split || scope.is_split || held.insert(held_hash)) {
+                scale.cost.own += 2 * held_bytes;
+            }
+        }
+        scale.work_on(resource.parts);
+    }
+}
+
+/// The length-delimited fields of a message, up to the first error.
+#[inline(always)]
+fn fields(message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+    let mut cursor = Cursor::new(message);
+    std::iter::from_fn(
+        #[inline(always)]
+        move || loop {
+            if let (number, Value::Bytes(bytes)) = cursor.next().ok()?? {
+                return Some((number, bytes));
+            }
+        },
+    )
+}
+
+/// The values of one length-delimited field of a message, up to the first error.
+#[inline(always)]
+fn values(message: &[u8], field: u32) -> impl Iterator<Item = &[u8]> {
+    fields(message).filter_map(move |(number, bytes)| (number == field).then_some(bytes))
+}
+
+/// The key of a `KeyValue`, and its `AnyValue` if that is a list or a map.
+#[inline(always)]
+fn split_pair(pair: &[u8]) -> (&[u8], Option<&[u8]>) {
+    // Nearly every attribute is a short key and a short string.
+    if let [KEY_TAG, length @ ..0x80, rest @ ..] = pair
+        && let Some((key, [VALUE_TAG, ..0x80, STRING_TAG, length, text @ ..])) = rest.split_at_checked((*length).into())
+        && text.len() == usize::from(*length)
+        && usize::from(rest[key.len() + 1]) == text.len() + 2
+    {
+        return (key, None);
+    }
+    let (key, any) = key_and_value(pair);
+    (key, is_nested(any).then_some(any))
+}
+
+#[inline]
+fn key_and_value(pair: &[u8]) -> (&[u8], &[u8]) {
+    let mut key = &pair[..0];
+    let mut any = key;
+    for (number, bytes) in fields(pair) {
+        match number {
+            pair_field::KEY => key = bytes,
+            pair_field::VALUE => any = bytes,
+            _ => (),
+        }
+    }
+    (key, any)
+}
+
+#[inline]
+fn is_nested(any: &[u8]) -> bool {
+    fields(any).any(|(number, _)| matches!(number, any_field::LIST | any_field::MAP))
+}
+
+/// What a list or a map becomes.
+#[derive(Default)]
+struct Nested {
+    /// The size of the value as JSON.
+    text: usize,
+    /// The size of the keys and texts of the scalars, if each becomes a field.
+    flattened: usize,
+    scalars: usize,
+}
+
+impl Nested {
+    fn new(key: &[u8], any: &[u8]) -> Nested {
+        let mut nested = Nested::default();
+        nested.add(any, key.len(), DEPTH_MAX);
+        nested.flattened = nested.flattened.min(flattened_bytes_max(key.len() + any.len()));
+        nested
+    }
+
+    /// Adds a value whose flattened key has `path_bytes`, and that may have `depth` more levels.
+    fn add(&mut self, any: &[u8], path_bytes: usize, depth: usize) {
+        if depth == 0 || !is_nested(any) {
+            let bytes = if any.first() == Some(&STRING_TAG) { json_bytes(any) } else { (3 * any.len()).max(4) };
+            self.text += bytes + 1;
+            self.flattened += path_bytes + bytes.min(any.len() + NUMBER_BYTES);
+            self.scalars += 1;
+            return;
+        }
+        for (number, members) in fields(any) {
+            self.text += 3;
+            for member in values(members, list_field::VALUES) {
+                let (key, any) = if number == any_field::MAP { key_and_value(member) } else { (&b"[100]"[..], member) };
+                if number == any_field::MAP {
+                    self.text += json_bytes(key) + 3;
+                }
+                self.add(any, path_bytes + key.len() + 1, depth - 1);
+            }
+        }
+    }
+}
+
+/// The size of a string in JSON, where a control character takes up to six bytes.
+fn json_bytes(text: &[u8]) -> usize {
+    let is_rare = |byte| byte < b' ' && byte != b'\n' && byte != b'\t';
+    text.len() + count_bytes(text, |byte| matches!(byte, b'"' | b'\\' | b'\n' | b'\t')) + 5 * count_bytes(text, is_rare)
+}
+
+/// A resource or a scope, as the rows of one signal hold it.
+#[derive(Default)]
+struct Common<'a> {
+    /// The message, which identifies the resource or scope unless it `is_split` into several messages.
+    encoded: &'a [u8],
+    is_split: bool,
+    /// The size of a copy, without `repeated`.
+    bytes: usize,
+    /// The size of what each row holds even if rows share the rest.
+    repeated: usize,
+    parts: usize,
+    /// The keys of a log record's common attributes.
+    keys: Vec<&'a [u8]>,
+    /// True if two of a log record's common fields may have the same key.
+    may_repeat_key: bool,
+}
+
+impl<'a> Common<'a> {
+    fn from_resource(signal: Signal, group: &'a [u8]) -> Common<'a> {
+        Common::new(signal, group, |common, number, pair| {
+            if number == resource_field::ATTRIBUTES {
+                common.add_attribute(signal, pair);
+            }
+        })
+    }
+
+    fn from_scope(signal: Signal, group: &'a [u8]) -> Common<'a> {
+        Common::new(signal, group, |common, number, bytes| match number {
+            scope_field::NAME => common.add_field(signal, b"name", bytes.len() + PREFIX_BYTES),
+            scope_field::VERSION => common.add_field(signal, b"version", bytes.len() + PREFIX_BYTES),
+            scope_field::ATTRIBUTES => common.add_attribute(signal, bytes),
+            _ => (),
+        })
+    }
+
+    /// Reads the resource or the scope of a group, which both kinds of group have under the same field numbers.
+    fn new(signal: Signal, group: &'a [u8], add: impl Fn(&mut Common<'a>, u32, &'a [u8])) -> Common<'a> {
+        let mut common = Common::default();
+        for (number, bytes) in fields(group) {
+            if number == resource_group_field::RESOURCE {
+                common.is_split |= !common.encoded.is_empty();
+                common.encoded = bytes;
+                fields(bytes).for_each(|(number, bytes)| add(&mut common, number, bytes));
+            } else if number == resource_group_field::SCHEMA_URL && signal == Signal::Traces {
+                common.repeated += bytes.len();
+            }
+        }
+        common.keys.sort_unstable();
+        common.may_repeat_key |= common.keys.windows(2).any(|pair| pair[0] == pair[1]);
+        common
+    }
+
+    fn add_attribute(&mut self, signal: Signal, pair: &'a [u8]) {
+        let (key, nested) = split_pair(pair);
+        let Some(any) = nested else {
+            match (signal, key) {
+                (Signal::Logs, b"service.name" | b"host.name") => {
+                    self.repeated += pair.len();
+                    return self.add_field(signal, key, 0);
+                }
+                (Signal::Traces, b"service.name") => self.repeated += pair.len(),
+                // A span keeps a letter for the type of each attribute.
+                (Signal::Traces, _) => self.repeated += 1,
+                _ => (),
+            }
+            return self.add_field(signal, key, pair.len());
+        };
+        let nested = Nested::new(key, any);
+        self.add_field(signal, key, key.len() + nested.text);
+        if signal == Signal::Traces {
+            self.repeated += any.len() + ATTRIBUTE_BYTES;
+        } else if signal == Signal::Logs && values(any, any_field::MAP).next().is_some() {
+            self.bytes += nested.flattened + nested.scalars * (PREFIX_BYTES + ATTRIBUTE_BYTES);
+            self.parts += nested.scalars;
+            self.may_repeat_key = true;
+        }
+    }
+
+    fn add_field(&mut self, signal: Signal, key: &'a [u8], bytes: usize) {
+        self.bytes += bytes + ATTRIBUTE_BYTES;
+        self.parts += 1;
+        if signal == Signal::Logs {
+            self.bytes += PREFIX_BYTES;
+            if self.keys.len() < COMPARED_KEYS_MAX { self.keys.push(key) } else { self.may_repeat_key = true }
+        }
+    }
+}
+
+fn add_records<'a>(
+    records: impl Iterator<Item = &'a [u8]>,
+    resource: &Common<'_>,
+    scope: &Common<'_>,
+    scale: &mut Scale<'_>,
+) {
+    for record in records {
+        let mut bytes = MESSAGE_BYTES;
+        let mut parts = 0;
+        let mut may_repeat_key = resource.may_repeat_key || scope.may_repeat_key;
+        let mut cursor = Cursor::new(record);
+        while let Ok(Some((number, value))) = cursor.next() {
+            let field = value.bytes().unwrap_or_default();
+            match number {
+                log_field::BODY if is_nested(field) => {
+                    bytes += Nested::new(b"", field).text.saturating_sub(field.len())
+                }
+                log_field::ATTRIBUTES => {
+                    let (key, nested) = split_pair(field);
+                    parts += 1;
+                    may_repeat_key |= may_be_common(key, nested.is_some(), scale.constants);
+                    if let Some(any) = nested {
+                        let nested = Nested::new(key, any);
+                        bytes += (nested.text + nested.flattened).saturating_sub(any.len());
+                        parts += nested.scalars;
+                    }
+                }
+                // Each of these becomes a field, as often as the record has it. An id doubles in hexadecimal.
+                log_field::TRACE_ID | log_field::SPAN_ID | log_field::FLAGS | log_field::DROPPED_ATTRIBUTES => {
+                    bytes += field.len() + PREFIX_BYTES;
+                    parts += 1;
+                }
+                _ => (),
+            }
+        }
+        scale.add_item(bytes + parts * ATTRIBUTE_BYTES, parts);
+        scale.cost.repeated += resource.repeated + scope.repeated;
+        let copies = if may_repeat_key { &mut scale.cost.repeated } else { &mut scale.cost.shared };
+        *copies += resource.bytes + scope.bytes;
+    }
+}
+
+/// True if a log record's attribute may become a field whose key a common or a constant field has too.
+#[inline]
+fn may_be_common(key: &[u8], is_nested: bool, constants: &[(&str, &str)]) -> bool {
+    let is_taken = |other: &[u8]| if is_nested { other.starts_with(key) } else { other == key };
+    let is_below = |prefix: &[u8]| key.starts_with(prefix) || (is_nested && prefix.starts_with(key));
+    is_below(b"resource.") || is_below(b"scope.") || constants.iter().any(|(other, _)| is_taken(other.as_bytes()))
+}
+
+/// The size of an attribute of a span or a data point, beside its text on the wire.
+#[inline(always)]
+fn attribute_bytes(pair: &[u8]) -> usize {
+    match split_pair(pair) {
+        (_, None) => ATTRIBUTE_BYTES,
+        (key, Some(any)) => ATTRIBUTE_BYTES + Nested::new(key, any).text,
+    }
+}
+
+fn add_spans<'a>(
+    spans: impl Iterator<Item = &'a [u8]>,
+    resource: &Common<'_>,
+    scope: &Common<'_>,
+    scale: &mut Scale<'_>,
+) {
+    for span in spans {
+        let mut bytes = SPAN_BYTES;
+        let mut parts = 0;
+        for (number, field) in fields(span) {
+            let (part_bytes, attributes_field) = match number {
+                span_field::ATTRIBUTES => (attribute_bytes(field), None),
+                span_field::EVENTS => (EVENT_BYTES, Some(event_field::ATTRIBUTES)),
+                span_field::LINKS => (LINK_BYTES + field.len(), Some(link_field::ATTRIBUTES)),
+                _ => continue,
+            };
+            bytes += part_bytes;
+            parts += 1;
+            if let Some(attributes_field) = attributes_field {
+                for pair in values(field, attributes_field) {
+                    bytes += attribute_bytes(pair);
+                    parts += 1;
+                }
+            }
+        }
+        scale.add_item(bytes, parts);
+        scale.cost.repeated += resource.repeated + scope.repeated + scope.bytes;
+        scale.cost.shared += resource.bytes;
+    }
+}
+
+fn add_metric(metric: &[u8], resource: &Common<'_>, scope: &Common<'_>, scale: &mut Scale<'_>) {
+    let is_name = |number| matches!(number, metric_field::NAME | metric_field::UNIT);
+    let name_bytes: usize = fields(metric).filter(|(number, _)| is_name(*number)).map(|(_, name)| name.len()).sum();
+    // The decoder remembers each metric that it rejects, even one without points.
+    scale.cost.own += MESSAGE_BYTES;
+    for (kind, data) in fields(metric).filter(|(number, _)| is_metric_data(*number)) {
+        let attributes_field = match kind {
+            metric_field::HISTOGRAM => histogram_field::ATTRIBUTES,
+            metric_field::EXPONENTIAL_HISTOGRAM => exponential_field::ATTRIBUTES,
+            metric_field::SUMMARY => summary_field::ATTRIBUTES,
+            _ => number_field::ATTRIBUTES,
+        };
+        for point in values(data, data_field::POINTS) {
+            let mut bytes = POINT_BYTES;
+            let mut parts = resource.parts + scope.parts;
+            for (number, field) in fields(point) {
+                parts += 1;
+                bytes += match (kind, number) {
+                    _ if number == attributes_field => attribute_bytes(field),
+                    (metric_field::HISTOGRAM, histogram_field::BUCKET_COUNTS | histogram_field::BOUNDS) => field.len(),
+                    (metric_field::SUMMARY, summary_field::QUANTILES) => NUMBER_BYTES,
+                    (
+                        metric_field::EXPONENTIAL_HISTOGRAM,
+                        exponential_field::POSITIVE | exponential_field::NEGATIVE,
+                    ) => field.len() * BUCKET_BYTES,
+                    _ => 0,
+                };
+            }
+            scale.add_item(bytes, parts);
+            scale.cost.repeated += resource.bytes + scope.bytes + name_bytes;
+        }
+    }
+}

@@ -1,0 +1,157 @@
+"""No request takes a small agent beyond the memory that sizing.md promises. Each is stored whole or refused whole."""
+
+import contextlib
+import gzip
+import http.client
+import random
+import re
+import resource
+import socket
+import struct
+from pathlib import Path
+
+import clock
+import pytest
+from dense_requests import (
+    LARGE,
+    LOGS,
+    LOKI,
+    METRICS,
+    SAMPLES,
+    SHAPES,
+    SINGLES,
+    TRACES,
+    items,
+    loki,
+    otlp,
+    pair,
+    points,
+    text,
+)
+from metlog_process import all_stored, free_port, running, until
+from remote_write import message, series, snappy, varint
+
+MIB = 1 << 20
+PROMISED_MIB = 96
+# What the code of a release build takes of that. The code of the binary under test is left out of the measure.
+CODE_MIB = 16
+PRIVACY = '[[privacy.rules]]\nfields = "password"\naction = "drop"\n'
+
+
+@contextlib.contextmanager
+def small_agent(binary, extra=""):
+    """An agent with the lowest `limits.memory`, which ends if it allocates four times as much."""
+    ports = {key: free_port() for key in ("http", "otlp_http", "jaeger_http", "zipkin")}
+    ports["jaeger_compact"] = free_port(socket.SOCK_DGRAM)
+    keys = "".join(f'{key} = "127.0.0.1:{port}"\n' for key, port in ports.items())
+
+    def cap():
+        resource.setrlimit(resource.RLIMIT_DATA, (256 * MIB, 256 * MIB))
+
+    extra = '[limits]\nmemory = "64MiB"\n' + extra
+    with running(binary, command="listen", listener=keys, extra=extra, before_exec=cap, roll="200ms") as agent:
+        agent.ports = ports
+        yield agent
+        all_stored(agent)
+
+
+def assert_within_promise(agent, what):
+    status = Path(f"/proc/{agent.process.pid}/status").read_text()
+    peak, code = (int(re.search(rf"{key}:\s*(\d+) kB", status)[1]) >> 10 for key in ("VmHWM", "RssFile"))
+    print(f"{what}: {peak - code} MiB beside the code")
+    assert peak - code + CODE_MIB <= PROMISED_MIB, f"{what}: {peak} MiB, of which {code} are code"
+
+
+def offer(agent, route, body, count):
+    """Posts a request of `count` messages, and checks that all or none are stored. Returns the text of a refusal."""
+    headers = {"Content-Type": route.content_type}
+    if route.path != SAMPLES.path:
+        body, headers = gzip.compress(body, 1), {**headers, "Content-Encoding": "gzip"}
+    before = agent.ledger()
+    with contextlib.closing(
+        http.client.HTTPConnection("127.0.0.1", agent.ports[route.port], timeout=120)
+    ) as connection:
+        connection.request("POST", route.path, body, headers)
+        response = connection.getresponse()
+        answer = response.read().decode(errors="replace")
+    assert response.status in (200, 202, 204, 413), (response.status, answer)
+    all_stored(agent)
+    is_refused = response.status == 413
+    assert agent.ledger()["stored"] - before["stored"] == (0 if is_refused else count), answer[:200]
+    return answer if is_refused else None
+
+
+@pytest.mark.parametrize("step", [5, pytest.param(1, marks=pytest.mark.full)], ids=["few", "many"])
+def test_requests_that_cannot_fit_are_refused_whole(agent_binary, step):
+    with small_agent(agent_binary) as agent:
+        for name, shape in list(SHAPES.items())[::step]:
+            refusal = offer(agent, shape.route, shape.body(shape.count), shape.count)
+            assert refusal and re.search("limits.memory|too many lines", refusal), (name, refusal)
+            assert_within_promise(agent, name)
+        for name, (route, body) in list(SINGLES.items())[::step]:
+            assert "limits.memory" in offer(agent, route, body(), 1), name
+            assert_within_promise(agent, name)
+
+
+FEW = ["records of a large resource", "spans of a nested resource", "points of a large resource"]
+
+
+@pytest.mark.parametrize(
+    ("name", "extra"),
+    [
+        pytest.param(name, extra, id=name + rules, marks=[] if name in FEW and not extra else pytest.mark.full)
+        for name in SHAPES
+        for extra, rules in [("", ""), (PRIVACY, " with privacy rules")]
+    ],
+)
+def test_the_largest_request_that_fits_is_stored_whole(agent_binary, name, extra):
+    shape, chance = SHAPES[name], random.Random(name)
+    with small_agent(agent_binary, extra) as agent:
+        count = shape.count
+        while refusal := offer(agent, shape.route, shape.body(count), count):
+            # Most refusals say by how much the request is too large. Very many copies count for more, so go in steps.
+            sizes = re.search(r"take (\d+) MiB once decoded, and the limit is (\d+) MiB", refusal)
+            share = max(int(sizes[2]) / int(sizes[1]), 0.2) if sizes else 0.7
+            count = int(count * share * chance.uniform(0.95, 1))
+            assert count > 0, refusal
+        assert_within_promise(agent, f"{count} messages")
+
+
+def attributes(number, count):
+    return b"".join(pair(number, b"some.attribute.%d" % at, text(b"the value of it")) for at in range(count))
+
+
+def test_default_batches_of_real_senders_are_stored_whole(agent_binary):
+    """The Collector sends 8,192 items at a time, Promtail and Vector a megabyte of lines, Prometheus 2,000 samples."""
+    now = struct.pack("<Q", clock.now_ns())
+    pod = attributes(1, 12)
+    record = (b"\x09", now, message(5, text(b"order paid " * 10)), attributes(6, 4))
+    ids = message(1, b"t" * 16) + message(2, b"s" * 8)
+    span = (ids, message(5, b"GET /cart"), b"\x39", now, b"\x41", now, attributes(9, 8))
+    labels = {f"label_{at}": "the value of it" for at in range(12)}
+    scrape = b"".join(series(f"m{at}", [(clock.now(), at)], **labels) for at in range(2_000))
+    with small_agent(agent_binary) as agent:
+        for name, route, body, count in [
+            ("a Java service's logs", LOGS, items(*record, resource=pod + LARGE)(8_192), 8_192),
+            ("logs of 256 requests", LOGS, otlp(message(2, *record) * 32, pod + LARGE) * 256, 8_192),
+            ("spans", TRACES, items(*span, resource=pod + LARGE)(8_192), 8_192),
+            ("points", METRICS, points(b"\x19", now, attributes(7, 4), resource=pod)(8_192), 8_192),
+            ("short lines", LOKI, loki(labels)(40_000), 40_000),
+            ("samples", SAMPLES, snappy(scrape), 2_000),
+        ]:
+            assert offer(agent, route, body, count) is None, name
+            assert_within_promise(agent, name)
+
+
+def test_a_datagram_that_repeats_a_long_service_name_is_rejected(agent_binary):
+    def datagram(service, count):
+        """A call of `emitBatch` in Thrift's compact protocol, whose spans have only their IDs."""
+        process = b"\x1c\x18" + varint(len(service)) + service + b"\0"
+        spans = b"\x19\xfc" + varint(count) + b"\x16\x02\x26\x02\0" * count
+        return b"\x82\x81\0\x09emitBatch\x1c" + process + spans + b"\0\0"
+
+    with small_agent(agent_binary) as agent:
+        agent.send(agent.ports["jaeger_compact"], [datagram(b"x" * 30_000, 6_000), datagram(b"shop", 100)])
+        ledger = until("the spans are stored", lambda: (now := agent.ledger())["stored"] == 100 and now)
+        assert ledger["rejected_by_reason"] == {"datagram_too_large": 6_000}
+        assert_within_promise(agent, "the datagram")
