@@ -2,6 +2,7 @@
 
 import contextlib
 import gzip
+import hashlib
 import http.client
 import random
 import re
@@ -62,26 +63,29 @@ def assert_within_promise(agent, what):
     assert peak - code + CODE_MIB <= PROMISED_MIB, f"{what}: {peak} MiB, of which {code} are code"
 
 
-def offer(agent, route, body, count):
-    """Posts a request of `count` messages, and checks that all or none are stored. Returns the text of a refusal."""
+def post(agent, route, body):
     headers = {"Content-Type": route.content_type}
     if route.path != SAMPLES.path:
         body, headers = gzip.compress(body, 1), {**headers, "Content-Encoding": "gzip"}
-    before = agent.ledger()
-    with contextlib.closing(
-        http.client.HTTPConnection("127.0.0.1", agent.ports[route.port], timeout=120)
-    ) as connection:
+    connection = http.client.HTTPConnection("127.0.0.1", agent.ports[route.port], timeout=120)
+    with contextlib.closing(connection):
         connection.request("POST", route.path, body, headers)
         response = connection.getresponse()
-        answer = response.read().decode(errors="replace")
-    assert response.status in (200, 202, 204, 413), (response.status, answer)
+        return response.status, response.read().decode(errors="replace")
+
+
+def offer(agent, route, body, count):
+    """Posts a request of `count` messages, and checks that all or none are stored. Returns the text of a refusal."""
+    before = agent.ledger()
+    status, answer = post(agent, route, body)
+    assert status in (200, 202, 204, 413), (status, answer)
     all_stored(agent)
-    is_refused = response.status == 413
+    is_refused = status == 413
     assert agent.ledger()["stored"] - before["stored"] == (0 if is_refused else count), answer[:200]
     return answer if is_refused else None
 
 
-@pytest.mark.parametrize("step", [5, pytest.param(1, marks=pytest.mark.full)], ids=["few", "many"])
+@pytest.mark.parametrize("step", [9, pytest.param(1, marks=pytest.mark.full)], ids=["few", "many"])
 def test_requests_that_cannot_fit_are_refused_whole(agent_binary, step):
     with small_agent(agent_binary) as agent:
         for name, shape in list(SHAPES.items())[::step]:
@@ -155,3 +159,28 @@ def test_a_datagram_that_repeats_a_long_service_name_is_rejected(agent_binary):
         ledger = until("the spans are stored", lambda: (now := agent.ledger())["stored"] == 100 and now)
         assert ledger["rejected_by_reason"] == {"datagram_too_large": 6_000}
         assert_within_promise(agent, "the datagram")
+
+
+def test_a_record_that_neither_host_nor_gateway_can_decode_holds_nothing_up(agent_binary, binary):
+    """The host has accepted the record with more memory than it has after its restart."""
+    gateway_port, otlp_port, token = free_port(), free_port(), "a-made-up-token-of-the-host"
+    digest = hashlib.sha256(token.encode()).hexdigest()
+    tokens = f'[[listener.gateway.tokens]]\nname = "web"\nsha256 = "{digest}"\nhosts = ["web"]\n'
+    gateway = {"listener": f'http = "127.0.0.1:{gateway_port}"\n', "extra": '[limits]\nmemory = "256MiB"\n' + tokens}
+    host = {
+        "listener": f'otlp_http = "127.0.0.1:{otlp_port}"\n',
+        "forward": f'gateways = ["http://127.0.0.1:{gateway_port}"]\ntoken = "{token}"\n',
+        "extra": '[limits]\nmemory = "16GiB"\n',
+    }
+    with (
+        running(binary, command="listen", **gateway),
+        running(agent_binary, command="listen", name="web", roll="1h", **host) as agent,
+    ):
+        agent.ports = {"otlp_http": otlp_port}
+        for body in [items(resource=LARGE)(1_000), SHAPES["records of a long service name"].body(15_000)]:
+            assert post(agent, LOGS, body)[0] == 200
+        agent.kill()
+        agent.config.write_text(agent.config.read_text().replace("16GiB", "64MiB"))
+        agent.start()
+        ledger = until("nothing is held", lambda: (now := agent.ledger())["held"] == 0 and now, 60)
+        assert (ledger["stored"], ledger["set_aside"]) == (1_000, 15_000)
