@@ -1,5 +1,6 @@
 //! Tests with the real sink and real Parquet, both in a directory and in an in-memory store. This module has the shared
 //! helpers, above all the test [`Warehouse`].
+mod backfill;
 mod cap;
 mod checksums;
 mod clock;

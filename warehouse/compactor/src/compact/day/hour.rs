@@ -17,6 +17,7 @@ use crate::compact::settings::Mode;
 use crate::error::{Error, Result};
 use crate::layout::{self, Kind};
 use crate::storage::Listed;
+use metlog_model::object_path::ObjectPath;
 use metlog_model::time::Hour;
 use metlog_model::trace_summary;
 use metlog_store::MOVED;
@@ -99,6 +100,7 @@ impl DayJob<'_> {
         }
         self.check_guards(version, state, &listing.objects).await?;
         self.planner().reconcile(manifest.hour_mut(hour), hour, &listing, copies);
+        self.first_listed.entry(hour).or_insert_with(|| manifest.hour(hour).unmerged.clone());
         if self.task.mode == Mode::DryRun {
             return Box::pin(self.preview(manifest, hour, &listing)).await.map(|()| HourOutcome::Finished);
         }
@@ -196,11 +198,18 @@ impl DayJob<'_> {
         if !self.task.cutoffs.expires_all(hour) && self.lacks_room_for_waiting_copy() {
             return Ok(None);
         }
-        let inputs = match self.expirer().plan(manifest, hour, objects).await? {
+        let due = self.expirer().plan(manifest, hour, objects).await?;
+        let is_newcomer = |path: &ObjectPath| self.planner().is_newcomer(hour, path);
+        let mut inputs = match due {
             Due::Nothing => return Ok(None),
+            Due::WholeHour if objects.iter().all(|object| is_newcomer(&object.path)) => return Ok(None),
             Due::WholeHour => return Ok(Some(Action::Expire(objects.clone()))),
             Due::Rows(inputs) => inputs,
         };
+        inputs.retain(|input| !ObjectPath::parse(&input.key).is_some_and(|path| is_newcomer(&path)));
+        if inputs.is_empty() {
+            return Ok(None);
+        }
         // Test deleting first. A replacement that cannot delete its inputs leaves its guards behind, and other engines
         // would fail on the guards for good.
         self.compactor.context.try_deleting().await?;

@@ -7,7 +7,9 @@
 //! 5. Act: replace or delete objects in the table.
 //!
 //! A round's decisions rest on listings made after step 1, and the commit fails if another compactor has committed
-//! since. An hour that was acted on is planned again in the next round, until nothing is left to do.
+//! since. An hour that was acted on is planned again in the next round, until nothing is left to do. An original that
+//! appears after an hour's first listing is a *newcomer*, and is left to the next pass: listeners that store late rows
+//! would otherwise keep the hour from ever being finished.
 //!
 //! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `parts` lends each
 //! step the state that it needs.
@@ -25,7 +27,7 @@ use super::merge::UncommittedCopy;
 use super::refusals::is_refused_request;
 use super::report::Report;
 use super::settings::{Mode, Task};
-use crate::catalog::{self, CLOCK_LEAD_MICROS, Expired, HourState, Manifest, Merged, State, Versions};
+use crate::catalog::{self, CLOCK_LEAD_MICROS, Cover, Expired, HourState, Manifest, Merged, State, Versions};
 use crate::error::{Error, Result};
 use crate::layout::Day;
 use metlog_model::object_path::Partition;
@@ -56,6 +58,8 @@ pub(super) struct DayJob<'j> {
     /// The markers of late objects, which are deleted once their hour is finished. The markers were listed before any
     /// hour was. An hour with an entry here is planned even if the entry is empty.
     markers: BTreeMap<Hour, Vec<Path>>,
+    /// The originals in this job's first listing of each hour.
+    first_listed: BTreeMap<Hour, Cover>,
     /// The expired objects that this job has deleted, and not yet added to the manifest's totals.
     expired: Expired,
     /// The copies written in this round.
@@ -90,6 +94,7 @@ impl<'j> DayJob<'j> {
             day,
             report,
             markers,
+            first_listed: BTreeMap::new(),
             expired: Expired::default(),
             uncommitted: Vec::new(),
             copies: BTreeMap::new(),

@@ -16,7 +16,7 @@ use crate::compact::work::JobRunner;
 impl DayJob<'_> {
     pub(super) fn planner(&self) -> Planner<'_> {
         let Compactor { context, outlines, crashes, .. } = &*self.compactor;
-        Planner { context, task: self.task, table: self.table, outlines, crashes }
+        Planner { context, task: self.task, table: self.table, outlines, crashes, first_listed: &self.first_listed }
     }
 
     pub(super) fn merger(&mut self) -> HourMerger<'_> {
@@ -26,7 +26,14 @@ impl DayJob<'_> {
             context,
             task: self.task,
             table: self.table,
-            planner: Planner { context, task: self.task, table: self.table, outlines, crashes },
+            planner: Planner {
+                context,
+                task: self.task,
+                table: self.table,
+                outlines,
+                crashes,
+                first_listed: &self.first_listed,
+            },
             runner: JobRunner { context, crashes, lease, workers: *workers, patience: *patience },
             skipped,
             table_job_bytes,
@@ -50,7 +57,14 @@ impl DayJob<'_> {
             table: self.table,
             day: self.day,
             started_at: self.started_at,
-            planner: Planner { context, task: self.task, table: self.table, outlines, crashes },
+            planner: Planner {
+                context,
+                task: self.task,
+                table: self.table,
+                outlines,
+                crashes,
+                first_listed: &self.first_listed,
+            },
             runner: JobRunner { context, crashes, lease, workers: *workers, patience: *patience },
             skipped,
             unsound,

@@ -104,7 +104,10 @@ impl HourMerger<'_> {
         let mut settled = Candidates { is_worth_sealing: !state.merged.is_empty(), ..Candidates::default() };
         let mut held = Candidates::default();
         let covered = state.covered();
-        for at in (0..listing.len()).filter(|at| self.is_pending(state, &covered, &listing[*at])) {
+        let pending = (0..listing.len()).filter(|at| self.is_pending(state, &covered, &listing[*at]));
+        let (newcomers, pending): (Vec<usize>, Vec<usize>) =
+            pending.partition(|at| self.planner.is_newcomer(hour, &listing[*at].path));
+        for at in pending {
             if is_held(&listing[at]) { &mut held } else { &mut settled }.originals.push(at);
         }
         if settled.originals.len() == 1 && !held.originals.is_empty() && state.merged.is_empty() {
@@ -118,7 +121,9 @@ impl HourMerger<'_> {
         let is_wanted = |it: &&Merged| piece_bytes.is_none() && !has_held(it) && !is_skipped(it);
         settled.copies.extend(state.merged.iter().filter(is_stored).filter(is_wanted));
 
-        let mut merges = Merges::default();
+        // An hour with an original that is waiting is planned again by the next pass.
+        let waiting_since = newcomers.iter().map(|at| listing[*at].meta.last_modified.timestamp_micros()).min();
+        let mut merges = Merges { pending_since: waiting_since, waiting_since, ..Merges::default() };
         for candidates in [settled, held] {
             let plan = policy::plan(&self.situation(hour, listing, &candidates));
             let original = |at: usize| &listing[candidates.originals[at]];

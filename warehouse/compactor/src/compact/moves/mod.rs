@@ -123,12 +123,13 @@ impl Mover<'_> {
         Exporter { context: self.context, outlines: self.outlines, lease: self.lease }.release(table, &release).await
     }
 
-    /// Carries out moves until none is due.
+    /// Carries out moves until none is due. Sources that are stored meanwhile are left to the next pass.
     pub(super) async fn move_rows(&mut self, table: Table, mut extent: Extent, report: &mut Report) -> Result<()> {
         let deadline = self.context.now() + STAGE_MICROS;
         let mut conflicts = 0;
+        let mut first_listed = None;
         loop {
-            let outcome = Box::pin(self.move_next(table, extent, report)).await;
+            let outcome = Box::pin(self.move_next(table, extent, &mut first_listed, report)).await;
             self.crashes.step(None);
             match outcome {
                 Ok(true) => (),
@@ -143,11 +144,18 @@ impl Mover<'_> {
     }
 
     /// Takes over the unfinished move, or else carries out the next move that is due. Returns false if there was
-    /// nothing to do.
-    async fn move_next(&mut self, table: Table, extent: Extent, report: &mut Report) -> Result<bool> {
+    /// nothing to do. Only the sources in `first_listed`, which the first call fills in, begin a new move.
+    async fn move_next(
+        &mut self,
+        table: Table,
+        extent: Extent,
+        first_listed: &mut Option<Cover>,
+        report: &mut Report,
+    ) -> Result<bool> {
         let mut manifest = load_unpartitioned(&self.context.storage, table).await?;
         let listing = self.context.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
         let (guards, mut objects): (Vec<Listed>, Vec<Listed>) = listing.into_iter().partition(is_guard);
+        let first_listed = first_listed.get_or_insert_with(|| objects.iter().map(|object| &object.path).collect());
         let attempt = MergedId::new(manifest.version + 1, self.context.random());
         if let Some(current) = manifest.moves.current.clone() {
             objects.retain(|object| current.sources.contains(&object.path));
@@ -180,6 +188,7 @@ impl Mover<'_> {
         if !is_repeated {
             self.delete_guards(table, &manifest, guards).await?;
             fresh.retain(|object| object.path.listener != MOVED && self.is_due(object, extent));
+            fresh.retain(|object| first_listed.contains(&object.path));
         }
         let candidates = if is_repeated { repeated } else { fresh };
         // A move that cannot delete its sources would leave its guards behind, and other engines would fail on the

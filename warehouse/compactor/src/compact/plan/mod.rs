@@ -18,9 +18,10 @@ use super::garbage::GRACE_MICROS;
 use super::one_copy::REPLACE_AFTER;
 use super::outlines::Outlines;
 use super::settings::{Mode, Task, micros};
-use crate::catalog::{self, CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, HourState, Merged, Outline, State};
+use crate::catalog::{self, CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, Cover, HourState, Merged, Outline, State};
 use crate::layout::{self, Kind, MergedId, Side};
 use crate::storage::Listed;
+use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use object_store::ObjectMeta;
@@ -44,6 +45,8 @@ pub(super) struct Planner<'a> {
     pub(super) table: Table,
     pub(super) outlines: &'a Outlines,
     pub(super) crashes: &'a Crashes,
+    /// The originals in the first listing of each hour, since the work on this day began.
+    pub(super) first_listed: &'a BTreeMap<Hour, Cover>,
 }
 
 impl Planner<'_> {
@@ -162,6 +165,14 @@ impl Planner<'_> {
             let size = Side::of(self.table).find(|side| side.name() == name).and_then(|side| existing.get(&path(side)));
             size.copied() == Some(stored.size) || stored.size == 0
         });
+    }
+
+    /// True for an original that appeared after its hour's first listing, and is left to the next pass. An erasure
+    /// leaves nothing, since it has no next pass.
+    pub(super) fn is_newcomer(&self, hour: Hour, path: &ObjectPath) -> bool {
+        self.task.erase.is_none()
+            && Kind::from(path) == Kind::Original
+            && self.first_listed.get(&hour).is_some_and(|first| !first.contains(path))
     }
 
     /// True if an original is *settled*: its listener will not store the original again.
