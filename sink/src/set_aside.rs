@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// Writes a document and syncs it to the disk, because the journal discards the data afterwards. Writing the same
 /// document again replaces the file.
 pub(crate) fn set_aside(folder: &Path, id: &str, extension: &str, body: &[u8], reason: &str) -> io::Result<()> {
-    std::fs::create_dir_all(folder)?;
+    atomic_file::create_directory(folder)?;
     write_synced(folder, &format!("{id}.reason.txt"), reason.as_bytes())?;
     write_synced(folder, &format!("{id}.{extension}"), body)
 }

@@ -8,7 +8,7 @@ use metlog_sink::{Next, SinkError};
 use serde_json::json;
 
 /// Each kind of refusal, with its HTTP status and its name in metrics.
-pub const KINDS: [(Kind, StatusCode, &str); 9] = [
+pub const KINDS: [(Kind, StatusCode, &str); 10] = [
     (Kind::Token, StatusCode::FORBIDDEN, "token"),
     (Kind::Name, StatusCode::CONFLICT, "name"),
     (Kind::Reused, StatusCode::CONFLICT, "reused"),
@@ -17,6 +17,7 @@ pub const KINDS: [(Kind, StatusCode, &str); 9] = [
     (Kind::Busy, StatusCode::TOO_MANY_REQUESTS, "busy"),
     (Kind::Undecodable, StatusCode::UNPROCESSABLE_ENTITY, "undecodable"),
     (Kind::Store, StatusCode::SERVICE_UNAVAILABLE, "store"),
+    (Kind::Denied, StatusCode::SERVICE_UNAVAILABLE, "denied"),
     (Kind::Unstorable, StatusCode::UNPROCESSABLE_ENTITY, "unstorable"),
 ];
 
@@ -48,6 +49,8 @@ pub enum Refusal {
     Unreadable(String),
     #[error("this gateway reads {read} messages where the host counted {counted}, and may need an upgrade")]
     Miscounted { read: u64, counted: u64 },
+    #[error("the gateway's store denies the claim: {0}")]
+    Denied(String),
     #[error("the gateway's store: {0}")]
     Store(#[from] SinkError),
 }
@@ -64,6 +67,7 @@ impl Refusal {
             Refusal::Unreadable(_) | Refusal::Miscounted { .. } => Kind::Undecodable,
             Refusal::Store(SinkError { next: Next::SetAside, .. }) => Kind::Unstorable,
             Refusal::Store(_) => Kind::Store,
+            Refusal::Denied(_) => Kind::Denied,
         }
     }
 
@@ -76,7 +80,9 @@ impl From<ClaimError> for Refusal {
     fn from(error: ClaimError) -> Refusal {
         match error {
             ClaimError::Taken => Refusal::Unclaimed,
-            ClaimError::Denied(_) | ClaimError::Unavailable(_) => SinkError::retry(error).into(),
+            // `SinkError` removes credentials from the message.
+            ClaimError::Denied(_) => Refusal::Denied(SinkError::retry(error).message),
+            ClaimError::Unavailable(_) => SinkError::retry(error).into(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Why no part of a request was accepted, whatever its protocol. Each protocol has its own form for the response.
+//! Why a request was not acknowledged, whatever its protocol. Each protocol has its own form for the response.
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use std::time::Duration;
@@ -11,7 +11,8 @@ const OUTAGE_WAIT: Duration = Duration::from_secs(5);
 pub enum Unavailable {
     /// Too many concurrent requests. If the wait is [`Duration::MAX`], the request is too large for the memory budget.
     Busy(Duration),
-    /// The journal is full, or the disk refuses writes.
+    /// The journal is full, or the disk refuses writes. The methods of `Submit` also return this if a sync fails, in
+    /// which case the request may be stored.
     Full(Duration),
     /// The listener is stopping.
     Stopping,
@@ -41,12 +42,15 @@ pub enum Failure {
     /// Requests are acknowledged only once they are stored, and the store is failing.
     #[error("the warehouse cannot be written: retry later")]
     NotStoring,
+    /// The request is in the journal and will be stored, unless the disk has lost it.
+    #[error("the journal cannot be synced: the request may be stored, and a retry may store it twice")]
+    NotSynced,
 }
 
 fn cause(unavailable: &Unavailable) -> &'static str {
     match unavailable {
         Unavailable::Busy(_) => "too many concurrent requests",
-        Unavailable::Full(_) => "the journal is full",
+        Unavailable::Full(_) => "the journal is full or cannot be written",
         Unavailable::Stopping => "the listener is stopping",
     }
 }
@@ -65,7 +69,7 @@ impl Failure {
             Failure::Unsupported(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Failure::Forbidden(_) => StatusCode::FORBIDDEN,
             Failure::Unavailable(Unavailable::Busy(_)) => StatusCode::TOO_MANY_REQUESTS,
-            Failure::Unavailable(_) | Failure::NotStoring => StatusCode::SERVICE_UNAVAILABLE,
+            Failure::Unavailable(_) | Failure::NotStoring | Failure::NotSynced => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
@@ -73,7 +77,7 @@ impl Failure {
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
             Failure::Unavailable(Unavailable::Busy(wait) | Unavailable::Full(wait)) => Some(*wait),
-            Failure::Unavailable(Unavailable::Stopping) | Failure::NotStoring => Some(OUTAGE_WAIT),
+            Failure::Unavailable(Unavailable::Stopping) | Failure::NotStoring | Failure::NotSynced => Some(OUTAGE_WAIT),
             _ => None,
         }
     }

@@ -9,7 +9,7 @@ use serde_json::json;
 /// Maximum number of rejections listed individually.
 pub(super) const LISTED_MAX: usize = 100;
 
-/// The response to a request of which nothing was accepted.
+/// The response to a request that is not acknowledged.
 pub(super) fn refusal(status: StatusCode, message: &str) -> Response {
     (status, axum::Json(json!({"error": {"kind": "request", "message": message}}))).into_response()
 }

@@ -27,6 +27,7 @@ pub use metlog_runtime::atomic_file::replace;
 
 use crate::config::JournalConfig;
 use begin::Begin;
+use metlog_runtime::atomic_file::sync_directory;
 use record::{Builder, Framing, code};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -148,7 +149,8 @@ impl Journal {
         now: i64,
     ) -> io::Result<Journal> {
         let bytes = write_begin(&spare, begin, now)?;
-        spare.file.sync_data()?;
+        // Start-up deletes delivered segments next, after which only this record has their counts.
+        spare.file.sync_all()?;
         Ok(Journal {
             config,
             segment: spare.segment,
@@ -314,7 +316,7 @@ fn create_synced(folder: &Path, path: &Path, head: &[u8]) -> io::Result<File> {
     let mut file = OpenOptions::new().create(true).truncate(true).write(true).open(path)?;
     file.write_all(head)?;
     file.sync_all()?;
-    File::open(folder)?.sync_all()?;
+    sync_directory(folder)?;
     // Reopen with `O_APPEND`, so that after a failed write is truncated away, the next write goes to the new end.
     OpenOptions::new().append(true).open(path)
 }

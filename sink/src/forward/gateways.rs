@@ -361,10 +361,12 @@ impl Registry for Gateways {
     async fn acquire(&self, _: &str, id: &str, stored: Stored, is_patient: bool) -> Result<(), ClaimError> {
         let limit = if is_patient { self.timeout } else { REMOTE_TIMEOUT };
         self.post(id, "claim", protocol::Claim { stored }, limit).await.map(drop).map_err(|refused| {
-            // Only a refusal of the name itself counts as `Taken`. After any other failure, such as a bad token, the
-            // host keeps its name, because a segment may be partly stored under that name.
+            // After a failure that concerns neither the name nor the store's permissions, such as a bad token, the host
+            // keeps its name, because a segment may be partly stored under that name.
             if refused.kinds.contains(&Kind::Name) {
                 ClaimError::Taken
+            } else if refused.kinds.contains(&Kind::Denied) {
+                ClaimError::Denied(refused.message)
             } else {
                 ClaimError::Unavailable(refused.message)
             }

@@ -70,6 +70,8 @@ pub enum Kind {
     Undecodable,
     /// The store is unavailable.
     Store,
+    /// The gateway lacks the store's permission to claim the name.
+    Denied,
     /// The store permanently refuses these rows.
     Unstorable,
     /// No gateway responded, or a gateway of a later release sent an unknown kind.

@@ -38,7 +38,8 @@ impl Probe {
     /// The operation that failed, with the store's message.
     pub async fn run(&mut self, writer: &ObjectWriter) -> Result<(), SinkError> {
         self.run_in(FOLDER, writer).await?;
-        if writer.store().folder.is_some() {
+        // In a local warehouse, the first check has shown that a missing `_owners` can be created.
+        if writer.store().folder.as_ref().is_some_and(|root| !root.join("_owners").exists()) {
             return Ok(());
         }
         let unprotected = |error| {

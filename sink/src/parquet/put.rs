@@ -1,8 +1,8 @@
 //! Reads and writes single objects in the warehouse. Each write is atomic.
 //!
 //! In a remote store, an object appears when its upload completes. In a local folder, the object is written under a
-//! name that readers ignore, synced and renamed. The folder is then synced too, because the journal deletes data once a
-//! sink has acknowledged it.
+//! name that readers ignore, synced and renamed. The folders above it are then synced too, because the journal deletes
+//! data once a sink has acknowledged it.
 use crate::SinkError;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -12,7 +12,6 @@ use metlog_store::{Store, UNHURRIED_BYTES_MIN};
 use object_store::path::Path;
 use object_store::{Error, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt};
 use parking_lot::Mutex;
-use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,6 +25,32 @@ const SLOWEST_BYTES_PER_SECOND: u64 = 100;
 
 /// The `number` in the names of temporary files, for a writer whose keys no other writer uses.
 const ONLY_WRITER: u32 = 1;
+
+/// Why an object was not written.
+#[derive(Debug)]
+pub struct PutError {
+    pub error: SinkError,
+    /// True if a permission is missing, in a remote store or in a local folder.
+    pub is_denied: bool,
+}
+
+impl From<SinkError> for PutError {
+    fn from(error: SinkError) -> PutError {
+        PutError { error, is_denied: false }
+    }
+}
+
+impl From<Error> for PutError {
+    fn from(error: Error) -> PutError {
+        PutError { is_denied: is_denied(&error), error: sink_error(error) }
+    }
+}
+
+impl From<io::Error> for PutError {
+    fn from(error: io::Error) -> PutError {
+        PutError { is_denied: atomic_file::is_forbidden(&error), error: SinkError::retry(error) }
+    }
+}
 
 /// Puts objects into a store.
 #[derive(Debug, Clone)]
@@ -88,7 +113,8 @@ impl ObjectWriter {
         match self.in_time(self.store.objects.head(&self.store.path(key))).await? {
             Ok(object) => Ok(Some(object)),
             Err(Error::NotFound { .. }) => Ok(None),
-            Err(error) if is_denied(&error) => Ok(None),
+            // Only a remote store may answer with a denial for an object that is missing.
+            Err(error) if is_denied(&error) && self.store.folder.is_none() => Ok(None),
             Err(error) => Err(SinkError::retry(error)),
         }
     }
@@ -103,19 +129,27 @@ impl ObjectWriter {
 
     /// Puts `bytes` at `key` in the warehouse, replacing any existing object.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), SinkError> {
+        self.try_put(key, bytes).await.map_err(|failed| failed.error)
+    }
+
+    /// Like [`ObjectWriter::put`], but the error tells a missing permission from an outage.
+    pub async fn try_put(&self, key: &str, bytes: Bytes) -> Result<(), PutError> {
         let limit = self.time_limit(bytes.len());
         let put = async {
             match &self.store.folder {
-                Some(folder) => self.put_file(folder.join(key), bytes).await,
-                None => put_object(self.store.objects.as_ref(), &self.store.path(key), bytes).await.map_err(sink_error),
+                Some(root) => self.put_file(root.clone(), root.join(key), bytes).await,
+                None => {
+                    put_object(self.store.objects.as_ref(), &self.store.path(key), bytes).await.map_err(PutError::from)
+                }
             }
         };
-        let timed_out = |_| SinkError::retry(format!("not written within {limit:?}"));
-        let error = match metlog_store::timeout(limit, put).await.map_err(timed_out) {
+        let mut failed = match metlog_store::timeout(limit, put).await {
             Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) | Err(error) => error,
+            Ok(Err(failed)) => failed,
+            Err(_) => SinkError::retry(format!("not written within {limit:?}")).into(),
         };
-        Err(SinkError { message: format!("{key}: {}", error.message), ..error })
+        failed.error.message = format!("{key}: {}", failed.error.message);
+        Err(failed)
     }
 
     /// The time limit for putting an object of this size. A local file or a small upload gets `timeout`.
@@ -132,24 +166,22 @@ impl ObjectWriter {
 
     /// Puts an empty object at `key`. Ignores a denied permission, because credentials may be limited to the tables.
     pub async fn put_if_allowed(&self, key: &str) -> Result<(), SinkError> {
-        if self.store.folder.is_some() {
-            return self.put(key, Bytes::new()).await;
-        }
-        match self.in_time(self.store.objects.put(&self.store.path(key), Bytes::new().into())).await? {
-            Err(error) if !is_denied(&error) => Err(SinkError::retry(error)),
+        match self.try_put(key, Bytes::new()).await {
+            Err(failed) if !failed.is_denied => Err(failed.error),
             _ => Ok(()),
         }
     }
 
-    /// Writes an object of a local warehouse on a blocking thread. Fails if an abandoned write is still running.
-    async fn put_file(&self, path: PathBuf, bytes: Bytes) -> Result<(), SinkError> {
+    /// Writes an object of the local warehouse `root` on a blocking thread. Fails if an abandoned write is still
+    /// running.
+    async fn put_file(&self, root: PathBuf, path: PathBuf, bytes: Bytes) -> Result<(), PutError> {
         let writing = self.writing.clone();
         let number = self.number;
         let write = move || {
             let Some(_writing) = writing.try_lock() else {
-                return Err(SinkError::retry("the last file is still being written"));
+                return Err(SinkError::retry("the last file is still being written").into());
             };
-            write_atomically(&path, number, &bytes).map_err(SinkError::retry)
+            write_atomically(&root, &path, number, &bytes).map_err(PutError::from)
         };
         tokio::task::spawn_blocking(write).await.map_err(SinkError::retry)?
     }
@@ -187,9 +219,17 @@ impl Drop for AbortOnDrop {
     }
 }
 
-/// Whether an error means that a permission is missing. For a listing, only the error's text shows that.
+/// Whether an error means that a permission is missing.
 pub fn is_denied(error: &Error) -> bool {
-    matches!(error, Error::PermissionDenied { .. }) || error.to_string().contains("403 Forbidden")
+    match error {
+        Error::PermissionDenied { .. } => true,
+        Error::Generic { store: "LocalFileSystem", .. } => {
+            let causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
+            causes.filter_map(|cause| cause.downcast_ref::<io::Error>()).any(atomic_file::is_forbidden)
+        }
+        // For a listing of a remote store, only the error's text shows a denial.
+        _ => error.to_string().contains("403 Forbidden"),
+    }
 }
 
 /// Errors are temporary by default: a store that is down, misconfigured or full recovers once someone fixes it, and the
@@ -206,24 +246,16 @@ fn sink_error(error: Error) -> SinkError {
 /// Writes a file under a temporary name, and then renames it. The temporary name starts with a dot, which Spark and
 /// Hive skip, and ends in `#` and a number, which `object_store` does not list and readers do not expect. A key's only
 /// writer always uses the same temporary name, so the next process reuses a killed process's leftovers.
-fn write_atomically(path: &std::path::Path, number: u32, bytes: &[u8]) -> io::Result<()> {
+fn write_atomically(root: &std::path::Path, path: &std::path::Path, number: u32, bytes: &[u8]) -> io::Result<()> {
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
-    make_folder(folder)?;
+    // The warehouse may have been deleted since it was opened.
+    if !root.is_dir() {
+        atomic_file::create_directory(root)?;
+    }
+    std::fs::create_dir_all(folder)?;
     let unfinished = folder.join(format!(".{}#{number}", name.to_string_lossy()));
-    atomic_file::replace_with(path, &unfinished, Readers::Default, |file| file.write_all(bytes))
-}
-
-/// Creates a folder and its ancestors, syncing each one that gained an entry.
-fn make_folder(folder: &std::path::Path) -> io::Result<()> {
-    if folder.is_dir() {
-        return Ok(());
-    }
-    let Some(parent) = folder.parent() else { return Ok(()) };
-    make_folder(parent)?;
-    match std::fs::create_dir(folder) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-        _ => File::open(parent)?.sync_all(),
-    }
+    atomic_file::replace_with(path, &unfinished, Readers::Default, |file| file.write_all(bytes))?;
+    metlog_store::files::sync_up_to_root(root, folder.parent().unwrap_or(root))
 }

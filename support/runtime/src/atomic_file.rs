@@ -1,10 +1,10 @@
 //! Replaces a file so that a kill or a power cut leaves either the old content or the new, never a part.
 //!
 //! The content is written to a temporary file, which is synced and then renamed. The directory is synced last, because
-//! until then a power cut could undo the rename.
+//! until then a power cut could undo the rename. Likewise, a new directory lasts only once its parent is synced.
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 /// Who may read a new file.
@@ -52,7 +52,40 @@ pub fn replace_with(
         let _ = fs::remove_file(temporary);
         return Err(error);
     }
-    File::open(directory(path))?.sync_all()
+    sync_directory(directory(path))
+}
+
+/// Syncs the names in a directory, so that a power cut cannot undo a creation or a rename there.
+///
+/// # Errors
+/// On a disk error.
+pub fn sync_directory(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
+}
+
+/// Creates a directory with its parents, and syncs the directories above it on the same file system. Those are synced
+/// even if the directory exists, because its creator may have been killed before syncing.
+///
+/// # Errors
+/// On a disk error.
+pub fn create_directory(path: &Path) -> io::Result<()> {
+    fs::create_dir_all(path)?;
+    let path = path.canonicalize()?;
+    let device = path.metadata()?.dev();
+    let is_on_device = |parent: &&Path| parent.metadata().is_ok_and(|parent| parent.dev() == device);
+    for parent in path.ancestors().skip(1).take_while(is_on_device) {
+        match sync_directory(parent) {
+            // A parent may be closed to this user, or belong to a read-only mount, and so has not gained the entry.
+            Err(error) if is_forbidden(&error) => (),
+            synced => synced?,
+        }
+    }
+    Ok(())
+}
+
+/// True if an error comes from a missing permission or a read-only mount, so that a retry would not help.
+pub fn is_forbidden(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem)
 }
 
 /// The directory that holds a file. The parent of a bare name is the empty path, which cannot be opened.

@@ -90,6 +90,15 @@ fn create_directory(directory: &Path) -> io::Result<()> {
 fn publish(root: &Path, from: &Path, to: &Path, link: Link) -> io::Result<()> {
     create_directory(to.parent().unwrap_or(root))?;
     let linked = link(from, to);
-    let mut directories = to.ancestors().skip(1).take_while(|directory| directory.starts_with(root));
-    directories.try_for_each(|directory| sync(root, &File::open(directory)?)).and(linked)
+    sync_up_to_root(root, to.parent().unwrap_or(root)).and(linked)
+}
+
+/// Syncs a directory of the warehouse `root`, and all directories above it up to `root`. A directory that exists may
+/// still be unsynced: its creator may have been killed, or may be another thread or process that has yet to sync.
+///
+/// # Errors
+/// On a disk error.
+pub fn sync_up_to_root(root: &Path, directory: &Path) -> io::Result<()> {
+    let mut directories = directory.ancestors().take_while(|directory| directory.starts_with(root));
+    directories.try_for_each(|directory| sync(root, &File::open(directory)?))
 }

@@ -285,7 +285,9 @@ fn open_folder(
     }
     let folder = url.to_file_path().map_err(|()| wrong(String::new()))?;
     let failed = |error| StoreError::Folder { folder: folder.clone(), error };
-    std::fs::create_dir_all(&folder).map_err(failed)?;
+    if !folder.is_dir() {
+        metlog_runtime::atomic_file::create_directory(&folder).map_err(failed)?;
+    }
     let folder = folder.canonicalize().map_err(failed)?;
     let objects = Arc::new(LocalFileSystem::new_with_prefix(&folder)?);
     Ok(Store { objects, prefix: Path::default(), folder: Some(folder) })

@@ -115,6 +115,7 @@ const CURL: Tool = Tool::System("curl", "curl");
 const OPENSSL: Tool = Tool::System("openssl", "openssl");
 const RSYNC: Tool = Tool::System("rsync", "rsync");
 const RCLONE: Tool = Tool::System("rclone", "rclone");
+const STRACE: Tool = Tool::System("strace", "strace");
 const FAKETIME: Tool = Tool::System("faketime", "faketime");
 const HELM: Tool = Conda("helm", &["kubernetes-helm=4.2.0"]);
 const NGINX: Tool = Conda("nginx", &["nginx=1.31.1"]);
@@ -156,7 +157,7 @@ pub const STAGES: &[Stage] = &[
     ci(QUERIES.stage, System, QUERIES.needs, |it| QUERIES.test(it)),
     ci(METRICS.stage, System, METRICS.needs, |it| METRICS.test(it)),
     ci(CLUSTER.stage, System, CLUSTER.needs, |it| CLUSTER.test(it)),
-    ci("pytest", System, &[PYTEST, crate::tools::NODE], pytest::others),
+    ci("pytest", System, &[PYTEST, STRACE, crate::tools::NODE], pytest::others),
     ci("manual", System, &[PYTEST, CURL, RSYNC, NGINX, NODE_EXPORTER, JOURNAL_REMOTE, GRAPHITE, page::BROWSER, CHROMIUM], |it| manual(it, "not full")),
     ci("path", System, &[Python("path"), GRAPHITE, SEAWEEDFS, CURL, crate::tools::NODE], path),
     ci("openapi", System, &[Python("schemathesis")], openapi),

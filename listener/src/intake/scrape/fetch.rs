@@ -50,7 +50,7 @@ pub enum Error {
 /// The message for a page that the listener itself could not take.
 fn explain(failure: &Failure) -> &'static str {
     match failure {
-        Failure::Unavailable(Unavailable::Full(_)) => "the journal is full",
+        Failure::Unavailable(Unavailable::Full(_)) => "the journal is full or cannot be written",
         Failure::Unavailable(Unavailable::Stopping) => "the listener is stopping",
         _ => "the page needs more memory than `limits.memory` leaves for it: raise that, or keep fewer metrics",
     }

@@ -29,7 +29,7 @@ pub(super) async fn respond(State(intake): State<Intake>, request: Request) -> R
 fn error_response(failure: &Failure) -> Response {
     let kind = match failure {
         Failure::Forbidden(_) => "security_exception",
-        Failure::Unavailable(_) | Failure::NotStoring => "es_rejected_execution_exception",
+        Failure::Unavailable(_) | Failure::NotStoring | Failure::NotSynced => "es_rejected_execution_exception",
         _ => "illegal_argument_exception",
     };
     failure.respond_with(Json(error(failure.status().as_u16(), kind, &failure.to_string())).into_response())

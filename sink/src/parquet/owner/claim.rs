@@ -3,12 +3,11 @@
 //! A candidate writes `_owners/<name>/<id>.claim` and then lists that directory. Of two candidates, at least the later
 //! one sees the other's file, so at most one sees only its own. That candidate writes `owner.json`, which from then on
 //! says who owns the name.
-use crate::SinkError;
-use crate::parquet::put::{ObjectWriter, is_denied};
+use crate::parquet::put::{ObjectWriter, PutError, is_denied};
 use crate::parquet::register::Register;
-use bytes::Bytes;
 use futures::TryStreamExt;
 use metlog_store::checksum::encode_json;
+use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -53,9 +52,9 @@ impl From<Error> for ClaimError {
     }
 }
 
-impl From<SinkError> for ClaimError {
-    fn from(error: SinkError) -> ClaimError {
-        ClaimError::Unavailable(error.message)
+impl From<PutError> for ClaimError {
+    fn from(PutError { error, is_denied }: PutError) -> ClaimError {
+        if is_denied { ClaimError::Denied(error.message) } else { ClaimError::Unavailable(error.message) }
     }
 }
 
@@ -86,7 +85,17 @@ impl Claim<'_> {
     /// Whether `owner.json` names this directory. Fails with `NotFound` if the name has no owner.
     async fn is_owner(&self) -> Result<bool, Error> {
         let store = self.writer.store();
-        let object = store.objects.get(&store.path(&format!("{DIRECTORY}/{}/owner.json", self.name))).await?;
+        let path = store.path(&self.key("owner.json"));
+        let object = match store.objects.get(&path).await {
+            // S3 responds with 403 for a missing object if the permission to list is limited to a prefix.
+            Err(Error::PermissionDenied { path: denied, source }) => {
+                return Err(match self.list().await {
+                    Ok(keys) if !keys.contains(&path) => Error::NotFound { path: denied, source },
+                    _ => Error::PermissionDenied { path: denied, source },
+                });
+            }
+            object => object?,
+        };
         let found: Value = serde_json::from_slice(&object.bytes().await?).unwrap_or_default();
         Ok(found["id"] == self.id)
     }
@@ -95,49 +104,37 @@ impl Claim<'_> {
     /// is no other.
     async fn compete(&self, stored: Stored) -> Result<(), ClaimError> {
         let store = self.writer.store();
-        let directory = format!("{DIRECTORY}/{}", self.name);
-        let owner_key = format!("{directory}/owner.json");
-        let claim_key = format!("{directory}/{}.claim", self.id);
-        let list = || {
-            store.objects.list(Some(&store.path(&directory))).map_ok(|object| object.location).try_collect::<Vec<_>>()
-        };
+        let claim_key = self.key(&format!("{}.claim", self.id));
         match self.is_owner().await {
             Ok(true) => return Ok(()),
             Ok(false) => return Err(ClaimError::Taken),
             Err(Error::NotFound { .. }) => (),
-            // S3 responds with 403 for a missing object if the permission to list is limited to a prefix.
-            Err(error @ Error::PermissionDenied { .. }) => {
-                let is_missing = list().await.is_ok_and(|keys| !keys.contains(&store.path(&owner_key)));
-                if !is_missing {
-                    return Err(error.into());
-                }
-            }
             Err(error) => return Err(error.into()),
         }
         if self.has_other_writer(stored).await? {
             return Err(ClaimError::Taken);
         }
         let content = encode_json(&json!({"id": self.id}));
-        self.put(&claim_key, content.clone()).await?;
-        let is_only_candidate = list().await? == [store.path(&claim_key)];
+        self.writer.try_put(&claim_key, content.clone()).await?;
+        let is_only_candidate = self.list().await? == [store.path(&claim_key)];
         if !is_only_candidate {
             // A claim file that cannot be deleted only makes later candidates choose a unique name too.
             let _ = store.objects.delete(&store.path(&claim_key)).await;
             return Err(ClaimError::Taken);
         }
-        self.put(&owner_key, content).await
+        Ok(self.writer.try_put(&self.key("owner.json"), content).await?)
     }
 
-    /// Writes an object of the claim. A remote store is asked directly, because the writer's errors do not tell a
-    /// missing permission from an outage.
-    async fn put(&self, key: &str, content: Bytes) -> Result<(), ClaimError> {
+    /// The key of an object in the name's directory.
+    fn key(&self, file_name: &str) -> String {
+        format!("{DIRECTORY}/{}/{file_name}", self.name)
+    }
+
+    /// Lists the name's directory.
+    async fn list(&self) -> Result<Vec<Path>, Error> {
         let store = self.writer.store();
-        if store.folder.is_some() {
-            self.writer.put(key, content).await?;
-        } else {
-            store.objects.put(&store.path(key), content.into()).await?;
-        }
-        Ok(())
+        let directory = store.path(&format!("{DIRECTORY}/{}", self.name));
+        store.objects.list(Some(&directory)).map_ok(|object| object.location).try_collect().await
     }
 
     /// Whether the name is used by a listener of an older release, which makes no claims. Such a listener's objects
