@@ -167,22 +167,45 @@ def test_generated_queries_agree_with_duckdb(load, generate):
     check(*load(random_sql.messages(SEED, 400, payload_bytes=16)), generate(90, lambda: queries.query(is_large=False)))
 
 
-def test_the_form_of_a_query_never_changes_its_result(load, generate):
-    metlog, _ = load(random_sql.messages(SEED, 120, payload_bytes=16))
+def check_forms(metlog, queries):
+    """All forms of each query give the same rows, and most queries have some."""
 
     def rows(sql):
         return collections.Counter(tuple(map(comparable, row.values())) for row in metlog.sql(sql, timeout=300))
 
-    forms = Forms(SEED)
     differences = []
     with_rows = 0
-    queries = [*generate(15, forms.tables), *generate(16, forms.joins), *generate(4, forms.extremes)]
     for first, *others in queries:
         expected = rows(first)
         with_rows += bool(expected)
         differences += [f"{first}\n{other}" for other in others if rows(other) != expected]
     assert not differences, "\n\n".join(differences)
     assert with_rows > len(queries) / 2
+
+
+def test_the_form_of_a_query_never_changes_its_result(load, generate):
+    metlog, _ = load(random_sql.messages(SEED, 120, payload_bytes=16))
+    forms = Forms(SEED)
+    check_forms(metlog, [*generate(15, forms.tables), *generate(16, forms.joins), *generate(4, forms.extremes)])
+
+
+def test_an_extreme_is_the_first_row_and_the_extreme_of_its_groups(load, generate):
+    metlog, _ = load(random_sql.messages(SEED, 120, payload_bytes=16))
+    check_forms(metlog, generate(4, Forms(SEED).extreme_of_rows))
+
+
+def test_a_step_used_twice_equals_two_copies(load, generate):
+    metlog, _ = load(random_sql.messages(SEED, 300, payload_bytes=16))
+
+    def objects(sql):
+        """Also counts the objects whose aggregates an earlier query has cached."""
+        return sum(map(int, re.findall(r"objects=(\d+)", str(metlog.sql(f"explain {sql}", timeout=300)))))
+
+    forms = Forms(SEED)
+    pairs = generate(6, forms.steps)
+    check_forms(metlog, [*pairs, *generate(2, forms.guarded_steps)])
+    for shared, copied in pairs:
+        assert 0 < objects(shared) == objects(copied) <= random_sql.HOURS, shared
 
 
 def test_queries_that_spill_agree_with_duckdb(load, generate):

@@ -92,3 +92,66 @@ class Forms(Queries):
             f"{groups} having ({value} > 5) is not null or {value} is null",
             f"select * from ({groups}) where (v > 5) is not null or v is null",
         ]
+
+    def extreme_of_rows(self) -> list[str]:
+        """An extreme, and then as the first row in that order and as the extreme of the groups' extremes."""
+        name, direction = self.source.choice([("min", "asc"), ("max", "desc")])
+        field = self.field(["a"], self.pick("n", "took", "next", "mixed"))
+        hashed = "left(a.payload, 7)"
+        version = f"(a.pid % 12 || '.' || a.severity || '{self.pick('', '.1', 'ms')}')"
+        text = self.pick(field, hashed, version, f"if(a.pid % 2 = 0, {field}, {self.pick(hashed, version)})")
+        # A plain `order by` of a text is in text order, which is also the order of these.
+        plain = self.pick(f"{text}::text", hashed, self.integer(["a"]), self.date(["a"]))
+        value = self.pick(text, text, plain)
+        rows = f"from messages a where {self.pick('true', self.comparison(['a']))}"
+        groups = f"(select {name}({value}) as v {rows} group by {self.pick('a.pid', 'a.logger', 'a.severity')})"
+        order = f"order by v {direction} nulls last"
+        beyond = "<" if name == "min" else ">"
+        forms = [
+            f"select {name}({value}) {rows}",
+            f"select {name}(v) from {groups}",
+            f"select (select v from {groups} {order} limit 1)",
+            f"select first_value(v {order}) from {groups}",
+            f"select (select distinct v from {groups} qualify rank() over ({order}) = 1)",
+            f"select (select distinct v from {groups} where v {beyond}= (select {name}({value}) {rows}))",
+        ]
+        first_row = f"select (select {value} as v {rows} {order} limit 1)"
+        return [*forms, first_row] if value == plain else forms
+
+    def on_day(self, table: str, day: str) -> str:
+        """A condition that keeps one day of the step, and may also restrict its other keys and its results."""
+        is_day = self.pick(f"dt = '{day}'", f"dt::date = date '{day}'", f"day = '{day}'")
+        hours = f"hour {self.pick('<', '>', '<>')} {self.pick('2', '17', '21')}"
+        results = f"mean {self.pick(*COMPARISONS)} {self.source.randrange(2, 8)}"
+        others = self.source.sample([hours, results, results, "k is not null"], self.source.randrange(3))
+        return " and ".join(f"{table}.{condition}" for condition in [is_day, *others])
+
+    def steps(self) -> list[str]:
+        """A step that is used twice, and two copies of it. The uses want different days, so no object serves both."""
+        day = self.pick("date_trunc('day', timestamp)", "timestamp::date", "dt::date")
+        keys = f"select dt, {day} as day, hour, {self.text(['a'])} as k"
+        mean = f"avg({self.field(['a'], 'took')}::double)"
+        step = f"{keys}, {mean} as mean, count(*) as n from messages a group by 1, 2, 3, 4"
+        first = self.on_day("x", "2026-03-28")
+        second = self.on_day("y", "2026-03-29")
+        query = self.pick(
+            f"select x.k, x.mean, y.n from s x join <other> y on x.k = y.k where {first} and {second}",
+            f"select k, mean from s x where {first} union all select k, n from <other> y where {second}",
+            f"select k, n from s x where {first} and mean > (select min(mean) from <other> y where {second})",
+        )
+        return [
+            f"with s as ({step}) {query.replace('<other>', 's')}",
+            f"with s as ({step}), copy as ({step}) {query.replace('<other>', 'copy')}",
+        ]
+
+    def guarded_steps(self) -> list[str]:
+        """Like `steps`, with a cast that fails for some groups, whose results neither use reads."""
+        total = self.pick("avg", "sum", "stddev")
+        step = f"select fields['mixed'] as k, {total}(fields['mixed']::double) as v from messages group by 1"
+        guard = self.pick("k = '10'", "k in ('1', '2')", "k like '1%'")
+        other = self.pick("count(*) from <other>", "max(k) from <other>", "max(v) from <other> where k = '2'")
+        query = f"select k, v, (select {other}) as w from s where {guard}"
+        return [
+            f"with s as ({step}) {query.replace('<other>', 's')}",
+            f"with s as ({step}), copy as ({step}) {query.replace('<other>', 'copy')}",
+        ]

@@ -8,6 +8,7 @@
 //! - The query has run out of memory. The second plan is slower, but [can spill](spilling).
 //! - A part has failed on [another server](crate::plan::distribution). The next attempt does without that server, or
 //!   runs locally.
+//! - A value has failed in a query with a shared `WITH` step. The next attempt copies the [steps] that only aggregate.
 //! - A join without an equality cannot hold the side that seemed smaller. The next attempt holds the other side.
 use super::result::{Bounds, CurrentPlan, ResultRows};
 use super::{Engine, RESTARTS_MAX, Statement, placement};
@@ -20,6 +21,7 @@ use crate::output::batch_bytes;
 use crate::permissions::Permissions;
 use crate::plan::distribution::{Attempt, Distribution, LocalPasses, RemoteFailure, Terms};
 use crate::plan::failed_cast::RowSearch;
+use crate::plan::steps::Sharing;
 use crate::plan::workarounds::physical::joins::HeldSides;
 use crate::plan::{explain, guards, iox, steps, workarounds};
 use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_batches, window_memory};
@@ -39,6 +41,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -73,6 +76,9 @@ pub(super) struct Run {
     prefers_spilling: bool,
     /// Which sides the joins without an equality hold in memory. `None` means the sides that seemed smaller.
     held_sides: Option<HeldSides>,
+    sharing: Sharing,
+    /// True if an attempt has shared a `WITH` step.
+    has_shared_step: AtomicBool,
     has_returned_rows: bool,
     /// How many more times the query may restart because of a missing object, or an unreadable rollup or summary.
     restarts: usize,
@@ -113,6 +119,8 @@ impl Run {
             batch: BatchSize::first(memory_bytes / partitions),
             prefers_spilling,
             held_sides: None,
+            sharing: Sharing::All,
+            has_shared_step: AtomicBool::new(false),
             has_returned_rows: false,
             restarts: RESTARTS_MAX,
             servers_to_lose: LOST_SERVERS_MAX,
@@ -253,7 +261,8 @@ impl Run {
         sources: &Arc<Sources>,
         is_cautious: bool,
     ) -> Result<SendableRecordBatchStream, Error> {
-        let (main, steps) = steps::extract(&logical, &state)?;
+        let (main, steps) = steps::extract(&logical, &state, self.sharing)?;
+        self.has_shared_step.fetch_or(!steps.is_empty(), Ordering::Relaxed);
         // The plan of a step depends on the optimised plans that read it.
         let mut plans = vec![self.optimize(&main, &mut state, is_cautious)?];
         let mut read_steps = Vec::new();
@@ -392,7 +401,7 @@ impl Run {
     fn recover(&mut self, error: DataFusionError) -> Result<(), DataFusionError> {
         let remote = self.plan.coordinator().and_then(|coordinator| coordinator.failure());
         match remote.filter(|_| !self.has_returned_rows) {
-            None => return self.apply_remedy(error),
+            None => return self.apply_remedy(error).or_else(|error| self.copy_steps(error)),
             Some(RemoteFailure::Server) => self.servers_to_lose -= 1,
             Some(RemoteFailure::Query) => self.servers_to_lose = 0,
             Some(RemoteFailure::Recoverable) => {
@@ -432,6 +441,20 @@ impl Run {
         } else {
             return Err(error);
         }
+        Ok(())
+    }
+
+    /// Makes the next attempt copy the steps that only aggregate, so that each use computes only its own groups.
+    /// Returns the error for the user if that cannot help.
+    fn copy_steps(&mut self, error: DataFusionError) -> Result<(), DataFusionError> {
+        if self.has_returned_rows || self.sharing != Sharing::All || !*self.has_shared_step.get_mut() {
+            return Err(error);
+        }
+        let error = Error::from(error);
+        if error.kind != ErrorKind::Sql {
+            return Err(error.into());
+        }
+        self.sharing = Sharing::UnlessAggregated;
         Ok(())
     }
 

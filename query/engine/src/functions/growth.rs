@@ -31,6 +31,14 @@ const MADE_BYTES_MAX: usize = 256 << 20;
 /// The default estimate of a call's output, as a multiple of the total size of its arguments.
 const FACTOR: usize = 4;
 
+/// The functions that return a part of a text, or a short value for it. A long argument says nothing about the size of
+/// their result, so the result itself is charged.
+#[rustfmt::skip]
+const SHORTENING: [&str; 13] = [
+    "btrim", "left", "locate", "ltrim", "md5", "parse_url", "regexp_extract", "right", "rtrim", "sha2", "split_part",
+    "substr", "substr_index",
+];
+
 /// Wraps a function in the guard that it needs, or returns the function unchanged if it needs none.
 pub(super) fn guarded(function: Arc<ScalarUDF>, growth: Growth) -> Arc<ScalarUDF> {
     match (function.name(), growth) {
@@ -97,6 +105,9 @@ impl ScalarUDFImpl for Guarded {
     }
 
     fn invoke_with_args(&self, mut call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        if SHORTENING.contains(&self.name()) {
+            return shorten(&self.inner, call);
+        }
         let rows = call.number_rows;
         let given =
             call.args.iter().map(|value| Given::from_value(value, rows, self.growth)).collect::<Result<Vec<_>>>()?;
@@ -129,6 +140,18 @@ impl ScalarUDFImpl for Guarded {
     fn struct_field_mapping(&self, literals: &[Option<ScalarValue>]) -> Option<StructFieldMapping> {
         self.inner.inner().struct_field_mapping(literals)
     }
+}
+
+/// Calls one of the [`SHORTENING`] functions. The columns are in memory already, but a constant is first repeated for
+/// each row.
+fn shorten(function: &ScalarUDF, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    let rows = call.number_rows;
+    for constant in call.args.iter().filter(|value| matches!(value, ColumnarValue::Scalar(_))) {
+        check(function.name(), Given::from_value(constant, rows, Growth::Text)?.bytes.saturating_mul(FACTOR))?;
+    }
+    let result = function.invoke_with_args(call)?;
+    check(function.name(), Given::from_value(&result, rows, Growth::Text)?.bytes)?;
+    Ok(result)
 }
 
 /// Rebuilds the arguments whose memory layout `function` would misread. The values stay the same.
@@ -354,6 +377,26 @@ impl ScalarUDFImpl for Short {
 mod tests {
     use super::*;
     use arrow::array::{MapArray, StringArray};
+
+    #[test]
+    fn left_is_charged_for_its_result() {
+        let left = |text: ColumnarValue, rows: usize| {
+            let field = Arc::new(arrow::datatypes::Field::new("", DataType::Utf8, true));
+            guarded(datafusion::functions::unicode::left(), Growth::Text).invoke_with_args(ScalarFunctionArgs {
+                args: vec![text, ScalarValue::from(3_i64).into()],
+                arg_fields: vec![Arc::clone(&field); 2],
+                number_rows: rows,
+                return_field: field,
+                config_options: Arc::default(),
+            })
+        };
+        let line = "x".repeat(1 << 20);
+        let lines = StringArray::from_iter_values(std::iter::repeat_n(&line, 70));
+        let found = left(ColumnarValue::Array(Arc::new(lines)), 70).unwrap().into_array(70).unwrap();
+        assert_eq!(found.as_string::<i32>(), &StringArray::from(vec!["xxx"; 70]));
+        let error = left(ScalarValue::from(line).into(), 8_192).unwrap_err();
+        assert!(error.to_string().contains("left would produce more than 256 MiB"), "{error}");
+    }
 
     /// A sort returns slices of one large batch, so charging a slice for the whole buffer would refuse small calls.
     #[test]

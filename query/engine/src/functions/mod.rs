@@ -121,6 +121,7 @@ fn is_allowed(list: &'static [Listed], name: &str) -> bool {
 pub(crate) fn of_operators() -> Vec<Arc<ScalarUDF>> {
     let mut functions = growth::Operators::new().into_functions();
     functions.extend(operators::number_order::functions());
+    functions.extend([operators::row_key::function(), operators::seconds::function()].map(Arc::new));
     functions
 }
 

@@ -5,7 +5,7 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::Result;
 use datafusion::logical_expr::{
-    ColumnarValue, Documentation, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    ColumnarValue, Documentation, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     TypeSignature, Volatility,
 };
 use std::fmt::{Debug, Formatter};
@@ -52,6 +52,37 @@ pub(super) fn with_check(
 ) -> ScalarUDF {
     let signature = Signature::any(takes, Volatility::Immutable);
     ScalarUDF::new_from_impl(Simple { name, signature, returns, check, evaluate: Box::new(evaluate) })
+}
+
+/// Builds a function of one argument that leaves no trace in the name of a column. An aggregate of such a call needs no
+/// alias, which would keep DataFusion from turning a distinct aggregate into groups.
+pub(super) fn hidden(name: &'static str, returns: DataType, evaluate: Evaluate) -> ScalarUDF {
+    ScalarUDF::new_from_impl(Hidden(with_check(name, 1, returns, |_| Ok(()), evaluate)))
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Hidden(ScalarUDF);
+
+impl ScalarUDFImpl for Hidden {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn schema_name(&self, arguments: &[Expr]) -> Result<String> {
+        Ok(arguments.first().map(|argument| argument.schema_name().to_string()).unwrap_or_default())
+    }
+
+    fn signature(&self) -> &Signature {
+        self.0.signature()
+    }
+
+    fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
+        self.0.return_type(arguments)
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        self.0.inner().invoke_with_args(call)
+    }
 }
 
 struct Simple {

@@ -5,7 +5,7 @@
 //! scans, and therefore has the same snapshot and permissions.
 use crate::error::Error;
 use crate::error::{message, predicate};
-use crate::plan::{meaning, steps};
+use crate::plan::meaning;
 use crate::walk::{Walk, WalkPlan};
 use arrow::datatypes::DataType;
 use arrow::util::display::array_value_to_string;
@@ -64,18 +64,9 @@ impl RowSearch {
         let Some(value) = reported_value(&error) else { return error };
         // The search must not turn the error into a timeout.
         let time = SEARCH_TIME_MAX.min(self.until.saturating_duration_since(Instant::now()) / 2);
-        let row = timeout(time, self.find(&value)).await.ok().flatten();
-        let is_shared = steps::has_fallible_aggregate(&self.plan);
-        if row.is_none() && !is_shared {
-            return error;
-        }
+        let Ok(Some(row)) = timeout(time, self.find(&value)).await else { return error };
         let mut error = Error::from(error);
-        if is_shared {
-            error.message += "; a WITH step is computed once for all uses, so guard its casts inside the step";
-        }
-        if let Some(row) = row {
-            error.message += &format!("; found in {row}");
-        }
+        error.message += &format!("; found in {row}");
         DataFusionError::External(Box::new(error))
     }
 

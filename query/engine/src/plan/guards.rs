@@ -13,6 +13,7 @@ use super::workarounds;
 use crate::functions::short_circuit;
 use crate::functions::short_circuit::fallible::{can_fail, node_can_fail};
 use crate::functions::short_circuit::sealed::Seal;
+use crate::scan::rounded_times::as_ranges;
 use crate::walk::{Walk, WalkPlan, any_expression, any_node, map_expressions};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -179,7 +180,9 @@ fn conditions_of(filter: &Filter) -> Result<(Vec<Expr>, Arc<LogicalPlan>)> {
         LogicalPlan::Filter(lower) => conditions_of(lower)?,
         _ => (Vec::new(), Arc::clone(&filter.input)),
     };
-    for condition in split_conjunction(&filter.predicate) {
+    // A range cannot fail as `date_trunc` can, so it may pass below joins and aggregates.
+    let predicate = as_ranges(filter.predicate.clone(), input.schema())?;
+    for condition in split_conjunction(&predicate) {
         let condition = workarounds::condition(condition.clone(), input.schema())?;
         if condition.is_volatile() || !conditions.contains(&condition) {
             conditions.push(condition);

@@ -59,6 +59,7 @@ pub mod peers;
 pub(crate) mod predicate;
 pub(crate) mod restricted;
 pub(crate) mod rollups;
+pub(crate) mod rounded_times;
 pub(crate) mod series;
 pub(crate) mod snapshot;
 pub(crate) mod spans;

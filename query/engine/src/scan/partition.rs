@@ -7,14 +7,19 @@
 //! dt=2026-01-02/hour=21/   skipped
 //! dt=2026-01-02/hour=22/   kept
 //! ```
+use crate::functions::operators::seconds;
+use crate::scan::rounded_times::as_ranges;
 use crate::scan::time_range::{Times, is_exact};
+use crate::walk::Walk;
 use arrow::array::{ArrayRef, BooleanArray, Int32Array, StringArray, StringBuilder, TimestampMicrosecondArray};
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::pruning::PruningStatistics;
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{Cast, Expr, TryCast, ident, try_cast};
 use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicateBuilder};
 use metlog_model::object_path::Partition;
 use metlog_model::time::{HOUR, Hour};
@@ -109,8 +114,9 @@ impl Pruning {
     pub(crate) fn new(state: &dyn datafusion::catalog::Session, schema: &SchemaRef, filters: &[Expr]) -> Pruning {
         // Building and applying a `PruningPredicate` takes longer than a search among recent rows, so plain time ranges
         // are handled without one.
-        let (ranges, others): (Vec<Expr>, Vec<Expr>) =
-            filters.iter().filter(|filter| may_prune(filter)).cloned().partition(|filter| is_exact(TIME, filter));
+        let filters = filters.iter().filter(|filter| may_prune(filter));
+        let filters = filters.map(|filter| with_plain_times(filter, schema).unwrap_or_else(|_| filter.clone()));
+        let (ranges, others): (Vec<Expr>, Vec<Expr>) = filters.partition(|filter| is_exact(TIME, filter));
         let range = Times::from_filters(TIME, &ranges).range().and_then(|range| Pruning::between(range).range);
         let predicate = conjunction(others).and_then(|filter| {
             let columns = DFSchema::try_from(Arc::clone(schema)).ok()?;
@@ -192,6 +198,35 @@ fn may_match(predicate: &PruningPredicate, ranges: &[Hours]) -> Vec<bool> {
 fn may_prune(filter: &Expr) -> bool {
     let columns = filter.column_refs();
     columns.is_empty() || columns.iter().any(|column| matches!(column.name.as_str(), TIME | "dt" | "hour"))
+}
+
+/// Rewrites the comparisons of `dt::date` and of rounded times as ranges of the time column, for which [`Statistics`]
+/// has bounds.
+fn with_plain_times(filter: &Expr, schema: &SchemaRef) -> Result<Expr> {
+    if is_exact(TIME, filter) {
+        return Ok(filter.clone());
+    }
+    let of_times = unnormalize_col(filter.clone()).rewrite_up(|mut part| {
+        let parsed = match &mut part {
+            Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
+                field.data_type().is_temporal().then_some(&mut **expr)
+            }
+            Expr::ScalarFunction(call) if call.name() == "to_date" && call.args.len() == 1 => call.args.first_mut(),
+            _ => None,
+        };
+        let Some(day) = parsed.filter(|text| is_day(text)) else { return Ok(Transformed::no(part)) };
+        *day = try_cast(ident(TIME), DataType::Date32);
+        Ok(Transformed::yes(part))
+    })?;
+    as_ranges(of_times.data, &DFSchema::try_from(Arc::clone(schema))?)
+}
+
+/// True for the column `dt`, also as it is prepared for a cast to a time.
+fn is_day(text: &Expr) -> bool {
+    match text {
+        Expr::ScalarFunction(call) if call.name() == seconds::NAME => call.args.iter().all(is_day),
+        other => other.try_as_col().is_some_and(|column| column.name == "dt"),
+    }
 }
 
 /// Computes the partition column `dt` from times in µs, for rows whose path does not give the date. Neighbouring rows

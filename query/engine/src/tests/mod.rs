@@ -13,6 +13,7 @@ mod limits;
 mod memory;
 mod permissions;
 mod rejections;
+mod rounded_times;
 mod scan;
 mod services;
 mod sketches;

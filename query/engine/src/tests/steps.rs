@@ -80,18 +80,41 @@ fn a_cast_in_a_shared_step_fails_only_for_the_rows_of_its_use() {
 }
 
 #[test]
-fn a_cast_in_a_shared_aggregate_says_where_its_guard_belongs() {
+fn a_cast_in_a_shared_aggregate_fails_only_for_the_groups_of_its_use() {
     on_a_workers_stack(async {
         let engine = engine(&Arc::default(), Some(FakeHot::new(0, vec![messages(HOUR, &["5", "none"])])));
-        let with_guard = |guard: &str| {
-            format!(
-                "with s as (select payload, avg(payload::double) {guard} as mean from messages group by 1) \
-                 select mean, (select count(*) from s) as n from s where payload = '5'"
-            )
-        };
-        let error = ask(&engine, &with_guard("")).await.unwrap_err();
-        assert!(error.message.contains("guard its casts inside the step; found in messages where"), "{error}");
-        check(ask(&engine, &with_guard("filter (where payload = '5')")).await, json!([{"mean": 5.0, "n": 2}]));
+        for step in [
+            "select payload, avg(payload::double) as mean from messages group by 1",
+            "select payload, avg(payload::double) over (partition by payload) as mean from messages",
+        ] {
+            let of = |payload: &str| {
+                format!(
+                    "with s as ({step}) select mean, (select count(*) from s) as n from s where payload = '{payload}'"
+                )
+            };
+            check(ask(&engine, &of("5")).await, json!([{"mean": 5.0, "n": 2}]));
+            let error = ask(&engine, &of("none")).await.unwrap_err();
+            assert!(error.message.contains("'none'"), "{error}");
+        }
+    });
+}
+
+#[test]
+fn a_shared_step_reads_only_the_keys_that_its_uses_want() {
+    on_a_workers_stack(async {
+        let engine = tied().await;
+        let means = "select dt, hour, avg(pid) as mean from messages group by 1, 2";
+        for steps in [
+            format!("s as ({means})"),
+            format!("first as ({means}), s as materialized (select * from first union select * from first)"),
+            "s as (select distinct dt, hour, avg(pid) over (partition by dt, hour) as mean from messages)".to_owned(),
+        ] {
+            let sql = format!(
+                "with {steps} select count(*) as n from s a, s b where a.mean > 1 and b.mean < 9 \
+                 and a.dt::date = '2026-03-04' and a.hour = 5 and b.hour = 7"
+            );
+            assert_eq!(with_objects(&engine, &sql).await, (json!([{"n": 1}]), 2), "{steps}");
+        }
     });
 }
 

@@ -1,14 +1,15 @@
 //! Hive's date functions: `datediff`, `date_add`, `date_sub`, `unix_timestamp`, and extractors such as `year`. Each
 //! accepts dates, timestamps and text.
+use crate::functions::operators::seconds;
 use arrow::array::{ArrayRef, AsArray, Date32Array, Int32Array, Int64Array, TimestampMicrosecondArray};
-use arrow::compute::kernels::cast_utils::string_to_datetime;
+use arrow::compute::kernels::cast_utils::{Parser, string_to_datetime};
 use arrow::compute::{DatePart, cast, date_part};
 use arrow::datatypes::{DataType, Date32Type, Int64Type, TimeUnit, TimestampMicrosecondType};
 use chrono::format::{Parsed, StrftimeItems, parse};
-use chrono::{NaiveDate, NaiveDateTime, NaiveTime, Utc};
+use chrono::{NaiveDateTime, NaiveTime, Utc};
 use datafusion::common::{exec_datafusion_err, exec_err};
 use datafusion::error::Result;
-use metlog_model::time::SECOND;
+use metlog_model::time::{DAY, SECOND};
 use std::sync::Arc;
 
 pub(super) fn difference(arguments: &[ArrayRef]) -> Result<ArrayRef> {
@@ -33,7 +34,7 @@ pub(super) fn shift(arguments: &[ArrayRef], apply: fn(i64, i64) -> Option<i64>) 
 
 pub(super) fn unix_timestamp(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     let Some(patterns) = arguments.get(1).filter(|_| arguments[0].data_type().is_string()) else {
-        let times = convert(&arguments[0], &DataType::Timestamp(TimeUnit::Microsecond, None))?;
+        let times = cast(&times(&arguments[0], true)?, &DataType::Timestamp(TimeUnit::Microsecond, None))?;
         let seconds: Int64Array =
             times.as_primitive::<TimestampMicrosecondType>().unary(|time| time.div_euclid(SECOND));
         return Ok(Arc::new(seconds));
@@ -41,7 +42,7 @@ pub(super) fn unix_timestamp(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     let texts = cast(&arguments[0], &DataType::Utf8)?;
     let patterns = cast(patterns, &DataType::Utf8)?;
     let seconds = texts.as_string::<i32>().iter().zip(patterns.as_string::<i32>()).map(|row| match row {
-        (Some(text), Some(pattern)) => Ok(parse_seconds(text, &strftime_format(pattern)?)),
+        (Some(text), Some(pattern)) => Ok(parse_seconds(text, &strftime_format(pattern, Purpose::Parse)?)),
         _ => Ok(None),
     });
     Ok(Arc::new(seconds.collect::<Result<Int64Array>>()?))
@@ -49,40 +50,41 @@ pub(super) fn unix_timestamp(arguments: &[ArrayRef]) -> Result<ArrayRef> {
 
 /// Extracts a part such as the year or the hour. A timestamp is read in its own time zone.
 pub(super) fn part(arguments: &[ArrayRef], part: DatePart) -> Result<ArrayRef> {
-    let values = &arguments[0];
-    let times = match values.data_type() {
-        DataType::Date32 | DataType::Timestamp(..) => Arc::clone(values),
-        kind if kind.is_string() => {
-            let needs_day = !matches!(part, DatePart::Hour | DatePart::Minute | DatePart::Second);
-            let texts = cast(values, &DataType::Utf8)?;
-            let micros = |text: Option<&str>| Some(parse_time(text?, needs_day)?.and_utc().timestamp_micros());
-            Arc::new(texts.as_string::<i32>().iter().map(micros).collect::<TimestampMicrosecondArray>())
-        }
-        _ => convert(values, &DataType::Date32)?,
-    };
-    Ok(date_part(&times, part)?)
-}
-
-fn parse_time(text: &str, needs_day: bool) -> Option<NaiveDateTime> {
-    let whole = string_to_datetime(&Utc, text).ok().map(|time| time.naive_utc());
-    let to_the_minute = || NaiveDateTime::parse_from_str(text, "%Y-%m-%d %H:%M").ok();
-    let day = || NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().map(NaiveDateTime::from);
-    let time_of_day = || NaiveTime::parse_from_str(text, "%H:%M:%S%.f").ok().filter(|_| !needs_day);
-    whole.or_else(to_the_minute).or_else(day).or_else(|| Some(NaiveDate::default().and_time(time_of_day()?)))
+    let needs_day = !matches!(part, DatePart::Hour | DatePart::Minute | DatePart::Second);
+    Ok(date_part(&times(&arguments[0], needs_day)?, part)?)
 }
 
 fn days(values: &ArrayRef) -> Result<Date32Array> {
-    Ok(convert(values, &DataType::Date32)?.as_primitive::<Date32Type>().clone())
+    Ok(cast(&times(values, true)?, &DataType::Date32)?.as_primitive::<Date32Type>().clone())
 }
 
-/// Casts a date, a timestamp or text to `to`. Numbers are rejected, because Arrow would silently read them as days or
-/// microseconds.
-fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
-    let from = values.data_type();
-    match from.is_string() || matches!(from, DataType::Date32 | DataType::Timestamp(..) | DataType::Null) {
-        true => Ok(cast(values, to)?),
-        false => exec_err!("expected a date, a time or a text: from_unixtime(seconds) makes a time of a number"),
+/// Returns dates and timestamps as they are, and parses texts. Numbers are rejected, because Arrow would silently read
+/// them as days or microseconds.
+fn times(values: &ArrayRef, needs_day: bool) -> Result<ArrayRef> {
+    match values.data_type() {
+        DataType::Date32 | DataType::Timestamp(..) => Ok(Arc::clone(values)),
+        kind if kind.is_string() || kind.is_null() => {
+            let texts = cast(values, &DataType::Utf8)?;
+            let micros = texts.as_string::<i32>().iter().map(|text| parse_micros(text?, needs_day));
+            Ok(Arc::new(micros.collect::<TimestampMicrosecondArray>()))
+        }
+        _ => exec_err!("expected a date, a time or a text: from_unixtime(seconds) makes a time of a number"),
     }
+}
+
+/// Parses a date, or a date with a time, whose seconds may be left out. Unless `needs_day`, a time of day is enough.
+fn parse_micros(text: &str, needs_day: bool) -> Option<i64> {
+    let whole = string_to_datetime(&Utc, &seconds::completed(text)).ok().map(|time| time.timestamp_micros());
+    let day = || i64::from(Date32Type::parse(text)?).checked_mul(DAY);
+    let without_padding = || {
+        let time = ["%F %T%.f", "%F %R"].iter().find_map(|format| NaiveDateTime::parse_from_str(text, format).ok());
+        Some(time?.and_utc().timestamp_micros())
+    };
+    let time_of_day = || {
+        let time = ["%T%.f", "%R"].iter().find_map(|format| NaiveTime::parse_from_str(text, format).ok());
+        (time.filter(|_| !needs_day)? - NaiveTime::MIN).num_microseconds()
+    };
+    whole.or_else(day).or_else(without_padding).or_else(time_of_day)
 }
 
 fn parse_seconds(text: &str, format: &str) -> Option<i64> {
@@ -98,8 +100,18 @@ fn parse_seconds(text: &str, format: &str) -> Option<i64> {
     Some(parts.to_datetime().ok()?.timestamp())
 }
 
+/// What a date pattern is for. Parsing accepts more than printing gives, such as either name of a month.
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose {
+    Parse,
+    Print,
+}
+
 /// Translates a Java date pattern, such as `yyyy-MM-dd'T'HH:mm`, into a strftime format.
-fn strftime_format(pattern: &str) -> Result<String> {
+///
+/// # Errors
+/// If the pattern has letters that are not supported.
+pub(crate) fn strftime_format(pattern: &str, purpose: Purpose) -> Result<String> {
     let mut format = String::new();
     let mut is_quoted = false;
     let mut rest = pattern;
@@ -113,32 +125,39 @@ fn strftime_format(pattern: &str) -> Result<String> {
         } else if is_quoted || !letter.is_ascii_alphabetic() {
             format.push_str(&run.replace('%', "%%"));
         } else {
-            format.push_str(specifier(run)?);
+            format.push_str(specifier(run, purpose)?);
         }
     }
     Ok(format)
 }
 
-fn specifier(letters: &str) -> Result<&'static str> {
-    Ok(match letters {
-        "yyyy" | "uuuu" => "%Y",
-        "yy" => "%y",
-        "M" | "MM" => "%m",
-        "MMM" | "MMMM" => "%B",
-        "d" | "dd" => "%d",
-        "E" | "EEE" | "EEEE" => "%A",
-        "H" | "HH" => "%H",
-        "h" | "hh" => "%I",
-        "a" => "%p",
-        "m" | "mm" => "%M",
-        "s" | "ss" => "%S",
-        "SSS" => "%3f",
-        "SSSSSS" => "%6f",
-        "Z" | "X" | "XX" | "XXX" => "%#z",
-        _ => {
-            return exec_err!(
-                "unix_timestamp: '{letters}' is not supported in a pattern such as 'yyyy-MM-dd HH:mm:ss'"
-            );
-        }
+fn specifier(letters: &str, purpose: Purpose) -> Result<&'static str> {
+    Ok(match (letters, purpose) {
+        ("yyyy" | "uuuu", _) => "%Y",
+        ("yy", _) => "%y",
+        ("M", _) => "%-m",
+        ("MM", _) => "%m",
+        ("MMM", Purpose::Print) => "%b",
+        ("MMM" | "MMMM", _) => "%B",
+        ("d", _) => "%-d",
+        ("dd", _) => "%d",
+        ("E" | "EEE", Purpose::Print) => "%a",
+        ("E" | "EEE" | "EEEE", _) => "%A",
+        ("H", _) => "%-H",
+        ("HH", _) => "%H",
+        ("h", _) => "%-I",
+        ("hh", _) => "%I",
+        ("a", _) => "%p",
+        ("m", _) => "%-M",
+        ("mm", _) => "%M",
+        ("s", _) => "%-S",
+        ("ss", _) => "%S",
+        ("SSS", _) => "%3f",
+        ("SSSSSS", _) => "%6f",
+        ("Z" | "X" | "XX" | "XXX", Purpose::Parse) => "%#z",
+        // Times are printed in UTC.
+        ("Z", Purpose::Print) => "+0000",
+        ("X" | "XX" | "XXX", Purpose::Print) => "Z",
+        _ => return exec_err!("'{letters}' is not supported in a pattern such as 'yyyy-MM-dd HH:mm:ss'"),
     })
 }

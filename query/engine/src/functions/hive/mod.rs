@@ -4,7 +4,7 @@
 //! The crate `datafusion-spark` is not used, because it has only half of the needed functions and would add 28,000
 //! lines to every build.
 mod arguments;
-mod dates;
+pub(crate) mod dates;
 mod digests;
 pub(super) mod nulls;
 mod padding;

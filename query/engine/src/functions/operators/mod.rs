@@ -8,6 +8,8 @@
 //! The internal operator that marks a [`named_cast`] is planned here too.
 pub(crate) mod named_cast;
 pub(crate) mod number_order;
+pub(crate) mod row_key;
+pub(crate) mod seconds;
 
 use arrow::compute::kernels::cast_utils::parse_interval_month_day_nano;
 use arrow::datatypes::DataType;

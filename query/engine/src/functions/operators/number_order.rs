@@ -1,91 +1,177 @@
-//! Functions that order texts by the numbers that they spell, so that `'9'` comes before `'10'`.
+//! The order in which `min` and `max` take texts, so that `'9'` comes before `'10'`.
 //!
-//! `add_prefix` puts a fixed-width key before each numeric text. The keys sort as the numbers do, so ordinary text
-//! comparisons such as `max` give the numeric order. `choose` takes the prefix off again.
+//! The order is total: two texts compare the same way whichever other texts there are. So a maximum of maximums is the
+//! maximum. The order has four parts:
+//!
+//! | part | examples | ordered |
+//! |---|---|---|
+//! | other texts that sort before the digits | `''`, `/cart` | as text |
+//! | negative numbers | `-10`, `-9` | by value |
+//! | other numbers, and texts that begin with a digit | `9`, `10`, `8a41c07` | by length of first word, then as text |
+//! | texts that sort after the digits | `ann`, `f3e9a01` | as text |
+//!
+//! The third part puts numbers in their own order, and leaves hashes, IDs and dates of one length in text order.
 use crate::functions::simple;
-use arrow::array::{ArrayRef, AsArray, Int8Array, StringArray, StringBuilder};
-use arrow::compute::kernels::cast_utils::Parser;
-use arrow::datatypes::{DataType, Float64Type};
+use arrow::array::{ArrayRef, AsArray, StringArray, StringBuilder};
+use arrow::datatypes::DataType;
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, ScalarUDF, lit};
-use std::cmp::Ordering;
+use datafusion::logical_expr::{Expr, ScalarUDF};
+use std::borrow::Cow;
 use std::fmt::Write;
 use std::sync::Arc;
 
-pub(crate) const ADD_PREFIX: &str = "in_number_order";
-pub(crate) const CHOOSE: &str = "number_or_text";
+pub(crate) const TO_KEY: &str = "in_number_order";
+pub(crate) const FROM_KEY: &str = "from_number_order";
 
-/// The length of a prefix, which is a [`rank`] in hexadecimal digits.
-const PREFIX_BYTES: usize = 20;
+/// The first character of a key, for each part of the order.
+const BEFORE_DIGITS: char = '0';
+const NEGATIVE: char = '1';
+const DIGITS: char = '2';
+const AFTER_DIGITS: char = '3';
 
-/// Returns the functions that `add_prefix`, `choose` and `compare` build calls of.
-pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
-    let mut functions = Vec::new();
-    for call in [add_prefix(lit("")), choose(Vec::new()), compare(lit(""), lit(""))] {
-        if let Expr::ScalarFunction(call) = call {
-            functions.push(call.func);
-        }
-    }
-    functions
+/// The shortest hash that Git prints. A word of this length, such as `12e4567`, is not read as having an exponent.
+const HASH_BYTES_MIN: usize = 7;
+
+/// Returns the functions that [`to_key`] and [`from_key`] build calls of.
+pub(crate) fn functions() -> [Arc<ScalarUDF>; 2] {
+    [Arc::new(key_function()), Arc::new(text_function())]
 }
 
-/// Builds a call that puts the sort key before a numeric text. The call gives null for text that is not a number.
-pub(crate) fn add_prefix(text: Expr) -> Expr {
-    simple::function(ADD_PREFIX, vec![DataType::Utf8], DataType::Utf8, prefixed).call(vec![text])
+/// Builds a call that turns a text into its key. Keys in text order are in the order of this module.
+pub(crate) fn to_key(text: Expr) -> Expr {
+    key_function().call(vec![text])
 }
 
-/// Builds a call that picks between two extremes: one in text order, and one in numeric order with its prefix. If the
-/// first is a number, the call gives the second without the prefix. Otherwise the call gives the first.
-pub(crate) fn choose(extremes: Vec<Expr>) -> Expr {
-    let function = simple::function(CHOOSE, vec![DataType::Utf8; 2], DataType::Utf8, |arguments| {
-        let pairs = arguments[0].as_string::<i32>().iter().zip(arguments[1].as_string::<i32>());
-        let chosen = pairs.map(|(text, prefixed)| match number(text?) {
-            Some(_) => prefixed?.get(PREFIX_BYTES..),
-            None => text,
-        });
-        Ok(Arc::new(chosen.collect::<StringArray>()))
-    });
-    function.call(extremes)
+/// Builds a call that turns a key back into its text.
+pub(crate) fn from_key(key: Expr) -> Expr {
+    text_function().call(vec![key])
 }
 
-/// Builds a call that compares two texts and gives -1, 0 or 1. The texts are compared as numbers if both are numbers,
-/// and otherwise as text.
-pub(crate) fn compare(left: Expr, right: Expr) -> Expr {
-    let function = simple::function("compare_texts", vec![DataType::Utf8; 2], DataType::Int8, |arguments| {
-        let pairs = arguments[0].as_string::<i32>().iter().zip(arguments[1].as_string::<i32>());
-        Ok(Arc::new(pairs.map(|(left, right)| Some(order(left?, right?) as i8)).collect::<Int8Array>()))
-    });
-    function.call(vec![left, right])
+fn key_function() -> ScalarUDF {
+    simple::function(TO_KEY, vec![DataType::Utf8], DataType::Utf8, keys)
 }
 
-fn order(left: &str, right: &str) -> Ordering {
-    let by_number = number(left).zip(number(right)).map(|(one, other)| rank(left, one).cmp(&rank(right, other)));
-    by_number.unwrap_or(Ordering::Equal).then(left.cmp(right))
+fn text_function() -> ScalarUDF {
+    simple::function(FROM_KEY, vec![DataType::Utf8], DataType::Utf8, |arguments| {
+        let keys = arguments[0].as_string::<i32>().iter();
+        Ok(Arc::new(keys.map(|key| text_of(key?)).collect::<StringArray>()))
+    })
 }
 
-/// Parses text as a cast to a double does, except that NaN is not a number.
-fn number(text: &str) -> Option<f64> {
-    Float64Type::parse(text).filter(|number| !number.is_nan())
-}
-
-fn prefixed(arguments: &[ArrayRef]) -> Result<ArrayRef> {
-    let mut results = StringBuilder::new();
+fn keys(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+    let mut keys = StringBuilder::new();
     for text in arguments[0].as_string::<i32>() {
-        match text.zip(text.and_then(number)) {
-            Some((text, number)) => {
-                write!(results, "{:0PREFIX_BYTES$x}", rank(text, number))?;
-                results.append_value(text);
+        match text {
+            Some(text) => {
+                write_prefix(&mut keys, text)?;
+                keys.append_value(text);
             }
-            None => results.append_null(),
+            None => keys.append_null(),
         }
     }
-    Ok(Arc::new(results.finish()))
+    Ok(Arc::new(keys.finish()))
 }
 
-/// Returns a key that sorts as the number does. The key's last 16 bits distinguish long integers that round to the same
-/// double.
-fn rank(text: &str, number: f64) -> u128 {
-    let rounded = if number.is_sign_negative() { !number.to_bits() } else { (-number).to_bits() };
-    let remainder = text.parse::<i128>().map_or(0, |exact| exact.saturating_sub(number as i128));
-    (u128::from(rounded) << 16) | (remainder.clamp(-0x8000, 0x7fff) + 0x8000).unsigned_abs()
+/// Writes what comes before the text in its key: the part of the order, and for the two middle parts a rank that ends
+/// with a NUL.
+fn write_prefix(key: &mut impl Write, text: &str) -> std::fmt::Result {
+    let plain = in_plain_digits(text);
+    if let Some(magnitude) = plain.strip_prefix('-').filter(|_| number(text).is_some()) {
+        let mut rank = String::new();
+        write_rank(&mut rank, magnitude)?;
+        // Mirror the characters, so that a greater magnitude comes first. The `~` does so for a longer fraction.
+        let mirrored: String = rank.bytes().map(|byte| char::from(b'~' - byte)).collect();
+        return write!(key, "{NEGATIVE}{mirrored}~\0");
+    }
+    match plain.bytes().next() {
+        Some(b'0'..=b'9') => {
+            key.write_char(DIGITS)?;
+            write_rank(key, &plain)?;
+            key.write_char('\0')
+        }
+        Some(b':'..) => key.write_char(AFTER_DIGITS),
+        _ => key.write_char(BEFORE_DIGITS),
+    }
+}
+
+/// Writes the length of the first word, and then the text up to any NUL. Leading zeros count for neither.
+fn write_rank(key: &mut impl Write, text: &str) -> std::fmt::Result {
+    let significant = text.split('\0').next().unwrap_or_default().trim_start_matches('0');
+    let word_bytes = significant.bytes().take_while(u8::is_ascii_alphanumeric).count();
+    write!(key, "{word_bytes:08x}{significant}")
+}
+
+fn text_of(key: &str) -> Option<&str> {
+    match key.starts_with([NEGATIVE, DIGITS]) {
+        true => Some(key.split_once('\0')?.1),
+        false => key.get(1..),
+    }
+}
+
+/// Respells a number such as `5e-05`, `+5` or `.5` without an exponent, and with a leading digit. Any other text stays
+/// as it is, so long integers stay exact.
+fn in_plain_digits(text: &str) -> Cow<'_, str> {
+    let Some(value) = number(text) else { return text.into() };
+    let unsigned = text.trim_start_matches(['+', '-']);
+    match (unsigned.starts_with('.') || unsigned.contains(['e', 'E']), text.strip_prefix('+')) {
+        (true, _) => value.to_string().into(),
+        (false, positive) => positive.unwrap_or(text).into(),
+    }
+}
+
+/// Returns the value of a text that is a finite number, unless the text may be a hash.
+fn number(text: &str) -> Option<f64> {
+    let value = text.parse::<f64>().ok().filter(|value| value.is_finite())?;
+    let may_be_hash = text.len() >= HASH_BYTES_MIN && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    (!may_be_hash).then_some(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(text: &str) -> String {
+        let mut key = String::new();
+        write_prefix(&mut key, text).unwrap();
+        key + text
+    }
+
+    #[test]
+    fn keys_keep_their_texts_and_sort_them() {
+        let ascending = "|-|-inf|/cart|-9007199254740993|-9007199254740992|-1e3|-10|-9.55|-9.5|-9|-.5|-5e-05|\
+                         0|5e-05|.5|1|1\0x|1.0.1|1.2.3|2.0|+3|007|9|10|10.2.1|10.50|999|9ms|1e3|10ms|\
+                         2026-03-04|2026-12-01|0b3f9d1|12e4567|1.5E6|8a41c07|9912345|\
+                         9007199254740992|9007199254740993|1e+21|NaN|f3e9a01|inf|é";
+        let texts: Vec<&str> = ascending.split('|').collect();
+        for pair in texts.windows(2) {
+            assert!(key(pair[0]) < key(pair[1]), "{pair:?}");
+        }
+        for text in texts {
+            assert_eq!(text_of(&key(text)), Some(text));
+        }
+    }
+
+    /// Returns well-mixed numbers, the same ones each time.
+    fn scattered() -> impl Iterator<Item = u64> {
+        (1..2_000_u64).map(|at| at.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(at as u32))
+    }
+
+    #[test]
+    fn numbers_sort_by_value() {
+        let spelled = |bits: u64| {
+            let value = f64::from(bits as i16) / 10_f64.powi((bits >> 16) as i32 % 9);
+            if bits >> 63 == 0 { value.to_string() } else { format!("{value:+e}") }
+        };
+        let mut texts: Vec<String> = scattered().map(spelled).collect();
+        texts.sort_by_cached_key(|text| key(text));
+        assert!(texts.is_sorted_by_key(|text| text.parse::<f64>().unwrap()));
+    }
+
+    #[test]
+    fn hashes_of_one_length_sort_as_text() {
+        let hash = |bits: u64| (0..7).map(|at| char::from(b"00159aee"[(bits >> (3 * at)) as usize % 8])).collect();
+        let mut texts: Vec<String> = scattered().map(hash).collect();
+        texts.sort_by_cached_key(|text| key(text));
+        assert!(texts.is_sorted());
+    }
 }

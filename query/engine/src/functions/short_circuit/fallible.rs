@@ -3,6 +3,7 @@
 //! The answers err towards "can fail", since treating a safe expression as fallible only costs time.
 use super::Expression;
 use super::sealed::Sealed;
+use crate::functions::operators::{number_order, seconds};
 use crate::walk::Walk;
 use arrow::datatypes::{DataType, Schema, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};
@@ -14,13 +15,14 @@ use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Literal};
 /// of `||`.
 #[rustfmt::skip]
 const TOTAL: &[&str] = &[
-    "", "array_element", "array_has", "array_has_all", "array_has_any", "array_length", "array_to_string", "attribute_names",
-    "attribute_values", "btrim", "cardinality", "character_length", "coalesce", "concat", "concat_ws", "contains", "date_part",
-    "empty", "ends_with", "exception_of", "exception_text", "get_field", "greatest", "isnan", "least", "left",
-    "exception_fields", "exception_group", "exception_message", "log_pattern", "lower", "ltrim", "make_array",
-    "map_extract", "map_keys", "map_values", "named_struct", "now", "nullif", "nvl", "octet_length", "random", "replace",
-    "duration_bucket", "right", "rtrim", "service_of", "services_of", "starts_with", "strpos", "text_hash", "upper",
-    "request_failed",
+    "", "array_element", "array_has", "array_has_all", "array_has_any", "array_length", "array_to_string",
+    "attribute_values", "btrim", "cardinality", "character_length", "coalesce", "concat", "concat_ws", "contains",
+    "date_part", "duration_bucket", "empty", "ends_with", "event_names", "exception_fields", "exception_group",
+    "exception_message", "exception_of", "exception_text", "get_field", "greatest", "isnan", "least", "left",
+    "log_pattern", "lower", "ltrim", "make_array", "map_extract", "map_keys", "map_values", "named_struct", "now",
+    "nullif", "nvl", "octet_length", "random", "replace", "request_failed", "right", "row_key", "rtrim", "service_of",
+    "services_of", "starts_with", "strpos", "text_hash", "upper", number_order::TO_KEY, number_order::FROM_KEY,
+    seconds::NAME,
 ];
 
 /// True if an expression can fail for some rows.

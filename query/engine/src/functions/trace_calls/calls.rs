@@ -152,7 +152,8 @@ impl Spans {
 
     fn named(&mut self, service: &str) -> u32 {
         let next = u32::try_from(self.names.len()).unwrap_or(SERVICES_MAX);
-        if next >= SERVICES_MAX {
+        // The unnamed service always gets a number, so it may be one more than the maximum.
+        if next >= SERVICES_MAX && !service.is_empty() {
             return self.number("");
         }
         self.names.push(service.to_owned());

@@ -1,7 +1,9 @@
 //! Rewrites the Hive operators and functions that are only other spellings of metlog's, such as `RLIKE`, `if` and
 //! `collect_list`. Hive's other functions are implemented in `functions::hive`.
 use crate::error::{Error, ErrorKind};
+use crate::functions::hive::dates::{Purpose, strftime_format};
 use crate::walk;
+use arrow::array::timezone::Tz;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     Array, BinaryOperator, CaseWhen, CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg,
@@ -43,6 +45,11 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
             "collect_set" => *expr = collected(call.clone(), Some(DuplicateTreatment::Distinct)),
             "count" => count_combinations(call),
             "explode" => call.name = object_name("unnest"),
+            "from_unixtime" => {
+                if let Some(text) = formatted_time(call)? {
+                    *expr = text;
+                }
+            }
             "get_json_object" => *expr = json_object(call)?,
             "percentile" => *expr = percentiles(call, "percentile_cont")?,
             "percentile_approx" => *expr = percentiles(call, "approx_percentile_cont")?,
@@ -61,7 +68,7 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
     Ok(())
 }
 
-fn has_column(items: &impl Visit) -> bool {
+pub(super) fn has_column(items: &impl Visit) -> bool {
     let find = |expr: &Expr| match expr {
         Expr::Identifier(_) | Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
@@ -163,6 +170,29 @@ fn percentiles(call: &mut Function, ours: &str) -> Result<Expr, Error> {
         }
         one => percentile(one),
     })
+}
+
+/// Translates Hive's `from_unixtime(seconds, 'yyyy-MM-dd')`, which gives a text. Returns `None` for DataFusion's forms,
+/// in which a second argument is a time zone. DataFusion would take any text for a zone, without a check.
+fn formatted_time(call: &mut Function) -> Result<Option<Expr>, Error> {
+    let given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
+    let [seconds, second_argument] = &given[..] else { return Ok(None) };
+    let mut constant = second_argument;
+    while let Expr::Nested(inner) = constant {
+        constant = inner.as_ref();
+    }
+    let Expr::Value(constant) = constant else { return Ok(None) };
+    let Some(pattern) = constant.value.clone().into_string().filter(|text| text.parse::<Tz>().is_err()) else {
+        return Ok(None);
+    };
+    let Some(format) = strftime_format(&pattern, Purpose::Print).ok().filter(|format| format.contains('%')) else {
+        return Err(invalid(format!(
+            "from_unixtime: '{pattern}' is neither a time zone such as 'Asia/Tokyo', nor a supported pattern such as \
+             'yyyy-MM-dd HH:mm:ss'"
+        )));
+    };
+    let time = renamed(call, "from_unixtime", vec![seconds.clone()]);
+    Ok(Some(plain_call("to_char", vec![time, Expr::value(Value::SingleQuotedString(format))])))
 }
 
 fn json_object(call: &mut Function) -> Result<Expr, Error> {

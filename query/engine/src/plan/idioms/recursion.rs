@@ -7,29 +7,39 @@
 //! r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r LIMIT 3)
 //! r AS ((WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r) SELECT * FROM r) LIMIT 3)
 //! ```
-use super::calls::invalid;
+use super::calls::{has_column, invalid};
 use super::{leading_columns, normalized, position};
 use crate::error::Error;
 use crate::walk;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Cte, Expr, Ident, OrderByKind, Select, SelectItem, SetExpr, SetOperator, SetQuantifier, TableFactor,
+    BinaryOperator, Cte, Expr, Ident, ObjectName, OrderByKind, PipeOperator, Query, Select, SelectItem, SetExpr,
+    SetOperator, TableFactor, Visitor,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use std::ops::ControlFlow;
 
-/// The alias that marks an endless step whose `ORDER BY` is ignored, so that the result gets a note about it.
+/// The alias that marks a step whose `ORDER BY` is ignored, so that the result gets a note about it.
 pub(crate) const UNSORTED: &str = "unsorted recursion";
 
+/// True if a query returns only some of its rows.
+pub(super) fn has_limit(query: &Query) -> bool {
+    let is_limit = |operator: &PipeOperator| matches!(operator, PipeOperator::Limit { .. });
+    query.limit_clause.is_some() || query.fetch.is_some() || query.pipe_operators.iter().any(is_limit)
+}
+
 /// Moves the union of a step into an inner step of the same name, so that the clauses belong to a plain query.
-pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
+///
+/// `may_stop_early` is true if a reader of the step may have a limit. That limit may be all that ends the recursion,
+/// and a sort would wait for the last row forever. So the step's `ORDER BY` is then ignored, unless the step is sure to
+/// end.
+pub(super) fn keep_clauses(step: &mut Cte, may_stop_early: bool) -> Result<(), Error> {
     let mut sql = format!("WITH RECURSIVE step AS (SELECT 1) SELECT * FROM {}", step.alias.name);
-    let has_limit = step.query.limit_clause.is_some() || step.query.fetch.is_some();
+    let has_limit = has_limit(&step.query);
     let has_order = step.query.order_by.is_some();
-    // Drop the sort where possible: it would wait forever for an endless recursion that a reader's LIMIT could end.
     if has_order && counts_in_order(step).is_some() {
         step.query.order_by = None;
-    } else if has_order && !has_limit && is_endless(step) {
+    } else if has_order && may_stop_early && !has_limit && may_be_endless(step) {
         step.query.order_by = None;
         sql += &format!(" AS \"{UNSORTED}\"");
     }
@@ -48,62 +58,59 @@ pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     Ok(())
 }
 
-/// True for `… UNION ALL SELECT … FROM step`, without anything that could drop a row.
-fn is_endless(step: &Cte) -> bool {
-    let has_no_condition =
-        |next: &Select| [&next.selection, &next.having, &next.qualify].into_iter().all(Option::is_none);
-    matches!(*step.query.body, SetExpr::SetOperation { set_quantifier: SetQuantifier::All, .. })
-        && next_round(step).is_some_and(has_no_condition)
+/// True if a step is a union that reads the step itself, and has no counter that ends it. `WITH RECURSIVE` may also
+/// list plain steps.
+fn may_be_endless(step: &Cte) -> bool {
+    let SetExpr::SetOperation { op: SetOperator::Union, right, .. } = &*step.query.body else { return false };
+    let condition = sides(step).and_then(|(_, next)| next.selection.as_ref());
+    walk::sql::visit(right, &mut FindTable(&step.alias.name)).is_break()
+        && !condition.is_some_and(|condition| bounds_counter(condition, step))
 }
 
-/// Returns `Some` if the step is a counter that is sorted in the order of counting, as in
+/// True if `condition` stops a counter at a constant, as in `SELECT n + 1 … WHERE n < 9`.
+fn bounds_counter(condition: &Expr, step: &Cte) -> bool {
+    let Expr::BinaryOp { left, op, right } = condition else { return false };
+    let direction = match op {
+        BinaryOperator::And => return bounds_counter(left, step) || bounds_counter(right, step),
+        BinaryOperator::Lt | BinaryOperator::LtEq => BinaryOperator::Plus,
+        BinaryOperator::Gt | BinaryOperator::GtEq => BinaryOperator::Minus,
+        _ => return false,
+    };
+    place_of(left, step).is_some_and(|at| is_counter(step, at, &direction)) && !has_column(right)
+}
+
+/// Returns `Some` if the step is one counter that is sorted in the order of counting, as in
 /// `SELECT 1 UNION SELECT n + 1 FROM step … ORDER BY n`. The rounds already produce that order, whether or not the
 /// recursion ends.
 fn counts_in_order(step: &Cte) -> Option<()> {
-    let SetExpr::SetOperation { left, .. } = &*step.query.body else { return None };
-    let first = plain_select(left).filter(|first| first.from.is_empty())?;
+    let (first, next) = sides(step)?;
     let OrderByKind::Expressions(keys) = &step.query.order_by.as_ref()?.kind else { return None };
-    let [key] = &keys[..] else { return None };
-    let place = |column: &Expr| place_of(column, step, first);
-    let at = position(&key.expr).or_else(|| place(&key.expr))?;
-    let Expr::BinaryOp { left: counter, op, right: stride } = leading_columns(&next_round(step)?.projection).nth(at)?
-    else {
-        return None;
-    };
+    let ([key], [rows]) = (&keys[..], &next.from[..]) else { return None };
+    let at = position(&key.expr).or_else(|| place_of(&key.expr, step))?;
     let direction = if key.options.asc == Some(false) { BinaryOperator::Minus } else { BinaryOperator::Plus };
-    let is_positive = matches!(**stride, Expr::Value(_) | Expr::Interval(_)) && !stride.to_string().contains('-');
-    // A call such as `unnest` could start several counters at once, whose rows would interleave.
+    let reads_only_step = matches!(&rows.relation, TableFactor::Table { name, .. } if is_named(name, &step.alias.name))
+        && rows.joins.is_empty();
+    // A table, or a call such as `unnest`, could start several counters at once, whose rows would interleave.
     let stop_at_call = |part: &Expr| match part {
         Expr::Function(_) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     };
-    let has_one_start = walk::sql::walk_expressions(&first.projection, stop_at_call).is_continue();
-    (place(counter) == Some(at) && *op == direction && is_positive && has_one_start).then_some(())
+    let has_call = walk::sql::walk_expressions(&first.projection, stop_at_call).is_break();
+    (reads_only_step && first.from.is_empty() && !has_call && is_counter(step, at, &direction)).then_some(())
 }
 
-/// Returns the index of the step's column that `column` names. `first` is the non-recursive side of the union.
-fn place_of(column: &Expr, step: &Cte, first: &Select) -> Option<usize> {
-    let name = match column {
-        Expr::Identifier(name) => name,
-        Expr::CompoundIdentifier(parts) => parts.last()?,
-        _ => return None,
-    };
-    let is_meant = |other: &Ident| normalized(other) == normalized(name);
-    if step.alias.columns.is_empty() {
-        first.projection.iter().position(|it| matches!(it, SelectItem::ExprWithAlias { alias, .. } if is_meant(alias)))
-    } else {
-        step.alias.columns.iter().position(|column| is_meant(&column.name))
-    }
+/// True if each round adds a positive constant to the step's column `at`, or subtracts one, as `direction` says.
+fn is_counter(step: &Cte, at: usize, direction: &BinaryOperator) -> bool {
+    let next_value = sides(step).and_then(|(_, next)| leading_columns(&next.projection).nth(at));
+    let Some(Expr::BinaryOp { left: counter, op, right: stride }) = next_value else { return false };
+    let is_positive = matches!(**stride, Expr::Value(_) | Expr::Interval(_)) && !stride.to_string().contains('-');
+    place_of(counter, step) == Some(at) && op == direction && is_positive
 }
 
-/// Returns the recursive side of the step's union, if that side reads nothing but the step.
-fn next_round(step: &Cte) -> Option<&Select> {
-    let SetExpr::SetOperation { op: SetOperator::Union, right, .. } = &*step.query.body else { return None };
-    let next = plain_select(right)?;
-    let [rows] = &next.from[..] else { return None };
-    let TableFactor::Table { name, .. } = &rows.relation else { return None };
-    let [table] = &name.0[..] else { return None };
-    (normalized(table.as_ident()?) == normalized(&step.alias.name) && rows.joins.is_empty()).then_some(next)
+/// Returns the `SELECT` that starts the recursion, and the one that makes each further round.
+fn sides(step: &Cte) -> Option<(&Select, &Select)> {
+    let SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } = &*step.query.body else { return None };
+    plain_select(left).zip(plain_select(right))
 }
 
 /// Returns the `SELECT` in `rows`, looking through parentheses that have no limit or pipe operator.
@@ -113,5 +120,36 @@ fn plain_select(rows: &SetExpr) -> Option<&Select> {
             plain_select(&inner.body)
         }
         other => other.as_select(),
+    }
+}
+
+fn is_named(table: &ObjectName, name: &Ident) -> bool {
+    matches!(&table.0[..], [only] if only.as_ident().map(normalized) == Some(normalized(name)))
+}
+
+/// Returns the index of the step's column that `column` names.
+fn place_of(column: &Expr, step: &Cte) -> Option<usize> {
+    let name = match column {
+        Expr::Identifier(name) => name,
+        Expr::CompoundIdentifier(parts) => parts.last()?,
+        _ => return None,
+    };
+    let is_meant = |other: &Ident| normalized(other) == normalized(name);
+    if step.alias.columns.is_empty() {
+        let mut columns = sides(step)?.0.projection.iter();
+        columns.position(|it| matches!(it, SelectItem::ExprWithAlias { alias, .. } if is_meant(alias)))
+    } else {
+        step.alias.columns.iter().position(|column| is_meant(&column.name))
+    }
+}
+
+/// Stops at the first table of this name.
+struct FindTable<'n>(&'n Ident);
+
+impl Visitor for FindTable<'_> {
+    type Break = ();
+
+    fn pre_visit_relation(&mut self, table: &ObjectName) -> ControlFlow<()> {
+        if is_named(table, self.0) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 }

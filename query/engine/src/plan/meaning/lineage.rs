@@ -8,7 +8,7 @@ use super::measure::Measure;
 use super::mistakes;
 use super::source::Source;
 use crate::functions::operators::named_cast;
-use crate::functions::operators::number_order::{ADD_PREFIX, CHOOSE};
+use crate::functions::operators::number_order::{FROM_KEY, TO_KEY};
 use crate::walk::Walk;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -30,7 +30,7 @@ const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
 /// The aggregates and window functions, besides `min` and `max`, that return one of their input values.
 const PICKING: [&str; 8] = ["any_value", "arg_max", "arg_min", "first_value", "lag", "last_value", "lead", "nth_value"];
 /// The functions whose result still counts as the text of a field if an argument is.
-const KEEPING_TEXT: [&str; 6] = ["coalesce", "nvl", "nullif", "btrim", ADD_PREFIX, CHOOSE];
+const KEEPING_TEXT: [&str; 6] = ["coalesce", "nvl", "nullif", "btrim", TO_KEY, FROM_KEY];
 
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Default)]
@@ -53,6 +53,11 @@ impl Origin {
     /// If the value is the `min` or `max` of a map field or JSON value, returns the SQL that names that field.
     pub(super) fn extreme_of(&self) -> Option<&String> {
         self.text_of.as_ref().filter(|_| self.source.is_number_extreme)
+    }
+
+    /// If ordering the value would order a map field or JSON value as text, returns the SQL that names that field.
+    fn ordered_as_text(&self) -> Option<String> {
+        self.text_of.clone().filter(|_| !self.source.is_number_extreme)
     }
 
     /// Returns the origin of a value that is computed from `parts`, or is any one of them.
@@ -252,7 +257,7 @@ impl Lineage<'_> {
             _ => (),
         }
         if operands.iter().any(|operand| operand.text_of.is_some()) && may_order_numbers_as_text(expr, input.schema) {
-            self.in_text_order.extend(operands.iter().filter_map(|operand| operand.text_of.clone()));
+            self.in_text_order.extend(operands.iter().filter_map(Origin::ordered_as_text));
         }
         self.note_misspelt_day(expr, &operands);
         let mut origin = Origin::of_all(&operands);
@@ -265,10 +270,11 @@ impl Lineage<'_> {
             is_choice(expr) || matches!(expr, Expr::ScalarFunction(it) if it.name() == "in_digits");
         origin.source.may_spell_numbers &= !is_cast_to_text(expr);
         origin.source.is_number_extreme &= !is_cast_to_text(expr);
-        origin.source.is_number_extreme |= matches!(expr, Expr::ScalarFunction(call) if call.name() == CHOOSE);
+        origin.source.is_number_extreme |=
+            matches!(expr, Expr::ScalarFunction(call) if [TO_KEY, FROM_KEY].contains(&call.name()));
         origin.text_of = match expr {
             Expr::ScalarFunction(call) if matches!(call.name(), "greatest" | "least") => {
-                self.in_text_order.extend(origin.text_of.clone());
+                self.in_text_order.extend(origin.ordered_as_text());
                 origin.text_of
             }
             Expr::ScalarFunction(call) if call.name() == "nvl2" => {
@@ -305,7 +311,7 @@ impl Lineage<'_> {
         let is_text = arguments.first().is_some_and(|it| it.get_type(input.schema).is_ok_and(|kind| kind.is_string()));
         let arguments = self.of_each(arguments, input);
         let ordered = arguments.get(1).filter(|_| matches!(name, "arg_min" | "arg_max"));
-        self.in_text_order.extend(ordered.and_then(|argument| argument.text_of.clone()));
+        self.in_text_order.extend(ordered.and_then(Origin::ordered_as_text));
         let of_arguments = Origin::of_all(&arguments).measure;
         let adds_up = ADDING.contains(&name);
         let counts_rows = adds_up || COLLECTING.contains(&name);
@@ -337,7 +343,7 @@ impl Lineage<'_> {
     fn sorted_by(&mut self, keys: &[SortExpr], input: &Input) {
         for (at, key) in keys.iter().enumerate() {
             let key = self.of_expr(&key.expr, input);
-            self.in_text_order.extend(key.text_of.filter(|_| at == 0 || !key.is_group_key));
+            self.in_text_order.extend(key.ordered_as_text().filter(|_| at == 0 || !key.is_group_key));
         }
     }
 }

@@ -12,7 +12,7 @@
 //! bounded by the limits on the depth of plans and expressions.
 use super::bound::Bound;
 use crate::functions::operators::named_cast;
-use crate::functions::operators::number_order::{ADD_PREFIX, CHOOSE};
+use crate::functions::operators::number_order::{FROM_KEY, TO_KEY};
 use crate::walk::Walk;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -24,7 +24,7 @@ use datafusion::logical_expr::{
 
 /// The functions whose result never falls when an argument rises.
 const RISING: [&str; 10] =
-    ["round", "floor", "ceil", "trunc", "sqrt", "greatest", "least", named_cast::OPERATOR, ADD_PREFIX, CHOOSE];
+    ["round", "floor", "ceil", "trunc", "sqrt", "greatest", "least", named_cast::OPERATOR, TO_KEY, FROM_KEY];
 
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Copy)]

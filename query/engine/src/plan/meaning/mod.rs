@@ -48,7 +48,7 @@ pub(crate) fn described(schema: &Schema, plan: &LogicalPlan) -> SchemaRef {
     let mut metadata = schema.metadata().clone();
     let sorted = lineage.in_text_order.iter().map(|it| text_order(it, ", in which '9' comes after '10'"));
     let extremes = extremes.difference(&lineage.in_text_order);
-    let extremes = extremes.map(|it| text_order(it, " unless it is a plain number, so '9ms' comes after '10ms'"));
+    let extremes = extremes.map(|it| text_order(it, " unless it begins with a number, and '900ms' comes after '2s'"));
     let text_orders = sorted.chain(extremes).take(TEXT_ORDERS_MAX);
     let notes: Vec<String> = text_orders.chain(lineage.mistakes.into_iter().map(str::to_owned)).collect();
     if !notes.is_empty() {

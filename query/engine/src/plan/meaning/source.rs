@@ -19,7 +19,7 @@ pub(crate) struct Source {
     /// True if the text may be a number: for what senders have written, such as a field or a label, and for a computed
     /// value. False for `dt`, a trace or span ID, a constant, and a cast to text.
     pub(crate) may_spell_numbers: bool,
-    /// True for the `min` or `max` of a text that may spell numbers.
+    /// True for the `min` or `max` of a text that may spell numbers, and for a key that sorts in their order.
     pub(crate) is_number_extreme: bool,
     has_severity: bool,
     /// True if the value counts or adds up rows, or reads a column other than the severity, a map or a list.

@@ -12,6 +12,7 @@ mod times;
 
 use super::meaning::Scope;
 use crate::functions::hive;
+use crate::functions::operators::row_key;
 use crate::walk::{Walk, WalkPlan, map_expressions};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, NullEquality};
@@ -68,6 +69,7 @@ fn apply_to_node(node: Transformed<LogicalPlan>, scope: &Scope) -> Result<Transf
     let node = node
         .transform_data(|node| Ok(keys_as_condition(node)))?
         .transform_data(|node| map_expressions(node, |expr, schema| before_coercion(expr, schema, scope)))?
+        .transform_data(|node| Ok(extremes::sort(node, scope)))?
         .transform_data(times::share_zone_in_union)?;
     // The rules for the nodes above must see the types that the rules for this node have changed.
     let node = if node.transformed { node.map_data(LogicalPlan::recompute_schema)? } else { node };
@@ -82,7 +84,8 @@ pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema, scope: &Scope) -> R
             other => {
                 constants::apply(other, schema, scope)?
                     | comparisons::apply(other, schema, scope)?
-                    | extremes::compare_with_texts(other, schema, scope)
+                    | extremes::apply(other, schema, scope)?
+                    | times::read_days(other, schema, scope)
                     | times::apply(other, schema, scope)
             }
         };
@@ -93,7 +96,8 @@ pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema, scope: &Scope) -> R
 /// Applies the rules to an expression whose types are coerced.
 pub(crate) fn after_coercion(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.rewrite_up(|node| {
-        let node = intervals::operation(node, schema)?.transform_data(|node| Ok(times::add_seconds(node)))?;
+        let node = intervals::operation(node, schema)?.transform_data(|node| Ok(times::add_seconds(node, schema)))?;
+        let node = node.transform_data(|node| Ok(row_key::count_keys(node, schema)))?;
         node.transform_data(|node| integers::check_overflow(node, schema))
     })
 }

@@ -7,6 +7,7 @@
 //! | `timestamp '2019-01-22 00:28'` | the seconds may be left out |
 //! | `extract(epoch from a - b)` | the fraction of a second is kept |
 use super::intervals::{INTERVAL, in_days};
+use crate::functions::operators::seconds;
 use crate::functions::simple;
 use crate::plan::meaning::Scope;
 use crate::plan::operands::{compared, is_local, text};
@@ -19,15 +20,13 @@ use datafusion::error::Result;
 use datafusion::functions::datetime::to_local_time;
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
 use datafusion::logical_expr::{
-    BinaryExpr, Cast, Expr, ExprSchemable, LogicalPlan, Operator, Projection, TryCast, Union, cast, lit,
+    BinaryExpr, Cast, Expr, ExprSchemable, LogicalPlan, Operator, Projection, TryCast, Union, cast, lit, try_cast,
 };
+use std::borrow::Cow;
 use std::mem::take;
 use std::sync::Arc;
 
 const MINUTE_NANOS: i64 = 60_000_000_000;
-
-/// The format of a time up to its minutes, with 0 for any digit.
-const TO_THE_MINUTE: &str = "0000-00-00 00:00";
 
 /// The functions that coerce their arguments to one type, besides the `array_` functions.
 const UNIFYING: [&str; 6] = ["coalesce", "greatest", "least", "make_array", "nullif", "nvl"];
@@ -161,18 +160,45 @@ fn in_zone(value: Expr, kind: &DataType, local: &DataType) -> Expr {
     cast(cast(value, like_value(DataType::Timestamp(TimeUnit::Nanosecond, None))), like_value(local.clone()))
 }
 
-/// Completes a literal such as `'2019-01-22 00:28+01'` that is cast to a time, since Arrow's parser wants seconds.
-pub(super) fn add_seconds(mut expr: Expr) -> Transformed<Expr> {
-    if let Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field }) = &mut expr
-        && matches!(field.data_type(), DataType::Timestamp(..))
-        && let Some((time, zone)) = text(value).and_then(|text| text.split_at_checked(TO_THE_MINUTE.len()))
-        && time.replace(|letter: char| letter.is_ascii_digit(), "0").replace(['T', 't'], " ") == TO_THE_MINUTE
-        && (zone.is_empty() || zone.starts_with([' ', '+', '-', 'Z', 'z']))
-    {
-        **value = lit(format!("{time}:00{zone}"));
-        return Transformed::yes(expr);
+/// Completes a text such as `'2019-01-22 00:28+01'` that is cast to a time or a date.
+pub(super) fn add_seconds(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
+    let (Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field })) = &mut expr else {
+        return Transformed::no(expr);
+    };
+    if !matches!(field.data_type(), DataType::Timestamp(..) | DataType::Date32) {
+        return Transformed::no(expr);
     }
-    Transformed::no(expr)
+    let is_completed = matches!(&**value, Expr::ScalarFunction(call) if call.name() == seconds::NAME);
+    **value = match text(value).map(seconds::completed) {
+        Some(Cow::Owned(constant)) => lit(constant),
+        None if !is_completed && matches!(value.get_type(schema), Ok(DataType::Utf8)) => {
+            seconds::function().call(vec![Expr::clone(value)])
+        }
+        _ => return Transformed::no(expr),
+    };
+    Transformed::yes(expr)
+}
+
+/// Converts `dt` to a date with `try_cast`, where the query casts it or compares it with a date. That cast never fails.
+/// Saying so lets a condition on it pass below joins and aggregates, to the scan. Returns true if anything changed.
+pub(super) fn read_days(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> bool {
+    let is_day = |value: &Expr| matches!(value.get_type(schema), Ok(DataType::Utf8)) && scope.source_of(value).is_day();
+    if let Expr::Cast(Cast { expr: value, field }) = expr
+        && *field.data_type() == DataType::Date32
+        && is_day(value)
+    {
+        *expr = try_cast(take(&mut **value), DataType::Date32);
+        return true;
+    }
+    let values = compared(expr);
+    let is_date = |value: &Expr| matches!(value.get_type(schema), Ok(DataType::Date32));
+    let is_needed = values.iter().any(|value| is_date(value))
+        && values.iter().any(|value| is_day(value))
+        && values.iter().all(|value| is_date(value) || is_day(value));
+    for day in values.into_iter().filter(|value| is_needed && is_day(value)) {
+        *day = try_cast(take(day), DataType::Date32);
+    }
+    is_needed
 }
 
 /// Returns a replacement for `extract` from a duration or an interval. DataFusion loses the fraction from 2.147 seconds

@@ -11,6 +11,9 @@
 //! 2. [`extract`] replaces the copies with scans of a [`Step`].
 //! 3. Once the step's readers are optimised, [`Step::plan_for`] gives the step's own plan.
 //! 4. [`Step::set_rows`] takes the physical form of that plan, before the readers' physical plans are made.
+//!
+//! A shared step computes each aggregate for the groups of all uses, so a cast in it may fail for a group whose result
+//! no use reads. The query is then tried again with [`Sharing::UnlessAggregated`].
 mod rows;
 mod table;
 
@@ -26,6 +29,7 @@ use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{
     Distinct, Expr, ExprSchemable, Filter, LogicalPlan, LogicalPlanBuilder, Projection, SubqueryAlias,
+    WindowFrameUnits, WindowFunctionDefinition,
 };
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -36,6 +40,14 @@ const MARK: &str = "with";
 /// The aggregates whose result does not depend on the order of rows, besides sums of exact numbers.
 const STEADY: [&str; 10] =
     ["approx_distinct", "bit_and", "bit_or", "bit_xor", "bool_and", "bool_or", "count", "grouping", "max", "min"];
+
+/// Which of the marked steps are computed once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sharing {
+    All,
+    /// A step whose copies could differ only in their aggregates, as by rounding, is copied to each use.
+    UnlessAggregated,
+}
 
 /// Marks each step that is used more than once, if its copies could differ or its name is in `materialized`.
 ///
@@ -93,7 +105,11 @@ fn ends_with_fallible(step: &LogicalPlan) -> bool {
 ///
 /// # Errors
 /// If the types of a step cannot be coerced.
-pub(crate) fn extract(plan: &LogicalPlan, state: &SessionState) -> Result<(LogicalPlan, Vec<Arc<Step>>)> {
+pub(crate) fn extract(
+    plan: &LogicalPlan,
+    state: &SessionState,
+    sharing: Sharing,
+) -> Result<(LogicalPlan, Vec<Arc<Step>>)> {
     let mut steps: Vec<Arc<Step>> = Vec::new();
     if !any_node(plan, is_mark) {
         return Ok((plan.clone(), steps));
@@ -103,6 +119,9 @@ pub(crate) fn extract(plan: &LogicalPlan, state: &SessionState) -> Result<(Logic
             LogicalPlan::SubqueryAlias(mark) if is_mark(&node) => mark.alias.clone(),
             _ => return Ok(Transformed::no(node)),
         };
+        if sharing == Sharing::UnlessAggregated && !any_node(&node, may_pick_other_rows) {
+            return Ok(Transformed::no(node));
+        }
         let at = steps.iter().position(|step| step.name == name).unwrap_or(steps.len());
         if at == steps.len() {
             steps.push(Arc::new(Step::new(name, node, state)?));
@@ -110,15 +129,6 @@ pub(crate) fn extract(plan: &LogicalPlan, state: &SessionState) -> Result<(Logic
         steps[at].reader().map(Transformed::yes)
     })?;
     Ok((rest.data, steps))
-}
-
-/// True if a shared step has an aggregate that can fail. The conditions of a single use do not guard that aggregate.
-pub(crate) fn has_fallible_aggregate(plan: &LogicalPlan) -> bool {
-    let can_fail = |node: &LogicalPlan| match node {
-        LogicalPlan::Aggregate(groups) => any_expression(node, |part| node_can_fail(part, groups.input.schema())),
-        _ => false,
-    };
-    any_node(plan, |node| is_mark(node) && any_node(node, can_fail))
 }
 
 fn is_mark(node: &LogicalPlan) -> bool {
@@ -175,10 +185,25 @@ impl Uses<'_> {
 /// True if a node may give different rows for the same input.
 fn may_vary(node: &LogicalPlan) -> bool {
     match node {
-        LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::Distinct(Distinct::On(_)) => true,
+        LogicalPlan::Window(_) => true,
         LogicalPlan::Aggregate(it) if any_expression(node, |part| depends_on_order(part, it.input.schema())) => true,
-        _ => any_expression(node, Expr::is_volatile_node),
+        _ => may_pick_other_rows(node),
     }
+}
+
+/// True if chance, or the order of tied rows, decides which rows a node keeps or how it numbers them.
+fn may_pick_other_rows(node: &LogicalPlan) -> bool {
+    let depends_on_ties = |part: &Expr| match part {
+        Expr::WindowFunction(call) => match &call.fun {
+            WindowFunctionDefinition::AggregateUDF(_) => {
+                call.params.window_frame.units == WindowFrameUnits::Rows && !call.params.order_by.is_empty()
+            }
+            other => !matches!(other.name(), "cume_dist" | "dense_rank" | "percent_rank" | "rank"),
+        },
+        other => other.is_volatile_node(),
+    };
+    matches!(node, LogicalPlan::Limit(_) | LogicalPlan::Distinct(Distinct::On(_)))
+        || any_expression(node, depends_on_ties)
 }
 
 /// True for an aggregate such as `any_value` or `array_agg`, and for a floating-point sum, whose rounding depends on

@@ -3,7 +3,7 @@
 use super::rows::{Rows, StepExec};
 use crate::functions::short_circuit::fallible::can_fail;
 use crate::scan::forward::forward_scan;
-use crate::walk::WalkPlan;
+use crate::walk::{WalkPlan, any_expression};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -13,8 +13,8 @@ use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::utils::{conjunction, disjunction};
 use datafusion::logical_expr::{
-    Distinct, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Projection, TableProviderFilterPushDown, TableScan,
-    TableType,
+    BinaryExpr, Distinct, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Operator, Projection,
+    TableProviderFilterPushDown, TableScan, TableType,
 };
 use datafusion::physical_plan::ExecutionPlan;
 use std::collections::BTreeSet;
@@ -63,6 +63,11 @@ impl Step {
         let mut rows = Arc::new(self.plan.clone());
         let conditions: Option<Vec<Expr>> = scans.iter().map(|scan| conjunction(scan.filters.clone())).collect();
         if let Some(is_wanted) = conditions.and_then(disjunction) {
+            // The whole condition stays above an aggregate if it mentions a result, but the part on the keys can pass.
+            let is_wanted = match on_scanned_columns(&is_wanted, &self.plan) {
+                Some(on_keys) if on_keys != is_wanted => on_keys.and(is_wanted),
+                _ => is_wanted,
+            };
             rows = Arc::new(LogicalPlan::Filter(Filter::try_new(is_wanted, rows)?));
         }
         let read: BTreeSet<Column> = scans.iter().flat_map(|scan| scan.projected_schema.columns()).collect();
@@ -104,6 +109,47 @@ impl Step {
         };
         Ok(Arc::new(StepExec::new(self.name.table(), Arc::clone(rows), schema)))
     }
+}
+
+/// Returns the strongest condition that follows from `condition`, and that can be pushed down to the scans of `plan`.
+/// For `(dt = 'a' and mean < 5) or (dt = 'b' and mean > 5)`, that is `dt = 'a' or dt = 'b'`.
+fn on_scanned_columns(condition: &Expr, plan: &LogicalPlan) -> Option<Expr> {
+    match condition {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
+            conjunction([left, right].into_iter().filter_map(|side| on_scanned_columns(side, plan)))
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
+            Some(on_scanned_columns(left, plan)?.or(on_scanned_columns(right, plan)?))
+        }
+        test => reaches_scans(test, plan).then(|| test.clone()),
+    }
+}
+
+/// True if a condition on `value`, which refers to the columns of `plan`, can be pushed down to the scans. A wrong
+/// answer costs only time.
+fn reaches_scans(value: &Expr, plan: &LogicalPlan) -> bool {
+    value.column_refs().into_iter().all(|column| {
+        let Some(at) = plan.schema().maybe_index_of_column(column) else { return false };
+        let passed_on = Expr::Column(column.clone());
+        match plan {
+            LogicalPlan::Projection(it) => reaches_scans(&it.expr[at], &it.input),
+            LogicalPlan::Aggregate(it) => it.group_expr.get(at).is_some_and(|key| reaches_scans(key, &it.input)),
+            LogicalPlan::Window(it) => {
+                let lacks_key = |part: &Expr| match part {
+                    Expr::WindowFunction(call) => !call.params.partition_by.contains(&passed_on),
+                    _ => false,
+                };
+                !any_expression(plan, lacks_key) && reaches_scans(&passed_on, &it.input)
+            }
+            LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) | LogicalPlan::Distinct(Distinct::All(_)) => {
+                let at_same_place = |input: &LogicalPlan| Expr::from(input.schema().qualified_field(at));
+                plan.inputs().into_iter().any(|input| reaches_scans(&at_same_place(input), input))
+            }
+            LogicalPlan::Limit(_) => false,
+            LogicalPlan::TableScan(_) => true,
+            _ => plan.inputs().into_iter().any(|input| reaches_scans(&passed_on, input)),
+        }
+    })
 }
 
 /// True if a plan returns its rows in the order of an `ORDER BY`.
