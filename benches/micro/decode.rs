@@ -2,6 +2,8 @@
 //!
 //! Throughput is in lines or messages, on one core.
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
+use metlog_formats::prometheus::scrape::{self, Page, Syntax, Target};
+use metlog_formats::{Arrival, Decoded, Entry, Scratch, syslog};
 use metlog_schemas::metlog_json::{Decoder, objects};
 use metlog_schemas::rows::MessageRows;
 use metlog_schemas::statsd::{self, Annotation, Lines, Reason, Sample, Value};
@@ -86,6 +88,48 @@ fn statsd_lines(c: &mut Criterion) {
     group.finish();
 }
 
+fn syslog_messages(c: &mut Criterion) {
+    let cases = [
+        ("rfc3164", "<30>Mar  4 05:06:07 web-1 sshd[4242]: Accepted publickey for deploy from 10.0.0.7 port 50122"),
+        ("rfc5424", "<165>1 2026-03-04T05:06:07.123Z web-1.example.org shop 4242 ID47 - The order 1207 was paid"),
+        ("structured", r#"<165>1 2026-03-04T05:06:07.123Z web-1 shop 4242 - [order@32473 id="1207" by="Jo Doe"] paid"#),
+    ];
+    let entry = Entry { index: 0, received_at: 1_772_600_767_000_000 };
+    let mut group = c.benchmark_group("syslog");
+    group.throughput(Throughput::Elements(ROWS));
+    for (name, text) in cases {
+        let mut datagram = Vec::new();
+        Arrival { time: entry.received_at, zone: "UTC", host: "10.0.0.1" }.write(text.as_bytes(), &mut datagram);
+        group.bench_function(format!("{name} to rows"), |b| {
+            b.iter(|| {
+                let mut scratch = Scratch::default();
+                let mut decoded = Decoded::default();
+                for _ in 0..ROWS {
+                    metlog_formats::decode(syslog::CODE, black_box(&datagram), entry, &mut scratch, &mut decoded);
+                }
+                assert!(decoded.rejects.is_empty());
+                decoded
+            });
+        });
+    }
+    group.finish();
+}
+
+fn scraped_pages(c: &mut Criterion) {
+    let sample = |n| format!("http_requests_total{{code=\"200\",handler=\"/api/items/{n}\",method=\"get\"}} {n}\n");
+    let page = format!("# TYPE http_requests counter\n{}# EOF\n", (0..ROWS).map(sample).collect::<String>());
+    let mut target = Target::default();
+    target.labels.insert("job".to_owned(), "shop".to_owned());
+    target.labels.insert("instance".to_owned(), "web-1:9100".to_owned());
+    let mut group = c.benchmark_group("scrape");
+    group.throughput(Throughput::Elements(ROWS));
+    for (name, syntax) in [("text", Syntax::Text), ("openmetrics", Syntax::OpenMetrics)] {
+        let read = || Page::read::<scrape::Error>(black_box(page.as_bytes()), syntax, &target, |_| true, |_| Ok(()));
+        group.bench_function(name, |b| b.iter(|| read().expect("a valid page")));
+    }
+    group.finish();
+}
+
 fn metlog_json(c: &mut Criterion) {
     let flat = r#"{"timestamp":"2026-01-02T03:04:05.678901Z","type":"login","logger":"browserid","severity":6,"payload":"user logged in","fields":{"user":"25","ms":42},"env_version":"0.8","metlog_pid":34328,"metlog_hostname":"web1"}"#;
     let nested = r#"{"severity":6,"timestamp":"2012-07-18T21:13:25.687518","metlog_hostname":"app1.web.example.services.org","fields":{"headers":{"path":"/1.0/11224/apps/","host":"dev-app5.services.example.org:443","User-Agent":""},"threadlocal":{}},"metlog_pid":26482,"logger":"","type":"wsgi","payload":"","env_version":"0.8"}"#;
@@ -154,5 +198,5 @@ fn wire(c: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, statsd_lines, metlog_json, wire);
+criterion_group!(benches, statsd_lines, syslog_messages, scraped_pages, metlog_json, wire);
 criterion_main!(benches);

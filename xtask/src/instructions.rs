@@ -4,12 +4,17 @@ use crate::workspace::cargo;
 
 /// The cases used from `benches/micro/decode.rs` decode this many messages or lines, or nearly so.
 const ROWS: u64 = 8_192;
-const CASES: [&str; 8] = [
+const CASES: [&str; 13] = [
     "statsd/counter many",
     "statsd/mixed many",
     "statsd/dogstatsd many",
     "statsd/packed many",
     "statsd/set many",
+    "syslog/rfc3164 to rows",
+    "syslog/rfc5424 to rows",
+    "syslog/structured to rows",
+    "scrape/text",
+    "scrape/openmetrics",
     "metlog_json/flat to batch",
     "metlog_json/nested to batch",
     "wire/to batch",

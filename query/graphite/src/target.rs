@@ -1,4 +1,19 @@
 //! Parses Graphite targets: paths, calls, pipes, numbers and strings. The parser is recursive, with a bounded depth.
+//!
+//! ```text
+//! expression = ( call / path ) *( "|" call )
+//! call       = word "(" [ argument *( "," argument ) ] ")"
+//! argument   = [ word "=" ] ( string / literal / expression )      named arguments come last
+//! literal    = "true" / "false" / "none" / "inf" / number
+//! ```
+use nom::branch::alt;
+use nom::bytes::complete::{tag, tag_no_case, take_till1, take_while, take_while1};
+use nom::character::complete::{anychar, char, digit1, one_of, satisfy};
+use nom::combinator::{cond, eof, not, opt, peek, recognize, value};
+use nom::error::{ErrorKind, ParseError};
+use nom::multi::{many0, many0_count, many1, separated_list1};
+use nom::sequence::{delimited, preceded, terminated};
+use nom::{Finish, IResult, Offset, Parser};
 use std::fmt;
 
 /// Maximum target length, in bytes.
@@ -71,10 +86,9 @@ pub fn parse(text: &str) -> Result<Expression, Mistake> {
     if text.len() > TARGET_BYTES_MAX {
         return Err(Mistake { at: TARGET_BYTES_MAX, message: format!("longer than {TARGET_BYTES_MAX} bytes") });
     }
-    let mut parser = Parser { text, at: 0, depth: 0 };
-    let expression = parser.piped()?;
-    parser.space();
-    if parser.at < text.len() { Err(parser.mistake("unexpected text")) } else { Ok(expression) }
+    let parsed = delimited(space, |input| expression(input, 1), expect("unexpected text", eof)).parse(text).finish();
+    let mistake = |Stop { unread, message }| Mistake { at: text.len() - unread.len(), message };
+    parsed.map(|(_, expression)| expression).map_err(mistake)
 }
 
 /// Appends everything that an expression fetches to `found`: each path, with template variables replaced, and the
@@ -128,227 +142,152 @@ fn nesting(expression: &Expression) -> usize {
     }
 }
 
-struct Parser<'t> {
-    text: &'t str,
-    at: usize,
-    depth: usize,
+/// Where the parser stopped, and why. The message is empty as long as an alternative may still match.
+struct Stop<'t> {
+    unread: &'t str,
+    message: String,
 }
 
-impl<'t> Parser<'t> {
-    fn rest(&self) -> &'t str {
-        &self.text[self.at..]
+impl<'t> ParseError<&'t str> for Stop<'t> {
+    fn from_error_kind(unread: &'t str, _: ErrorKind) -> Self {
+        Stop { unread, message: String::new() }
     }
 
-    fn space(&mut self) {
-        self.at += self.rest().len() - self.rest().trim_start().len();
-    }
-
-    fn mistake(&self, message: &str) -> Mistake {
-        Mistake { at: self.at, message: message.to_owned() }
-    }
-
-    fn too_deep(&self) -> Mistake {
-        self.mistake(&format!("calls are nested more than {DEPTH_MAX} deep"))
-    }
-
-    fn take(&mut self, symbol: char) -> bool {
-        self.space();
-        let is_there = self.rest().starts_with(symbol);
-        self.at += if is_there { symbol.len_utf8() } else { 0 };
-        is_there
-    }
-
-    fn expect(&mut self, symbol: char) -> Result<(), Mistake> {
-        if self.take(symbol) { Ok(()) } else { Err(self.mistake(&format!("expected `{symbol}`"))) }
-    }
-
-    /// Peeks at a word of letters, digits and `_` that does not start with a digit.
-    fn word(&self) -> Option<&'t str> {
-        let rest = self.rest();
-        let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
-        Some(&rest[..end]).filter(|word| word.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'))
-    }
-
-    /// Parses an expression and any calls that it is piped into.
-    fn piped(&mut self) -> Result<Expression, Mistake> {
-        self.depth += 1;
-        if self.depth > DEPTH_MAX {
-            return Err(self.too_deep());
-        }
-        let mut expression = self.single()?;
-        while self.take('|') {
-            self.space();
-            match self.call()? {
-                Some(Expression::Call(mut call)) => {
-                    call.arguments.insert(0, expression);
-                    expression = Expression::Call(call);
-                }
-                _ => return Err(self.mistake("expected a call after `|`")),
-            }
-            if self.depth + nesting(&expression) > DEPTH_MAX + 1 {
-                return Err(self.too_deep());
-            }
-        }
-        self.depth -= 1;
-        Ok(expression)
-    }
-
-    fn single(&mut self) -> Result<Expression, Mistake> {
-        self.space();
-        match self.call()? {
-            Some(call) => Ok(call),
-            None => self.path(),
-        }
-    }
-
-    fn call(&mut self) -> Result<Option<Expression>, Mistake> {
-        let begin = self.at;
-        let Some(function) = self.word() else { return Ok(None) };
-        self.at += function.len();
-        if !self.take('(') {
-            self.at = begin;
-            return Ok(None);
-        }
-        let mut arguments = Vec::new();
-        let mut named = Vec::new();
-        if !self.take(')') {
-            loop {
-                match self.name_of_argument() {
-                    Some(name) => named.push((name, self.argument()?)),
-                    None if named.is_empty() => arguments.push(self.argument()?),
-                    None => return Err(self.mistake("a positional argument cannot follow a named argument")),
-                }
-                if !self.take(',') {
-                    break;
-                }
-            }
-            self.expect(')')?;
-        }
-        let raw = self.text[begin..self.at].to_owned();
-        if function == "template" && !arguments.is_empty() {
-            let inner = arguments.remove(0);
-            let by_place = arguments.into_iter().enumerate().map(|(nth, value)| ((nth + 1).to_string(), value));
-            return Ok(Some(Expression::Template(Box::new(inner), by_place.chain(named).collect())));
-        }
-        Ok(Some(Expression::Call(Call { function: function.to_owned(), arguments, named, raw })))
-    }
-
-    /// Consumes `name =` and returns the name, if a named argument comes next.
-    fn name_of_argument(&mut self) -> Option<String> {
-        self.space();
-        let begin = self.at;
-        let name = self.word()?;
-        self.at += name.len();
-        if self.take('=') {
-            return Some(name.to_owned());
-        }
-        self.at = begin;
-        None
-    }
-
-    fn argument(&mut self) -> Result<Expression, Mistake> {
-        self.space();
-        if let Some(quote @ ('"' | '\'')) = self.rest().chars().next() {
-            return self.quoted(quote);
-        }
-        let end = self.rest().find([',', ')', '|']).unwrap_or(self.rest().len());
-        let literal = match self.rest()[..end].trim_end() {
-            word if word.eq_ignore_ascii_case("true") => Some(Expression::Boolean(true)),
-            word if word.eq_ignore_ascii_case("false") => Some(Expression::Boolean(false)),
-            word if word.eq_ignore_ascii_case("none") => Some(Expression::None),
-            word if word.eq_ignore_ascii_case("inf") => Some(Expression::Float(f64::INFINITY)),
-            word => number(word),
-        };
-        match literal {
-            Some(literal) => {
-                self.at += end;
-                Ok(literal)
-            }
-            None => self.piped(),
-        }
-    }
-
-    fn quoted(&mut self, quote: char) -> Result<Expression, Mistake> {
-        let begin = self.at + 1;
-        let mut is_escaped = false;
-        for (at, character) in self.text[begin..].char_indices() {
-            match character {
-                _ if is_escaped => is_escaped = false,
-                '\\' => is_escaped = true,
-                _ if character == quote => {
-                    self.at = begin + at + 1;
-                    return Ok(Expression::Text(self.text[begin..begin + at].to_owned()));
-                }
-                _ => (),
-            }
-        }
-        Err(self.mistake("expected a closing quote"))
-    }
-
-    fn path(&mut self) -> Result<Expression, Mistake> {
-        let begin = self.at;
-        let mut path = String::new();
-        let mut in_braces = false;
-        let mut characters = self.rest().char_indices().peekable();
-        let mut end = self.text.len();
-        while let Some((at, character)) = characters.next() {
-            match character {
-                '\\' => match characters.next() {
-                    Some((_, escaped)) => path.extend(['\\', escaped]),
-                    None => return Err(self.mistake("expected a character after `\\`")),
-                },
-                '{' if !in_braces => in_braces = true,
-                '}' if in_braces => in_braces = false,
-                ',' | ' ' if in_braces => (),
-                ',' | '(' | ')' | '{' | '}' | '\'' | '"' | '|' => {
-                    end = begin + at;
-                    break;
-                }
-                _ if character.is_whitespace() || character.is_control() => {
-                    end = begin + at;
-                    break;
-                }
-                _ => (),
-            }
-            if character != '\\' && !(in_braces && character == ' ') {
-                path.push(character);
-            }
-        }
-        if in_braces {
-            return Err(self.mistake("expected `}`"));
-        }
-        if path.is_empty() {
-            return Err(self.mistake("expected a path or a call"));
-        }
-        self.at = end;
-        Ok(Expression::Path(path))
+    fn append(_: &'t str, _: ErrorKind, other: Self) -> Self {
+        other
     }
 }
 
-/// Parses a word such as `-12`, `1.5` or `1e3`. Returns `None` for any other form, which may be a path.
-fn number(word: &str) -> Option<Expression> {
-    let (mantissa, exponent) = match word.split_once(['e', 'E']) {
-        Some((mantissa, exponent)) => (mantissa, Some(exponent)),
-        None => (word, None),
-    };
-    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-    let is_whole = |text: &str| is_digits(text.strip_prefix('-').unwrap_or(text));
-    let is_number = match mantissa.split_once('.') {
-        Some((whole, fraction)) => is_whole(whole) && is_digits(fraction),
-        None => is_whole(mantissa),
-    };
-    if !is_number || !exponent.is_none_or(is_whole) {
-        return None;
+type Parsed<'t, T> = IResult<&'t str, T, Stop<'t>>;
+
+/// Refuses the whole target, with a mistake at the start of `unread`.
+fn refuse<'t, T>(unread: &'t str, message: &str) -> Parsed<'t, T> {
+    Err(nom::Err::Failure(Stop { unread, message: message.to_owned() }))
+}
+
+/// Skips white space, and then refuses the target unless `parser` matches.
+fn expect<'t, P: Parser<&'t str, Error = Stop<'t>>>(
+    message: &str,
+    parser: P,
+) -> impl Parser<&'t str, Output = P::Output, Error = Stop<'t>> {
+    preceded(space, parser.or(move |unread| refuse(unread, message)))
+}
+
+/// `( call / path ) *( "|" call )`. The `depth` of a whole target is 1.
+///
+/// The recursive rules use few combinators around each other, because each combinator takes a stack frame at every
+/// depth in an unoptimised build.
+fn expression(input: &str, depth: usize) -> Parsed<'_, Expression> {
+    let too_deep = |unread| refuse(unread, &format!("calls are nested more than {DEPTH_MAX} deep"));
+    if depth > DEPTH_MAX {
+        return too_deep(input);
     }
-    match word.parse::<i64>() {
-        Ok(integer) => Some(Expression::Integer(integer)),
-        Err(_) => word.parse().ok().map(Expression::Float),
+    let starts_call = |input| (word, symbol('(')).parse(input).is_ok();
+    let (mut input, mut piped) = if starts_call(input) { call(input, depth) } else { path(input) }?;
+    while let Ok((next, _)) = (symbol('|'), space).parse(input) {
+        let no_call = "expected a call after `|`";
+        let (rest, next) = if starts_call(next) { call(next, depth) } else { refuse(next, no_call) }?;
+        let Expression::Call(mut next) = next else { return refuse(rest, no_call) };
+        next.arguments.insert(0, piped);
+        piped = Expression::Call(next);
+        if depth + nesting(&piped) > DEPTH_MAX + 1 {
+            return too_deep(rest);
+        }
+        input = rest;
     }
+    Ok((input, piped))
+}
+
+/// `word "(" [ argument *( "," argument ) ] ")"`. A call of `template` with a positional argument is an
+/// [`Expression::Template`].
+fn call(start: &str, depth: usize) -> Parsed<'_, Expression> {
+    let (input, function) = terminated(word, symbol('(')).parse(start)?;
+    let mut call = Call { function: function.to_owned(), arguments: Vec::new(), named: Vec::new(), raw: String::new() };
+    let has_arguments = symbol(')').parse(input).is_err();
+    let arguments = separated_list1(symbol(','), |input| argument(input, depth, &mut call));
+    let (input, _) = cond(has_arguments, arguments).parse(input)?;
+    let (input, _) = expect("expected `)`", char(')')).parse(input)?;
+    if function == "template" && !call.arguments.is_empty() {
+        let inner = call.arguments.remove(0);
+        let by_place = call.arguments.into_iter().enumerate().map(|(nth, value)| ((nth + 1).to_string(), value));
+        return Ok((input, Expression::Template(Box::new(inner), by_place.chain(call.named).collect())));
+    }
+    call.raw = start[..start.offset(input)].to_owned();
+    Ok((input, Expression::Call(call)))
+}
+
+/// `[ word "=" ] ( string / literal / expression )`, which is appended to the arguments of `call`.
+fn argument<'t>(input: &'t str, depth: usize, call: &mut Call) -> Parsed<'t, ()> {
+    let (input, name) = delimited(space, opt(terminated(word, symbol('='))), space).parse(input)?;
+    if name.is_none() && !call.named.is_empty() {
+        return refuse(input, "a positional argument cannot follow a named argument");
+    }
+    let (input, value) = match opt(alt((string, literal))).parse(input)? {
+        (rest, Some(constant)) => (rest, constant),
+        (_, None) => expression(input, depth + 1)?,
+    };
+    match name {
+        Some(name) => call.named.push((name.to_owned(), value)),
+        None => call.arguments.push(value),
+    }
+    Ok((input, ()))
+}
+
+/// Text in single or double quotes, in which a backslash escapes any character.
+fn string(start: &str) -> Parsed<'_, Expression> {
+    let (input, quote) = one_of("\"'").parse(start)?;
+    let text = recognize(many0_count(alt((
+        preceded(char('\\'), anychar),
+        satisfy(|letter| letter != quote && letter != '\\'),
+    ))));
+    let closing_quote = char(quote).or(|_| refuse(start, "expected a closing quote"));
+    terminated(text.map(str::to_owned), closing_quote).map(Expression::Text).parse(input)
+}
+
+/// A keyword or a number, such as `-12`, `1.5` or `1e3`. A literal must be the whole argument: `12.a` is a path.
+fn literal(input: &str) -> Parsed<'_, Expression> {
+    let whole = || (opt(char('-')), digit1);
+    let number = recognize((whole(), opt((char('.'), digit1)), opt((one_of("eE"), whole()))));
+    let literal = alt((
+        value(Expression::Boolean(true), tag_no_case("true")),
+        value(Expression::Boolean(false), tag_no_case("false")),
+        value(Expression::None, tag_no_case("none")),
+        value(Expression::Float(f64::INFINITY), tag_no_case("inf")),
+        number.map_opt(|text: &str| text.parse().map(Expression::Integer).or(text.parse().map(Expression::Float)).ok()),
+    ));
+    terminated(literal, (space, peek(alt((recognize(one_of(",)|")), eof))))).parse(input)
+}
+
+/// `1*( plain / "{" *( plain / "," / SP ) "}" )`. Escapes are kept as written, and spaces in braces are dropped.
+fn path(start: &str) -> Parsed<'_, Expression> {
+    let is_special = |letter: char| letter.is_whitespace() || letter.is_control() || "\\,(){}'\"|".contains(letter);
+    let escaped = || anychar.or(|_| refuse(start, "expected a character after `\\`"));
+    let plain = || alt((take_till1(is_special), recognize((char('\\'), escaped()))));
+    let choices = many0(alt((plain(), tag(","), value("", char(' '))))).map(|pieces| pieces.concat());
+    let closing_brace = char('}').or(|_| refuse(start, "expected `}`"));
+    let braces = delimited(char('{'), choices, closing_brace).map(|choices| format!("{{{choices}}}"));
+    let path = many1(alt((plain().map(str::to_owned), braces))).map(|pieces| Expression::Path(pieces.concat()));
+    expect("expected a path or a call", path).parse(start)
+}
+
+/// Letters, digits and `_`, but not beginning with a digit.
+fn word(input: &str) -> Parsed<'_, &str> {
+    preceded(not(digit1), take_while1(|letter: char| letter.is_ascii_alphanumeric() || letter == '_')).parse(input)
+}
+
+/// A punctuation mark, after any white space.
+fn symbol<'t>(mark: char) -> impl Parser<&'t str, Output = char, Error = Stop<'t>> {
+    preceded(space, char(mark))
+}
+
+fn space(input: &str) -> Parsed<'_, &str> {
+    take_while(char::is_whitespace).parse(input)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
 
     fn call(text: &str) -> Call {
         match parse(text).unwrap() {
@@ -406,5 +345,94 @@ mod tests {
         let deep = ["f(".repeat(100), "a".into(), ")".repeat(100)].concat();
         assert!(parse(&deep).unwrap_err().message.contains("nested"));
         assert!(parse(&["f(".repeat(50), "a".into(), ")".repeat(50)].concat()).is_ok());
+    }
+
+    #[test]
+    fn each_mistake_has_its_own_message() {
+        for (text, expected) in [
+            ("f(a, )", "expected a path or a call at character 6"),
+            ("f(a b)", "expected `)` at character 5"),
+            ("f(x.{a,b)", "expected `}` at character 3"),
+            ("f(a\\", "expected a character after `\\` at character 3"),
+            ("f( 'a\\')", "expected a closing quote at character 4"),
+            ("f(n=1, 2)", "a positional argument cannot follow a named argument at character 8"),
+            ("a | template(b) ", "expected a call after `|` at character 16"),
+            ("a )", "unexpected text at character 3"),
+        ] {
+            assert_eq!(parse(text).unwrap_err().to_string(), expected);
+        }
+    }
+
+    #[test]
+    fn calls_and_pipes_have_a_limit_on_depth() {
+        let nested = |calls: usize| parse(&format!("{}a{}", "f(".repeat(calls), ")".repeat(calls)));
+        assert!(nested(DEPTH_MAX - 1).is_ok());
+        assert_eq!(nested(DEPTH_MAX).unwrap_err().to_string(), "calls are nested more than 64 deep at character 129");
+        let piped = |calls: usize| parse(&format!("a{}", "|f()".repeat(calls)));
+        assert!(piped(DEPTH_MAX).is_ok());
+        assert_eq!(
+            piped(DEPTH_MAX + 1).unwrap_err().to_string(),
+            "calls are nested more than 64 deep at character 262"
+        );
+    }
+
+    /// The parser also runs on threads with the default stack of 2 MiB, below frames of other code.
+    #[test]
+    fn the_deepest_target_needs_little_stack() {
+        let parse_deepest = || parse(&"a|f(n=".repeat(2 * DEPTH_MAX)).unwrap_err().message;
+        let thread = std::thread::Builder::new().stack_size(1 << 20).spawn(parse_deepest).unwrap();
+        assert!(thread.join().unwrap().contains("nested"));
+    }
+
+    /// The text of an argument, and the expression that the text stands for.
+    type Written = (String, Expression);
+
+    fn any_argument() -> impl Strategy<Value = Written> {
+        let leaf = prop_oneof![
+            "[a-c*$]([a-c0-9.*;é-]|\\{a,b\\}|\\\\[ ,(]){0,6}".prop_map(|path| (path.clone(), Expression::Path(path))),
+            "([a ,()|\"é]|\\\\['\\\\]){0,6}".prop_map(|text| (format!("'{text}'"), Expression::Text(text))),
+            any::<i64>().prop_map(|number| (number.to_string(), Expression::Integer(number))),
+            prop::num::f64::NORMAL.prop_map(|number| (format!("{number:e}"), Expression::Float(number))),
+            any::<bool>().prop_map(|value| (value.to_string(), Expression::Boolean(value))),
+            Just(("None".to_owned(), Expression::None)),
+        ];
+        leaf.prop_recursive(3, 12, 3, any_call)
+    }
+
+    fn any_call(argument: impl Strategy<Value = Written> + Clone) -> impl Strategy<Value = Written> {
+        let word = "[a-c_][a-c0-9]{0,3}";
+        let positional = prop::collection::vec(argument.clone(), 0..3);
+        let named = prop::collection::vec((word, argument), 0..3);
+        (word, positional, named, "[ \n]{0,2}").prop_map(|(function, positional, named, space)| {
+            let mut texts: Vec<_> = positional.iter().map(|(text, _)| text.clone()).collect();
+            texts.extend(named.iter().map(|(name, (text, _))| format!("{name}{space}={space}{text}")));
+            let raw = format!("{function}{space}({space}{}{space})", texts.join(&format!("{space},{space}")));
+            let arguments = positional.into_iter().map(|(_, expression)| expression).collect();
+            let named = named.into_iter().map(|(name, (_, expression))| (name, expression)).collect();
+            (raw.clone(), Expression::Call(Call { function, arguments, named, raw }))
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn any_call_is_read_back((text, expression) in any_call(any_argument().boxed())) {
+            prop_assert_eq!(parse(&text), Ok(expression));
+        }
+
+        #[test]
+        fn any_damaged_target_is_parsed_or_has_a_mistake_inside_the_text(
+            (text, _) in any_call(any_argument().boxed()),
+            edits in prop::collection::vec((0..200usize, 0..3usize, "[(){}|,='\"\\\\ 1.é]{0,2}"), 1..4),
+        ) {
+            let mut letters: Vec<char> = text.chars().collect();
+            for (at, removed, inserted) in edits {
+                let at = at % (letters.len() + 1);
+                letters.splice(at..letters.len().min(at + removed), inserted.chars());
+            }
+            let text = String::from_iter(letters);
+            if let Err(Mistake { at, message }) = parse(&text) {
+                prop_assert!(text.is_char_boundary(at) && !message.is_empty(), "{text:?}");
+            }
+        }
     }
 }

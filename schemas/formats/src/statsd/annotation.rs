@@ -11,9 +11,17 @@
 //! `tag.<key>` for each tag (`true` if it has no value). Unknown sections are ignored.
 use super::Reason;
 use super::series::tag_list;
+use crate::grammar::{Parsed, until};
 use metlog_model::rows::{Row, Text};
 use metlog_model::time::{SECOND, TIMESTAMP_END, TIMESTAMP_MIN};
 use metlog_wire::Severity;
+use nom::Parser;
+use nom::branch::alt;
+use nom::bytes::complete::{tag, take_till1, take_until};
+use nom::character::complete::{anychar, char};
+use nom::combinator::{all_consuming, cut, not, opt, rest, verify};
+use nom::multi::fold_many0;
+use nom::sequence::{preceded, separated_pair, terminated};
 use std::borrow::Cow;
 use std::collections::HashSet;
 
@@ -69,60 +77,68 @@ pub struct Check<'a> {
 /// Reads a line that begins with `_e{` or `_sc|`.
 pub(super) fn parse(line: &[u8]) -> Result<Annotation<'_>, Reason> {
     let line = std::str::from_utf8(line).map_err(|_| Reason::NotUtf8)?;
-    match line.strip_prefix("_sc|") {
-        Some(rest) => check(rest).map(Annotation::Check).ok_or(Reason::BadServiceCheck),
-        None => event(line).map(Annotation::Event).ok_or(Reason::BadEvent),
-    }
+    let reason = if line.starts_with("_sc|") { Reason::BadServiceCheck } else { Reason::BadEvent };
+    let parsed = all_consuming(alt((event.map(Annotation::Event), check.map(Annotation::Check)))).parse(line);
+    parsed.map(|(_, annotation)| annotation).map_err(|_| reason)
 }
 
-/// Parses an event. The lengths in `_e{5,4}:title|text` are in bytes, so the title and the text may contain `|`.
-fn event(line: &str) -> Option<Event<'_>> {
-    let (lengths, rest) = line.strip_prefix("_e{")?.split_once("}:")?;
-    let (title_bytes, text_bytes) = lengths.split_once(',')?;
-    let (title, rest) = rest.split_at_checked(title_bytes.trim().parse().ok()?)?;
-    let (text, rest) = rest.strip_prefix('|')?.split_at_checked(text_bytes.trim().parse().ok()?)?;
-    let mut event = Event { title, text, ..Event::default() };
-    for section in sections(rest)? {
-        match section.split_once(':') {
-            _ if section.starts_with('#') => event.tags = &section[1..],
-            Some(("d", text)) => event.timestamp = Some(timestamp(text)?),
-            Some(("h", text)) => event.hostname = text,
-            Some(("k", text)) => event.aggregation_key = text,
-            Some(("p", text)) => event.priority = text,
-            Some(("s", text)) => event.source_type_name = text,
-            Some(("t", text)) => event.alert_type = text,
-            _ => (),
-        }
-    }
-    (!title.is_empty()).then_some(event)
+/// `"_e{" length "," length "}:" title "|" text *section`. The title and the text may contain `|`.
+fn event(input: &str) -> Parsed<'_, Event<'_>> {
+    let length = |end| terminated(take_until(end), tag(end)).map_res(|digits: &str| digits.trim().parse::<usize>());
+    let (input, (title_bytes, text_bytes)) = preceded(tag("_e{"), (length(","), length("}:"))).parse(input)?;
+    let title = verify(bytes(title_bytes), |title: &str| !title.is_empty());
+    let (input, (title, text)) = separated_pair(title, char('|'), bytes(text_bytes)).parse(input)?;
+    let bare = || Event { title, text, ..Event::default() };
+    fold_many0(section, bare, |event, section| match section {
+        Section::Time(timestamp) => Event { timestamp: Some(timestamp), ..event },
+        Section::Tags(tags) => Event { tags, ..event },
+        Section::Text(Some('h'), hostname) => Event { hostname, ..event },
+        Section::Text(Some('k'), aggregation_key) => Event { aggregation_key, ..event },
+        Section::Text(Some('p'), priority) => Event { priority, ..event },
+        Section::Text(Some('s'), source_type_name) => Event { source_type_name, ..event },
+        Section::Text(Some('t'), alert_type) => Event { alert_type, ..event },
+        Section::Text(..) => event,
+    })
+    .parse(input)
 }
 
-/// Parses what follows `_sc|` in a service check.
-fn check(rest: &str) -> Option<Check<'_>> {
-    let (name, rest) = rest.split_once('|')?;
-    let (status, rest) = rest.split_at_checked(1)?;
-    let status = status.parse().ok().filter(|status| *status <= 3)?;
-    let mut check = Check { name, status, ..Check::default() };
-    // The message comes last and may contain the section separator.
-    let (rest, message) = rest.split_once("|m:").unwrap_or((rest, ""));
-    check.message = message;
-    for section in sections(rest)? {
-        match section.split_once(':') {
-            _ if section.starts_with('#') => check.tags = &section[1..],
-            Some(("d", text)) => check.timestamp = Some(timestamp(text)?),
-            Some(("h", text)) => check.hostname = text,
-            _ => (),
-        }
-    }
-    (!name.is_empty()).then_some(check)
+/// `"_sc|" name "|" status *section [ "|m:" message ]`. The message may contain `|`.
+fn check(input: &str) -> Parsed<'_, Check<'_>> {
+    let name = preceded(tag("_sc|"), take_till1(|letter| letter == '|'));
+    let status = anychar.map_opt(|digit| digit.to_digit(4)).map(|status| status as u8);
+    let (input, (name, status)) = separated_pair(name, char('|'), status).parse(input)?;
+    let bare = || Check { name, status, ..Check::default() };
+    let sections = fold_many0(preceded(not(tag("|m:")), section), bare, |check, section| match section {
+        Section::Time(timestamp) => Check { timestamp: Some(timestamp), ..check },
+        Section::Tags(tags) => Check { tags, ..check },
+        Section::Text(Some('h'), hostname) => Check { hostname, ..check },
+        Section::Text(..) => check,
+    });
+    let message = opt(preceded(tag("|m:"), rest)).map(Option::unwrap_or_default);
+    (sections, message).map(|(check, message)| Check { message, ..check }).parse(input)
 }
 
-/// The `|`-separated sections; `None` unless `rest` is empty or starts with a separator.
-fn sections(rest: &str) -> Option<impl Iterator<Item = &str>> {
-    if !(rest.is_empty() || rest.starts_with('|')) {
-        return None;
-    }
-    Some(rest.split('|').skip(1))
+/// An optional part of an event or a service check.
+enum Section<'a> {
+    /// In µs since 1970 UTC.
+    Time(i64),
+    Tags(&'a str),
+    /// The letter before the colon, if the section begins with such a key, and the remaining text.
+    Text(Option<char>, &'a str),
+}
+
+/// `"|" ( "d:" seconds / "#" tags / [ letter ":" ] text )`. An invalid time makes the whole line invalid.
+fn section(input: &str) -> Parsed<'_, Section<'_>> {
+    let time = preceded(tag("d:"), cut(until(b"|").map_opt(timestamp))).map(Section::Time);
+    let tags = preceded(char('#'), until(b"|")).map(Section::Tags);
+    let key = terminated(verify(anychar, char::is_ascii_lowercase), char(':'));
+    let other = (opt(key), until(b"|")).map(|(key, text)| Section::Text(key, text));
+    preceded(char('|'), alt((time, tags, other))).parse(input)
+}
+
+/// Text of exactly `count` bytes. nom's `take` would count characters.
+fn bytes(count: usize) -> impl Fn(&str) -> Parsed<'_, &str> {
+    move |input| input.split_at_checked(count).map(|(text, rest)| (rest, text)).ok_or(nom::Err::Error(()))
 }
 
 fn timestamp(seconds: &str) -> Option<i64> {
@@ -204,6 +220,7 @@ fn write_tags(tags: &str, row: &mut Row<'_>) {
 mod tests {
     use super::*;
     use metlog_model::rows::MessageRows;
+    use proptest::prelude::*;
 
     fn message(line: &str) -> metlog_wire::Message {
         let mut rows = MessageRows::default();
@@ -266,5 +283,31 @@ mod tests {
             assert_eq!(parse(line.as_bytes()), Err(Reason::BadServiceCheck), "{line:?}");
         }
         assert_eq!(parse(b"_sc|\xff|0"), Err(Reason::NotUtf8));
+    }
+
+    proptest! {
+        #[test]
+        fn any_event_or_service_check_is_read_back(
+            title in "[a|:}é]{1,6}",
+            text in "[dhm|:#é]{0,8}",
+            hostname in "[a:#é]{0,4}",
+            tags in "[a:,é]{0,6}",
+            seconds in 0..4_000_000_000i64,
+            status in 0..4u8,
+            order in Just(vec![0, 1, 2, 3]).prop_shuffle(),
+        ) {
+            let sections = [format!("|d:{seconds}"), format!("|h:{hostname}"), format!("|#{tags}"), "|new".to_owned()];
+            let sections: String = order.into_iter().map(|index: usize| sections[index].as_str()).collect();
+            let timestamp = Some(seconds * SECOND);
+
+            let line = format!("_e{{{},{}}}:{title}|{text}{sections}", title.len(), text.len());
+            let event =
+                Event { title: &title, text: &text, timestamp, hostname: &hostname, tags: &tags, ..Event::default() };
+            prop_assert_eq!(parse(line.as_bytes()), Ok(Annotation::Event(event)));
+
+            let line = format!("_sc|db|{status}{sections}|m:{text}");
+            let check = Check { name: "db", status, timestamp, hostname: &hostname, tags: &tags, message: &text };
+            prop_assert_eq!(parse(line.as_bytes()), Ok(Annotation::Check(check)));
+        }
     }
 }

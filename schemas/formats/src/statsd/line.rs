@@ -18,12 +18,22 @@
 //! The grammar joins several dialects: that of etsy's original server, DogStatsD's (`|#` tags and `|T` timestamps), and
 //! SignalFx's tags in brackets. `is_dogstatsd` marks a group with DogStatsD's syntax, because the dialects disagree on
 //! whether a gauge value such as `-3` changes the gauge (a *delta*) or sets the gauge.
-use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, annotation, gauge, number, series};
+use super::{Lines, MetricKind, Reason, Sample, Value, annotation, gauge, number, series};
 use crate::Revision;
-use memchr::{memchr, memchr2};
+use crate::grammar::{only_if, until};
 use metlog_model::sent::TimerTypes;
 use metlog_model::time::SECOND;
+use nom::branch::alt;
+use nom::bytes::complete::tag;
+use nom::character::complete::char;
+use nom::combinator::{iterator, not, opt, peek, recognize, verify};
+use nom::multi::{fold_many0, many0_count};
+use nom::sequence::{preceded, terminated};
+use nom::{IResult, Parser};
 use std::net::Ipv6Addr;
+
+/// The unread bytes and a parser's result. Unlike the other grammars, this one reads bytes that may not be UTF-8.
+type Parsed<'a, T> = IResult<&'a [u8], T, ()>;
 
 /// Strips trailing `\r` and NUL bytes from a line. Clients written in C may send the NUL that ends their string.
 /// `Revision::First` strips only one `\r`.
@@ -36,6 +46,8 @@ pub(super) fn trimmed(revision: Revision, line: &[u8]) -> &[u8] {
 }
 
 /// Parses a line that is not empty, and passes its values, its event or the reason for rejecting it to `lines`.
+// Inlined into the fast path's loop, this function would slow down the plain lines.
+#[inline(never)]
 pub(super) fn read(revision: Revision, text: &[u8], lines: &mut impl Lines) {
     if text.starts_with(b"_e{") || text.starts_with(b"_sc|") {
         return match annotation::parse(text) {
@@ -43,68 +55,84 @@ pub(super) fn read(revision: Revision, text: &[u8], lines: &mut impl Lines) {
             Err(reason) => lines.bad(text, reason),
         };
     }
+    // `Revision::First` accepts any unknown type, ignores timestamps, and accepts or rejects each value separately.
     let is_strict = revision != Revision::First;
-    let Some(name_end) = name_end(text, is_strict) else {
+    let Ok((rest, name)) = name(text, is_strict) else {
         return lines.bad(text, Reason::NoValue);
     };
-    let name = &text[..name_end];
-    let rest = &text[name_end + 1..];
-    let line = Line { text, name, rest, tags: tags_of(rest), is_strict };
-    let mut groups = line.groups().peekable();
-    let Some(first) = groups.next() else { return };
+    let line = Line { text, name, tags: tags(rest).ok().map(|(_, tags)| tags) };
+    let groups = |input| iterator(input, |input| group(input, is_strict));
+    let Ok((others, first)) = group(rest, is_strict) else { return };
     // A line is accepted or rejected as a whole. A line with several values is therefore checked before any value is
     // reported. A line with a single value needs no such check.
-    let has_several = first.values.contains(&b':') || groups.peek().is_some();
+    let has_several = first.values.contains(&b':') || !others.is_empty();
     if is_strict
         && has_several
-        && let Err(reason) = line.check()
+        && let Err(reason) = line.check(&first, groups(others))
     {
         return lines.bad(text, reason);
     }
     line.report(&first, lines);
-    for group in groups {
-        line.report(&group, lines);
-    }
+    groups(others).for_each(|group| line.report(&group, lines));
 }
 
-/// Finds the `:` that ends the name; `None` if there is none before the `|#` tags. If `has_bracket_tags`, a colon
-/// inside SignalFx's tags, as in `name[db=host:80]`, is part of the name.
-fn name_end(line: &[u8], has_bracket_tags: bool) -> Option<usize> {
-    let mut start = 0;
-    loop {
-        let at = start + memchr2(b':', b'|', &line[start..])?;
-        if line[at] == b'|' && line.get(at + 1) == Some(&b'#') {
-            return None;
-        }
-        if has_bracket_tags
-            && is_in_bracket_tags(&line[start..at])
-            && let Some(close) = closing_bracket(&line[at..])
-        {
-            // The `:` is inside the brackets, so the search continues from the `]`.
-            start = at + close;
-        } else if line[at] == b':' {
-            return Some(at);
-        } else {
-            // A `|` that does not start tags is part of the name.
-            start = at + 1;
-        }
-    }
-}
-
-/// True if `before` ends inside SignalFx's tags: its last bracket is a `[`, which a `=` follows.
-fn is_in_bracket_tags(before: &[u8]) -> bool {
-    let bracket = before.iter().rposition(|byte| matches!(byte, b'[' | b']'));
-    bracket.is_some_and(|at| before[at] == b'[' && before[at..].contains(&b'='))
-}
-
-/// The offset of the first `]`, unless a `|` comes first.
-fn closing_bracket(text: &[u8]) -> Option<usize> {
-    memchr2(b']', b'|', text).filter(|at| text[*at] == b']')
+/// The name, which ends at a `:` before any `|#` tags. If `is_strict`, a colon inside SignalFx's tags, as in
+/// `name[db=host:80]`, is part of the name.
+fn name(input: &[u8], is_strict: bool) -> Parsed<'_, &[u8]> {
+    let plain = || until(b":|[");
+    let before_colon = verify(until(b"[]:|"), |text: &[u8]| text.contains(&b'='));
+    let bracket_tags = (char('['), before_colon, char(':'), until(b"]|"), char(']'));
+    let bar = terminated(tag("|"), not(char('#')));
+    let special = alt((only_if(is_strict, recognize(bracket_tags)), tag("["), bar));
+    terminated(recognize((plain(), many0_count((special, plain())))), peek(char(':'))).parse(input)
 }
 
 /// The line's DogStatsD tags: the text of the first section that begins with `#`.
-fn tags_of(rest: &[u8]) -> Option<&[u8]> {
-    rest.split(|byte| *byte == b'|').skip(1).find_map(|section| section.strip_prefix(b"#"))
+fn tags(input: &[u8]) -> Parsed<'_, &[u8]> {
+    let other_section = (char('|'), not(char('#')), until(b"|"));
+    preceded((until(b"|"), many0_count(other_section), tag("|#")), until(b"|")).parse(input)
+}
+
+/// `":" values [ "|" type *( "|" section ) ]`. A faulty type or rate is kept in the group, as the reason to reject the
+/// group's values.
+fn group(input: &[u8], is_strict: bool) -> Parsed<'_, Group<'_>> {
+    let (input, values) = preceded(char(':'), until(b"|")).parse(input)?;
+    // Tags may stand where the type is missing. Their colons start no group.
+    let (input, word) =
+        opt(preceded(char('|'), alt((recognize((char('#'), until(b"|"))), until(b"|:"))))).parse(input)?;
+    let r#type = type_of(word.unwrap_or_default(), !input.starts_with(b":"), is_strict);
+    let bare = || Group { values, r#type, rate: Ok(1.0), timestamp: None, is_dogstatsd: false };
+    let section = preceded(char('|'), |input| section(input, is_strict));
+    fold_many0(section, bare, |group, section| match section {
+        Section::Rate(rate) => Group { rate: rate.filter(|rate| *rate > 0.0).ok_or(Reason::BadRate), ..group },
+        Section::Time(timestamp) => Group { timestamp: Some(timestamp), is_dogstatsd: true, ..group },
+        // An empty section most likely means that the line was truncated.
+        Section::Other([]) => Group { rate: Err(Reason::BadRate), ..group },
+        Section::Other(text) => {
+            Group { is_dogstatsd: group.is_dogstatsd || gauge::is_dogstatsd_section(text), ..group }
+        }
+    })
+    .parse(input)
+}
+
+/// What follows a `|` after a group's type.
+enum Section<'a> {
+    /// `None` if the rate is not a number.
+    Rate(Option<f64>),
+    /// In µs since 1970 UTC.
+    Time(i64),
+    Other(&'a [u8]),
+}
+
+/// `"@" rate / "T" time / anything else`. Only a rate ends at a colon, which then starts the next group.
+fn section(input: &[u8], is_strict: bool) -> Parsed<'_, Section<'_>> {
+    let seconds = verify(until(b"|"), |text: &[u8]| matches!(text, [b'0'..=b'9' | b'-', ..]));
+    alt((
+        preceded(char('@'), until(b"|:")).map(number::number).map(Section::Rate),
+        only_if(is_strict, preceded(char('T'), seconds)).map(timestamp).map(Section::Time),
+        until(b"|").map(Section::Other),
+    ))
+    .parse(input)
 }
 
 /// A group's parsed type: the metric kind and, for a timer, whether it was sent as `ms`, `h` or `d`.
@@ -112,6 +140,24 @@ fn tags_of(rest: &[u8]) -> Option<&[u8]> {
 struct Type {
     kind: MetricKind,
     timer: TimerTypes,
+}
+
+/// The meaning of a type, such as `c` or `ms`. `is_last` is false if a `:` follows the type.
+fn type_of(text: &[u8], is_last: bool, is_strict: bool) -> Result<Type, Reason> {
+    let (kind, timer) = match text.trim_ascii() {
+        b"c" => (MetricKind::Counter, TimerTypes::UNKNOWN),
+        b"g" => (MetricKind::Gauge, TimerTypes::UNKNOWN),
+        b"ms" => (MetricKind::Timer, TimerTypes::MILLISECONDS),
+        b"h" => (MetricKind::Timer, TimerTypes::HISTOGRAM),
+        b"d" => (MetricKind::Timer, TimerTypes::DISTRIBUTION),
+        b"s" => (MetricKind::Set, TimerTypes::UNKNOWN),
+        b"" | [b'#', ..] => return Err(Reason::NoType),
+        // An unknown type is accepted only if no `:` follows. Otherwise two lines have probably run together: in
+        // `a:1|cb:2|c`, the word `cb` is the type `c` and the next line's name `b`.
+        word if !is_strict || (is_last && is_other_counter(word)) => (MetricKind::Counter, TimerTypes::UNKNOWN),
+        _ => return Err(Reason::NoType),
+    };
+    Ok(Type { kind, timer })
 }
 
 /// True if an unknown type, such as `meter`, should be read as a counter, as etsy's server reads all unknown types.
@@ -124,17 +170,12 @@ fn is_other_counter(word: &[u8]) -> bool {
     !resembles && !is_measure && word.iter().all(u8::is_ascii_lowercase)
 }
 
-/// A line of values, split after its name.
+/// What the groups of a line have in common.
 struct Line<'a> {
     /// The whole line.
     text: &'a [u8],
     name: &'a [u8],
-    /// The text after the colon that ends the name.
-    rest: &'a [u8],
     tags: Option<&'a [u8]>,
-    /// True if the current rules apply. False under [`Revision::First`], which accepts any unknown type, ignores
-    /// timestamps, and accepts or rejects each value of a line separately.
-    is_strict: bool,
 }
 
 /// The values of a line that share one type and one rate. `values` is their unparsed text, separated by colons.
@@ -148,132 +189,57 @@ struct Group<'a> {
 }
 
 impl<'a> Line<'a> {
-    /// Parses the line's groups, one by one.
-    fn groups(&self) -> impl Iterator<Item = Group<'a>> {
-        let mut sections = self.rest.split(|byte| *byte == b'|');
-        let mut next_values = sections.next();
-        std::iter::from_fn(move || {
-            let values = next_values?;
-            // A group has no type until `read_sections` finds one.
-            let r#type = Err(Reason::NoType);
-            let is_dogstatsd = self.tags.is_some();
-            let mut group = Group { values, r#type, rate: Ok(1.0), timestamp: None, is_dogstatsd };
-            next_values = self.read_sections(&mut group, &mut sections);
-            Some(group)
-        })
-    }
-
-    /// Reads a group's type and sections. If a `:` after the type or rate starts another group, returns the text of
-    /// that group's values.
-    fn read_sections(&self, group: &mut Group<'a>, sections: &mut impl Iterator<Item = &'a [u8]>) -> Option<&'a [u8]> {
-        let (r#type, next) = split_at_colon(sections.next()?);
-        group.r#type = self.type_of(r#type, next.is_none());
-        // A colon after the type starts the next group, unless the "type" is really tags, which contain colons too.
-        if next.is_some() && !r#type.starts_with(b"#") {
-            return next;
-        }
-        for section in sections {
-            match section {
-                [b'@', text @ ..] => {
-                    let (rate, next) = split_at_colon(text);
-                    group.rate = number::number(rate).filter(|rate| *rate > 0.0).ok_or(Reason::BadRate);
-                    if next.is_some() {
-                        return next;
-                    }
-                }
-                [b'T', b'0'..=b'9' | b'-', ..] if self.is_strict => {
-                    group.timestamp = Some(timestamp(&section[1..]));
-                    group.is_dogstatsd = true;
-                }
-                // An empty section most likely means that the line was truncated.
-                [] => group.rate = Err(Reason::BadRate),
-                _ => group.is_dogstatsd |= gauge::is_dogstatsd_section(section),
-            }
-        }
-        None
-    }
-
-    /// Parses a type, such as `c` or `ms`. `is_last` is false if a `:` follows the type.
-    fn type_of(&self, text: &[u8], is_last: bool) -> Result<Type, Reason> {
-        let (kind, timer) = match text.trim_ascii() {
-            b"c" => (MetricKind::Counter, TimerTypes::UNKNOWN),
-            b"g" => (MetricKind::Gauge, TimerTypes::UNKNOWN),
-            b"ms" => (MetricKind::Timer, TimerTypes::MILLISECONDS),
-            b"h" => (MetricKind::Timer, TimerTypes::HISTOGRAM),
-            b"d" => (MetricKind::Timer, TimerTypes::DISTRIBUTION),
-            b"s" => (MetricKind::Set, TimerTypes::UNKNOWN),
-            b"" | [b'#', ..] => return Err(Reason::NoType),
-            // An unknown type is accepted only if no `:` follows. Otherwise two lines have probably run together: in
-            // `a:1|cb:2|c`, the word `cb` is the type `c` and the next line's name `b`.
-            word if !self.is_strict || (is_last && is_other_counter(word)) => {
-                (MetricKind::Counter, TimerTypes::UNKNOWN)
-            }
-            _ => return Err(Reason::NoType),
-        };
-        Ok(Type { kind, timer })
-    }
-
     /// Checks all values of the line without reporting any, and returns the first reason to reject the line.
-    fn check(&self) -> Result<(), Reason> {
-        /// Ignores valid values, and remembers the reason for the first invalid one.
-        struct FirstReason(Result<(), Reason>);
-        impl Lines for FirstReason {
-            fn sample(&mut self, _: Sample<'_>) {}
-            fn message(&mut self, _: &Annotation<'_>) {}
-            fn bad(&mut self, _: &[u8], reason: Reason) {
-                if self.0.is_ok() {
-                    self.0 = Err(reason);
-                }
-            }
-        }
-        let mut found = FirstReason(Ok(()));
-        for (index, group) in self.groups().enumerate() {
-            self.report(&group, &mut found);
-            found.0?;
-            // In `a,to=db:80:1|c`, the 80 may be a value or the end of the tag `to`, so the line is rejected.
-            let is_ambiguous = index == 0 && group.may_continue_tag() && series::ends_in_tags(self.name);
+    fn check(&self, first: &Group<'a>, mut others: impl Iterator<Item = Group<'a>>) -> Result<(), Reason> {
+        let check_group = |group: &Group<'a>| {
+            group.each_value().try_for_each(|text| self.sample(group, text).map(drop))?;
             // Several values may not share one timestamp, because each would become a row with its own copy of the
             // tags. DogStatsD's clients never send such lines.
             let shares_timestamp = group.own_time().is_some() && group.values.contains(&b':');
-            if is_ambiguous || shares_timestamp {
-                return Err(Reason::BadValue);
-            }
+            if shares_timestamp { Err(Reason::BadValue) } else { Ok(()) }
+        };
+        check_group(first)?;
+        // In `a,to=db:80:1|c`, the 80 may be a value or the end of the tag `to`, so the line is rejected.
+        if first.may_continue_tag() && series::ends_in_tags(self.name) {
+            return Err(Reason::BadValue);
         }
-        Ok(())
+        others.try_for_each(|group| check_group(&group))
     }
 
     /// Builds the sample for `text`, which is one of a group's values.
     #[inline]
-    fn sample(&self, group: &Group<'a>, r#type: Type, text: &'a [u8]) -> Result<Sample<'a>, Reason> {
+    fn sample(&self, group: &Group<'a>, text: &'a [u8]) -> Result<Sample<'a>, Reason> {
+        let r#type = if self.name.is_empty() { Err(Reason::NoName) } else { group.r#type }?;
         Ok(Sample {
             name: self.name,
             tags: self.tags.unwrap_or_default(),
             kind: r#type.kind,
             rate: group.rate?,
             value: value(r#type, text)?,
-            is_dogstatsd: group.is_dogstatsd,
+            is_dogstatsd: group.is_dogstatsd || self.tags.is_some(),
         })
     }
 
     /// Reports each of a group's values, as a sample or as invalid.
     fn report(&self, group: &Group<'a>, lines: &mut impl Lines) {
-        let is_set = group.is_set();
-        let checked_type = if self.name.is_empty() { Err(Reason::NoName) } else { group.r#type };
-        // A set's member may contain colons.
-        for text in group.values.split(|byte| *byte == b':' && !is_set) {
-            let sample = checked_type.and_then(|r#type| self.sample(group, r#type, text));
-            match (sample, group.own_time()) {
+        let timer = group.r#type.map(|r#type| r#type.timer).unwrap_or_default();
+        for text in group.each_value() {
+            match (self.sample(group, text), group.own_time()) {
                 (Ok(sample), Some(timestamp)) => lines.sample_at(sample, timestamp),
-                (Ok(sample), None) => {
-                    lines.typed_sample(sample, checked_type.map(|r#type| r#type.timer).unwrap_or_default())
-                }
+                (Ok(sample), None) => lines.typed_sample(sample, timer),
                 (Err(reason), _) => lines.bad(self.text, reason),
             }
         }
     }
 }
 
-impl Group<'_> {
+impl<'a> Group<'a> {
+    /// The text of each value. A set has only one member, which may contain colons.
+    fn each_value(&self) -> impl Iterator<Item = &'a [u8]> {
+        let is_set = self.is_set();
+        self.values.split(move |byte| *byte == b':' && !is_set)
+    }
+
     fn is_set(&self) -> bool {
         self.r#type.is_ok_and(|r#type| r#type.kind == MetricKind::Set)
     }
@@ -284,10 +250,8 @@ impl Group<'_> {
     /// A set's member often contains colons, so a set is ambiguous only if its member starts like a port or like the
     /// rest of a URL.
     fn may_continue_tag(&self) -> bool {
-        let (first, others) = split_at_colon(self.values);
-        if others.is_none() {
-            return false;
-        }
+        let Some(colon) = self.values.iter().position(|byte| *byte == b':') else { return false };
+        let first = &self.values[..colon];
         let is_ipv6 = || std::str::from_utf8(self.values).is_ok_and(|text| text.parse::<Ipv6Addr>().is_ok());
         let is_port = !first.is_empty() && first.iter().all(u8::is_ascii_digit);
         !self.is_set() || first.starts_with(b"//") || (is_port && !is_ipv6())
@@ -324,12 +288,4 @@ fn timestamp(text: &[u8]) -> i64 {
     let Some(seconds) = number::number(text).filter(|seconds| *seconds > 0.0) else { return i64::MIN };
     let fraction = (seconds.fract() * SECOND as f64).round() as i64;
     (seconds as i64).saturating_mul(SECOND).saturating_add(fraction)
-}
-
-/// Returns the text before the first `:`, and the text after that colon if there is one.
-fn split_at_colon(text: &[u8]) -> (&[u8], Option<&[u8]>) {
-    match memchr(b':', text) {
-        Some(at) => (&text[..at], Some(&text[at + 1..])),
-        None => (text, None),
-    }
 }

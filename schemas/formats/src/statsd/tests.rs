@@ -12,6 +12,7 @@
 //! bad_value           the reason for refusing a line
 //! ```
 use super::*;
+use proptest::prelude::*;
 
 /// Records the parser's callbacks, in the notation above.
 #[derive(Default)]
@@ -239,4 +240,28 @@ fn first_revision_reads_each_value_alone() {
     parse_in(Revision::First, b"a,r=x:80:1|c\nb:x:4|g\nc:1|g\0\nd:1|c|T5\ne:1:2|c|@x", &mut recorder);
     let expected = ["a,r=x c 80", "a,r=x c 1", "bad_value", "b g 4", "c c 1", "d c 1", "bad_rate", "bad_rate"];
     assert_eq!(recorder.results, expected);
+}
+
+proptest! {
+    #[test]
+    fn any_groups_of_packed_values_are_read_back(
+        name in "[a-z.|]{1,6}(\\[k=[a-z:]{0,4}\\])?",
+        groups in prop::collection::vec((prop::collection::vec(0..1_000u32, 1..4), "c|g|ms|h|d", "(@0\\.5)?"), 1..4),
+        tags in "(#[a-z:,@]{1,8})?",
+        ignored in "(\\|(c:2|e:x|card:low|future)){0,2}",
+    ) {
+        let section = |text: &str| if text.is_empty() { String::new() } else { format!("|{text}") };
+        let mut line = name.clone();
+        let mut expected = Vec::new();
+        for (values, r#type, rate) in &groups {
+            let kind = if r#type == "c" || r#type == "g" { r#type } else { "t" };
+            for value in values {
+                line += &format!(":{value}");
+                expected.push(format!("{name} {kind} {value}{rate}{tags}"));
+            }
+            line += &format!("|{type}{}", section(rate));
+        }
+        line += &format!("{ignored}{}", section(&tags));
+        check(&line, &expected.iter().map(String::as_str).collect::<Vec<_>>());
+    }
 }

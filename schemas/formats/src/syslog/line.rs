@@ -10,7 +10,14 @@
 //! 5424.
 use super::time::{self, Time};
 use super::{frames, structured};
+use crate::grammar::{Parsed, alphanumeric_and, ascii0, ascii1, only_if, until};
 use metlog_wire::Severity;
+use nom::Parser;
+use nom::branch::alt;
+use nom::bytes::complete::tag;
+use nom::character::complete::char;
+use nom::combinator::{cond, consumed, eof, opt, success, value, verify};
+use nom::sequence::{delimited, preceded, terminated};
 
 /// The names of syslog's facilities, indexed by their number.
 const FACILITIES: [&str; 24] = [
@@ -21,6 +28,8 @@ const FACILITIES: [&str; 24] = [
 const SEVERITIES: u8 = 8;
 /// The longest host name or tag.
 const WORD_BYTES_MAX: usize = 255;
+static HOST_BYTES: [bool; 256] = alphanumeric_and(b".-_:");
+static TAG_BYTES: [bool; 256] = alphanumeric_and(b"-_./()@+%");
 /// An upper bound on the size of a priority and a timestamp together.
 const TIME_BYTES_MAX: usize = 64;
 
@@ -49,11 +58,11 @@ pub struct Line<'a> {
 
 /// Parses a message, or a line of a file that syslog wrote, which has no priority.
 pub fn parse(message: &str) -> Line<'_> {
-    let Some((priority, text)) = priority(message) else {
-        return rfc3164(Line { text: message, ..Line::default() });
-    };
-    let line = Line { priority: Some(priority), text, ..Line::default() };
-    rfc5424(line).unwrap_or_else(|| rfc3164(line))
+    let (input, priority) = opt(priority).parse(message).unwrap_or((message, None));
+    let has_priority = priority.is_some();
+    let header = alt((only_if(has_priority, rfc5424), |input| rfc3164(input, has_priority))).parse(input);
+    let (text, header) = header.unwrap_or((input, Line::default()));
+    Line { priority, text, ..header }
 }
 
 /// True if the message has a time of its own; any other message gets the time of receipt. Much faster than [`parse`].
@@ -61,12 +70,11 @@ pub fn has_time(message: &[u8]) -> bool {
     let message = frames::without_length(message);
     let start = message[..message.len().min(TIME_BYTES_MAX)].utf8_chunks().next().map_or("", |chunk| chunk.valid());
     let start = start.trim_end_matches(['\n', '\r', '\0']);
-    let text = priority(start).map_or(start, |(_, rest)| rest.trim_start_matches(' '));
+    let text = priority(start).map_or(start, |(rest, _)| rest.trim_start_matches(' '));
     let has_priority = text.len() < start.len();
     // In RFC 5424, the version `1` stands between the priority and the time.
-    let after_version = if has_priority { text.strip_prefix("1 ").unwrap_or(text) } else { text };
-    let (timestamp, _) = word(after_version);
-    time::rfc3164(text).is_some() || time::rfc3339(timestamp).is_some()
+    let rfc3339 = preceded(opt(only_if(has_priority, tag("1 "))), word.map_opt(time::rfc3339));
+    alt((time::rfc3164, rfc3339)).parse(text).is_ok()
 }
 
 impl Line<'_> {
@@ -100,100 +108,91 @@ impl Line<'_> {
     }
 }
 
-/// Parses a priority such as `<14>`, and returns it with the remaining text.
-fn priority(message: &str) -> Option<(u8, &str)> {
-    let (number, rest) = time::number(message.strip_prefix('<')?, 1..=3)?;
-    let priority =
-        u8::try_from(number).ok().filter(|priority| usize::from(priority / SEVERITIES) < FACILITIES.len())?;
-    Some((priority, rest.strip_prefix('>')?))
+/// `"<" 1*3DIGIT ">"`, with a known facility.
+#[inline(always)]
+fn priority(input: &str) -> Parsed<'_, u8> {
+    let number = time::number(1..=3).map_res(u8::try_from);
+    let known = verify(number, |priority| usize::from(priority / SEVERITIES) < FACILITIES.len());
+    delimited(char('<'), known, char('>')).parse(input)
 }
 
-/// Splits text at its first space.
-fn word(text: &str) -> (&str, &str) {
-    match text.bytes().position(|byte| byte == b' ') {
-        Some(at) => (&text[..at], &text[at + 1..]),
-        None => (text, ""),
-    }
+/// The header of RFC 5424 after the priority: `"1" SP time SP host SP application SP process SP id SP data SP [BOM]`.
+/// `-` stands for a missing part, and some senders omit the data.
+fn rfc5424(input: &str) -> Parsed<'_, Line<'_>> {
+    let time = part.map_opt(|text| match time::rfc3339(text) {
+        None if !text.is_empty() && !time::is_out_of_range(text) => None,
+        time => Some((text, time)),
+    });
+    let data = alt((value("", (char('-'), word_end)), terminated(structured::data, opt(char(' '))), success("")));
+    let (input, ((timestamp, time), hostname, application, process_id, message_id, structured)) =
+        delimited(tag("1 "), (time, part, part, part, part, data), opt(char('\u{feff}'))).parse(input)?;
+    Ok((input, Line { time, timestamp, hostname, application, process_id, message_id, structured, ..Line::default() }))
 }
 
-/// Parses `1 TIME HOST APPLICATION PROCESS ID DATA TEXT` from `line.text` into the other fields of `line`; `None` if
-/// the text has another form. `-` stands for a missing part, and some senders omit the data.
-fn rfc5424(mut line: Line<'_>) -> Option<Line<'_>> {
-    let mut rest = line.text.strip_prefix("1 ")?;
-    let Line { timestamp, hostname, application, process_id, message_id, .. } = &mut line;
-    for part in [timestamp, hostname, application, process_id, message_id] {
-        let (found, after) = word(rest);
-        if found.is_empty() || found.len() > WORD_BYTES_MAX {
-            return None;
-        }
-        *part = if found == "-" { "" } else { found };
-        rest = after;
-    }
-    line.time = time::rfc3339(line.timestamp);
-    if line.time.is_none() && !line.timestamp.is_empty() && !time::is_out_of_range(line.timestamp) {
-        return None;
-    }
-    let text = match word(rest) {
-        ("-", text) => text,
-        _ => {
-            let (structured, text) = structured::split(rest);
-            line.structured = structured;
-            text
-        }
-    };
-    // RFC 5424 lets the text begin with a byte order mark.
-    line.text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    Some(line)
+/// A word of RFC 5424's header, with the space after the word. The result is empty for `-`.
+#[inline(always)]
+fn part(input: &str) -> Parsed<'_, &str> {
+    let part = verify(word, |word: &str| (1..=WORD_BYTES_MAX).contains(&word.len()));
+    terminated(part, word_end).map(|part| if part == "-" { "" } else { part }).parse(input)
 }
 
-/// Parses `TIME HOST TAG[PROCESS]: TEXT`. Programs that write to a local socket omit the host, and Python also omits
-/// the time.
-fn rfc3164(mut line: Line<'_>) -> Line<'_> {
-    let start = if line.priority.is_some() { line.text.trim_start_matches(' ') } else { line.text };
-    if let Some((time, rest)) = leading_time(start, line.priority.is_some()) {
-        line.time = time;
-        // The timestamp is the text that `leading_time` has consumed.
-        line.timestamp = &start[..start.len() - rest.len()];
-        line.text = rest.strip_prefix(':').unwrap_or(rest).trim_start_matches(' ');
-        let (hostname, rest) = word(line.text);
-        if is_hostname(hostname) {
-            line.hostname = hostname;
-            line.text = rest;
-        }
-    }
+/// The header of RFC 3164 after the priority: `[ time [":"] SP [ host SP ] ] [ tag ]`. Programs that write to a local
+/// socket omit the host, and Python also omits the time.
+fn rfc3164(input: &str, has_priority: bool) -> Parsed<'_, Line<'_>> {
+    // A time that no row can hold counts as part of the header only after a priority.
+    let out_of_range = only_if(has_priority, verify(word, time::is_out_of_range));
+    let time = alt((time::rfc3164.map(Some), word.map_opt(time::rfc3339).map(Some), value(None, out_of_range)));
+    let time = delimited(cond(has_priority, spaces), consumed(time), (opt(char(':')), spaces));
+    let hostname = opt(terminated(verify(word, is_hostname), word_end)).map(Option::unwrap_or_default);
+    let (input, origin) = opt((time, hostname)).parse(input)?;
+    let follows_time = origin.is_some();
+    let tag = alt((|input| plain_tag(input, follows_time), only_if(follows_time, any_tag)));
     // Without a priority or a time, the line is not syslog, so a leading `word:` is not a tag.
-    if !line.has_header() {
-        return line;
-    }
-    let follows_time = !line.timestamp.is_empty();
-    let tagged = match tag(line.text, follows_time) {
-        None if follows_time => any_tag(line.text),
-        tagged => tagged,
-    };
-    if let Some(Tagged { application, process_id, text }) = tagged {
-        line.application = application;
-        line.process_id = process_id;
-        line.text = text;
-    }
-    line
+    let (input, tag) = opt(only_if(has_priority || follows_time, tag)).parse(input)?;
+    let ((timestamp, time), hostname) = origin.unwrap_or_default();
+    let (application, process_id) = tag.unwrap_or_default();
+    Ok((input, Line { time, timestamp, hostname, application, process_id, ..Line::default() }))
 }
 
-/// Parses a time of RFC 3164 or RFC 3339 at the start of `text`, and returns it with the remaining text. After a
-/// priority, a time that is out of range is consumed too, and returned as `None`.
-#[inline]
-fn leading_time(text: &str, has_priority: bool) -> Option<(Option<Time>, &str)> {
-    if let Some((time, rest)) = time::rfc3164(text) {
-        return Some((Some(time), rest));
-    }
-    let (timestamp, _) = word(text);
-    let time = time::rfc3339(timestamp);
-    let is_time = time.is_some() || (has_priority && time::is_out_of_range(timestamp));
-    is_time.then_some((time, &text[timestamp.len()..]))
+/// `application "[" process "]:" [SP] / application ":" SP`, as the application and the process. After a time, the
+/// first form needs no colon, because rsyslog leaves the colon out when it converts from RFC 5424.
+fn plain_tag(input: &str, follows_time: bool) -> Parsed<'_, (&str, &str)> {
+    let is_allowed = |byte: u8| TAG_BYTES[usize::from(byte)];
+    let (input, application) = ascii1(is_allowed).parse(input)?;
+    let end = alt((terminated(char(':'), opt(char(' '))), only_if(follows_time, char(' '))));
+    let with_process = delimited(char('['), ascii0(is_allowed), (char(']'), end));
+    let without_process = verify(value("", (char(':'), word_end)), |_: &str| is_name(application));
+    (success(application), alt((with_process, without_process))).parse(input)
+}
+
+/// A word that ends with `[digits]:`, as the application and the process, whatever characters the application's name
+/// has. Such a name may be that of an image or of an escaped systemd unit, which `plain_tag` does not accept.
+fn any_tag(input: &str) -> Parsed<'_, (&str, &str)> {
+    let parts = word.map_opt(|word| word.strip_suffix("]:")?.rsplit_once('['));
+    let tag = verify(parts, |(application, process): &(&str, &str)| {
+        let is_number = !process.is_empty() && process.bytes().all(|byte| byte.is_ascii_digit());
+        is_number && is_name(application) && !application.contains('\n')
+    });
+    terminated(tag, word_end).parse(input)
+}
+
+#[inline(always)]
+fn word(input: &str) -> Parsed<'_, &str> {
+    until(b" ").parse(input)
+}
+
+#[inline(always)]
+fn word_end(input: &str) -> Parsed<'_, &str> {
+    alt((tag(" "), eof)).parse(input)
+}
+
+fn spaces(input: &str) -> Parsed<'_, &str> {
+    ascii0(|byte| byte == b' ').parse(input)
 }
 
 /// True if a word can be a host's name or address. A word that ends with a single colon is a tag instead.
 fn is_hostname(word: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_' | b':');
+    let is_allowed = |byte: u8| HOST_BYTES[usize::from(byte)];
     is_name(word) && word.bytes().all(is_allowed) && (!word.ends_with(':') || word.ends_with("::"))
 }
 
@@ -201,51 +200,4 @@ fn is_hostname(word: &str) -> bool {
 /// begins with one.
 fn is_name(word: &str) -> bool {
     word.len() <= WORD_BYTES_MAX && !word.bytes().all(|byte| byte.is_ascii_digit()) && Severity::find(word).is_none()
-}
-
-/// The parts of `application[process_id]: text`.
-struct Tagged<'a> {
-    application: &'a str,
-    /// Empty if the tag has no process.
-    process_id: &'a str,
-    text: &'a str,
-}
-
-/// Splits `application[process]: text` or `application: text` into the application, process and text. After a time, the
-/// first form needs no colon, because rsyslog leaves the colon out when it converts from RFC 5424.
-fn tag(text: &str, follows_time: bool) -> Option<Tagged<'_>> {
-    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_./()@+%".contains(byte);
-    let (application, rest) = text.split_at(text.bytes().take_while(is_allowed).count());
-    let (process, rest) = match rest.strip_prefix('[') {
-        Some(rest) if !application.is_empty() => {
-            let (process, rest) = rest.split_at(rest.bytes().take_while(is_allowed).count());
-            let rest = rest.strip_prefix(']')?;
-            match rest.strip_prefix(':') {
-                Some(rest) => (process, rest),
-                None if follows_time && rest.starts_with(' ') => (process, rest),
-                None => return None,
-            }
-        }
-        _ => {
-            let rest = rest.strip_prefix(':')?;
-            let colon_ends_word = rest.is_empty() || rest.starts_with(' ');
-            if !colon_ends_word || !is_name(application) {
-                return None;
-            }
-            ("", rest)
-        }
-    };
-    Some(Tagged { application, process_id: process, text: rest.strip_prefix(' ').unwrap_or(rest) })
-}
-
-/// Splits off a first word that ends with `[digits]:` as the tag, whatever characters the application's name has. Such
-/// a name may be that of an image or of an escaped systemd unit, which `tag` does not accept.
-fn any_tag(text: &str) -> Option<Tagged<'_>> {
-    let (tag, rest) = word(text);
-    let (application, process) = tag.strip_suffix("]:")?.rsplit_once('[')?;
-    let is_number = !process.is_empty() && process.bytes().all(|byte| byte.is_ascii_digit());
-    if !is_number || !is_name(application) || application.contains('\n') {
-        return None;
-    }
-    Some(Tagged { application, process_id: process, text: rest })
 }

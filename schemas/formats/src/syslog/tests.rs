@@ -268,3 +268,68 @@ proptest! {
         prop_assert_eq!(crate::describe(*code, json).unwrap(), crate::describe(CODE, &datagram).unwrap());
     }
 }
+
+/// The parameters of an element of structured data, as names and unescaped values.
+fn parameters() -> impl Strategy<Value = Vec<(String, String)>> {
+    prop::collection::vec(("[a-z\\[\\\\]{1,4}", "[n \"\\\\\\]é]{0,12}"), 0..3)
+}
+
+proptest! {
+    #[test]
+    fn any_message_of_rfc_5424_is_read_back(
+        priority in 0..192u8,
+        time in 0..4 * NOW,
+        parts in prop::array::uniform4("([a-z\\[é][!-~]{0,12})?"),
+        elements in prop::collection::vec(("[a-z@1]{1,5}", parameters()), 0..3),
+        text in "\\PC{0,20}",
+    ) {
+        let mut data = String::new();
+        let mut expected = Vec::new();
+        for (id, parameters) in elements {
+            data += &format!("[{id}");
+            if parameters.is_empty() {
+                expected.push((id.clone(), String::new()));
+            }
+            for (name, value) in parameters {
+                data += &format!(" {name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"").replace(']', "\\]"));
+                expected.push((format!("{id}.{name}"), value));
+            }
+            data += "]";
+        }
+        let words = parts.iter().chain([&data]).map(|part| if part.is_empty() { "-" } else { part });
+        let message = format!("<{priority}>1 {} {} {text}", rfc3339(time), words.collect::<Vec<_>>().join(" "));
+
+        let line = parse(&message);
+        prop_assert_eq!(line.priority, Some(priority));
+        prop_assert_eq!(line.time.and_then(Time::utc), Some(time));
+        prop_assert_eq!([line.hostname, line.application, line.process_id, line.message_id], parts);
+        prop_assert_eq!(line.text, text);
+        let mut fields = Vec::new();
+        line.fields(|key, value| fields.push((key.to_owned(), value.to_owned())));
+        fields.retain(|(key, _)| !["facility", "procid", "msgid"].contains(&key.as_str()));
+        prop_assert_eq!(fields, expected);
+    }
+
+    #[test]
+    fn any_message_of_rfc_3164_is_read_back(
+        priority in prop::option::of(0..192u8),
+        seconds_ago in 0..300 * 86_400i64,
+        layout in prop::sample::select(&["%b %e %T", "%b %d %Y %T UTC", "%b %-d %T%.3f GMT %Y", "%FT%TZ"][..]),
+        hostname in "(web[a-z0-9.-]{0,12})?",
+        application in "app[a-z/()@.-]{0,12}",
+        process_id in "[0-9]{0,5}",
+        text in "\\PC{0,20}",
+    ) {
+        let time = chrono::DateTime::from_timestamp_micros(NOW - seconds_ago * 1_000_000).unwrap();
+        let start = priority.map(|priority| format!("<{priority}>")).unwrap_or_default();
+        let process = if process_id.is_empty() { String::new() } else { format!("[{process_id}]") };
+        let message = format!("{start}{} {hostname} {application}{process}: {text}", time.format(layout));
+
+        let line = parse(&message);
+        prop_assert_eq!(line.priority, priority);
+        prop_assert_eq!(line.time.and_then(|time| time.resolve(&chrono::Utc, NOW)), Some(time.timestamp_micros()));
+        let found = [line.hostname, line.application, line.process_id, line.text];
+        prop_assert_eq!(found, [hostname, application, process_id, text]);
+        prop_assert!(has_time(message.as_bytes()));
+    }
+}

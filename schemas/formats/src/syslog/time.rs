@@ -13,9 +13,16 @@
 //! ```
 use super::zones;
 use crate::decoded::in_range;
+use crate::grammar::{Parsed, ascii0, ascii1, only_if};
 use crate::metlog_json::{Refusal, timestamp};
 use chrono::{DateTime, MappedLocalTime, NaiveDate, NaiveDateTime, NaiveTime, Offset, TimeZone};
 use metlog_model::time::{HOUR, Hour, SECOND, civil_from_days};
+use nom::Parser;
+use nom::branch::alt;
+use nom::bytes::complete::{tag, take};
+use nom::character::complete::char;
+use nom::combinator::{eof, opt, peek, verify};
+use nom::sequence::{delimited, preceded, terminated};
 use std::ops::RangeInclusive;
 
 const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
@@ -124,7 +131,7 @@ pub(super) fn is_out_of_range(text: &str) -> bool {
     timestamp::parse(text.as_bytes()) == Err(Refusal::TimestampOutOfRange)
 }
 
-/// Parses a timestamp of RFC 3164 at the start of `text`, and returns the timestamp and the remaining text.
+/// A timestamp of RFC 3164: `month 1*SP day SP time`.
 ///
 /// Network devices extend the standard form with a fraction, a zone and a year, so all of these are accepted:
 ///
@@ -134,66 +141,59 @@ pub(super) fn is_out_of_range(text: &str) -> bool {
 /// Mar  4 05:06:07 UTC 2026
 /// Mar  4 05:06:07 2026 UTC
 /// ```
-pub(super) fn rfc3164(text: &str) -> Option<(Time, &str)> {
-    let (name, rest) = text.split_at_checked(3)?;
-    let month = MONTHS.iter().position(|month| month.eq_ignore_ascii_case(name))? as u32 + 1;
-    let (day, rest) = number(rest.strip_prefix(' ')?.trim_start_matches(' '), 1..=2)?;
+pub(super) fn rfc3164(input: &str) -> Parsed<'_, Time> {
+    let month = take(3usize).map_opt(|name| MONTHS.iter().position(|month| month.eq_ignore_ascii_case(name)));
+    let month = terminated(month, ascii1(|byte| byte == b' ')).map(|index| index as u32 + 1);
     // The year may come before or after the time of day, and the zone before or after a trailing year.
-    let (year, rest) = year_at(rest);
-    let (time, rest) = time_of_day(rest.strip_prefix(' ')?)?;
-    let (zone, rest) = zone_at(rest);
-    let (year, rest) = if year.is_some() { (year, rest) } else { year_at(rest) };
-    let (zone, rest) = if zone.is_some() { (zone, rest) } else { zone_at(rest) };
-    let date = NaiveDate::from_ymd_opt(year.unwrap_or(LEAP_YEAR), month, day)?;
-    let kind = if year.is_some() { Kind::Local(date.and_time(time)) } else { Kind::WithoutYear { month, day, time } };
-    if !ends_word(rest) {
-        return None;
-    }
-    Some((Time { kind, utc_offset: zone.and_then(zones::offset_of) }, rest))
+    let (input, (month, day, early_year, time, early_zone)) =
+        (month, number(1..=2), opt(year), preceded(char(' '), time_of_day), opt(zone)).parse(input)?;
+    let late_parts = (opt(only_if(early_year.is_none(), year)), opt(only_if(early_zone.is_none(), zone)));
+    let mut complete = terminated(late_parts, boundary).map_opt(|(late_year, late_zone)| {
+        let year = early_year.or(late_year);
+        let date = NaiveDate::from_ymd_opt(year.unwrap_or(LEAP_YEAR), month, day)?;
+        let kind =
+            if year.is_some() { Kind::Local(date.and_time(time)) } else { Kind::WithoutYear { month, day, time } };
+        Some(Time { kind, utc_offset: early_zone.or(late_zone).and_then(zones::offset_of) })
+    });
+    complete.parse(input)
 }
 
-/// Parses a space and a zone abbreviation at the start of `text`. Returns the abbreviation, if there is one, and the
-/// remaining text.
+/// A space and a zone's abbreviation.
 ///
 /// A host may be named like a zone. In `05:06:07 WEST sshd[42]: …`, the word `WEST` is directly before the
 /// application's tag, so it is taken as the host name. `UTC` and `GMT` are always zones.
-fn zone_at(text: &str) -> (Option<&str>, &str) {
-    let after = text.strip_prefix(' ').unwrap_or_default();
-    let (name, rest) = after.split_at(after.bytes().take_while(u8::is_ascii_uppercase).count());
+fn zone(input: &str) -> Parsed<'_, &str> {
+    let (rest, name) = delimited(char(' '), ascii1(|byte| byte.is_ascii_uppercase()), boundary).parse(input)?;
     let is_host = || name != "UTC" && name != "GMT" && rest.split(' ').nth(1).is_some_and(|tag| tag.ends_with("]:"));
-    let is_zone = name.len() > 2 && ends_word(rest) && zones::abbreviations().any(|known| known == name) && !is_host();
-    if is_zone { (Some(name), rest) } else { (None, text) }
+    let is_zone = name.len() > 2 && zones::abbreviations().any(|known| known == name) && !is_host();
+    if is_zone { Ok((rest, name)) } else { Err(nom::Err::Error(())) }
 }
 
-fn ends_word(rest: &str) -> bool {
-    rest.is_empty() || rest.starts_with([' ', ':'])
+/// A space and a year from 1971 to 2099.
+fn year(input: &str) -> Parsed<'_, i32> {
+    let year = verify(number(4..=4), |year| (1971..2100).contains(year));
+    delimited(char(' '), year, boundary).map(|year| year as i32).parse(input)
 }
 
-/// Parses a space and a year from 1971 to 2099 at the start of `text`. Returns the year, if there is one, and the
-/// remaining text.
-fn year_at(text: &str) -> (Option<i32>, &str) {
-    match text.strip_prefix(' ').and_then(|digits| number(digits, 4..=4)) {
-        Some((year @ 1971..2100, rest)) if ends_word(rest) => (Some(year as i32), rest),
-        _ => (None, text),
-    }
+/// `hour ":" minute ":" second [ "." fraction ]`
+fn time_of_day<'a>(input: &'a str) -> Parsed<'a, NaiveTime> {
+    let fraction = |input: &'a str| {
+        let (micros, rest) = timestamp::fraction(input.as_bytes()).ok_or(nom::Err::Error(()))?;
+        Ok((&input[input.len() - rest.len()..], micros as u32))
+    };
+    (number(1..=2), preceded(char(':'), number(2..=2)), preceded(char(':'), number(2..=2)), fraction)
+        .map_opt(|(hour, minute, second, micros)| NaiveTime::from_hms_micro_opt(hour, minute, second, micros))
+        .parse(input)
 }
 
-fn time_of_day(text: &str) -> Option<(NaiveTime, &str)> {
-    let (hour, rest) = number(text, 1..=2)?;
-    let (minute, rest) = number(rest.strip_prefix(':')?, 2..=2)?;
-    let (second, rest) = number(rest.strip_prefix(':')?, 2..=2)?;
-    let (micros, after) = timestamp::fraction(rest.as_bytes())?;
-    let fraction_bytes = rest.len() - after.len();
-    Some((NaiveTime::from_hms_micro_opt(hour, minute, second, micros as u32)?, &rest[fraction_bytes..]))
+/// Matches where a part of a timestamp may end, and consumes nothing.
+#[inline(always)]
+fn boundary(input: &str) -> Parsed<'_, &str> {
+    peek(alt((tag(" "), tag(":"), eof))).parse(input)
 }
 
-/// Parses the decimal number at the start of `text`, and returns the number and the remaining text. Returns `None`
-/// unless the count of digits is in the range `digits`.
-pub(super) fn number(text: &str, digits: RangeInclusive<usize>) -> Option<(u32, &str)> {
-    let (number, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
-    if !digits.contains(&number.len()) {
-        return None;
-    }
-    let value = number.bytes().fold(0, |value, digit| 10 * value + u32::from(digit - b'0'));
-    Some((value, rest))
+/// A decimal number whose count of digits is in the range `digits`.
+pub(super) fn number<'a>(digits: RangeInclusive<usize>) -> impl Parser<&'a str, Output = u32, Error = ()> {
+    verify(ascii0(|byte| byte.is_ascii_digit()), move |number: &str| digits.contains(&number.len()))
+        .map(|number| number.bytes().fold(0, |value, digit| 10 * value + u32::from(digit - b'0')))
 }

@@ -200,6 +200,24 @@ proptest! {
     }
 
     #[test]
+    fn the_text_format_allows_any_blanks_between_tokens(
+        name in "[a-c_:][a-c0-9_:]{0,12}",
+        labels in prop::collection::btree_map("[a-c_][a-c0-9_]{0,12}", "[a-z ,=}é]{1,12}", 0..4),
+        value: i32,
+        time in 0..4_000_000_000_000i64,
+        blanks in prop::collection::vec("[ \t]{0,2}", 1..8),
+    ) {
+        let mut tokens = vec![name.clone(), "{".to_owned()];
+        for (label, text) in &labels {
+            tokens.extend([label.clone(), "=".to_owned(), format!("\"{text}\""), ",".to_owned()]);
+        }
+        tokens.extend(["}".to_owned(), format!("{value} "), time.to_string()]);
+        let line: String = blanks.iter().cycle().zip(&tokens).flat_map(|(blank, token)| [&**blank, token]).collect();
+        let labels: String = labels.iter().map(|(label, text)| format!(" {label}={text}")).collect();
+        prop_assert_eq!(first_scrape(&line, Syntax::Text), [format!("{name}{labels} job=j {value}@{time}")]);
+    }
+
+    #[test]
     fn any_page_fails_or_has_each_sample_stored_or_counted(page in NEARLY_VALID_PAGE) {
         for syntax in [Syntax::Text, Syntax::OpenMetrics] {
             let Ok(read) = read(page.as_bytes(), syntax, &target()) else { continue };

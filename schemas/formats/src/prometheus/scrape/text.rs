@@ -9,8 +9,19 @@
 //! The text format (`Syntax::Text`) is lenient about blanks and comments, and OpenMetrics is strict. A metric's name is
 //! returned as the label `__name__`.
 use super::Syntax;
+use crate::grammar::{alphanumeric_and, ascii0, only_if, unescape, until, until_closing_quote};
 use crate::prometheus::messages::{NAME, TYPES};
+use nom::branch::alt;
+use nom::bytes::complete::tag;
+use nom::character::complete::{char, space1};
+use nom::combinator::{eof, not, opt, peek, rest, success, value, verify};
+use nom::error::{ErrorKind, ParseError};
+use nom::sequence::{delimited, preceded, terminated};
+use nom::{Finish, IResult, Parser};
 use std::borrow::Cow;
+
+static METRIC_BYTES: [bool; 256] = alphanumeric_and(b"_:");
+static LABEL_BYTES: [bool; 256] = alphanumeric_and(b"_");
 
 /// A label's name and value.
 pub(super) type Label<'p> = (Cow<'p, str>, Cow<'p, str>);
@@ -20,8 +31,20 @@ pub(super) type Label<'p> = (Cow<'p, str>, Cow<'p, str>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Expected(pub &'static str);
 
+impl ParseError<&str> for Expected {
+    fn from_error_kind(_: &str, _: ErrorKind) -> Self {
+        Expected("a valid line")
+    }
+
+    fn append(_: &str, _: ErrorKind, other: Self) -> Self {
+        other
+    }
+}
+
+type Parsed<'p, T> = IResult<&'p str, T, Expected>;
+
 /// A parsed line. The first field of `Help`, `Type` and `Unit` is the name of a metric family.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) enum Line<'p> {
     Help(Cow<'p, str>, Cow<'p, str>),
     /// The second field is one of [`TYPES`].
@@ -38,182 +61,105 @@ pub(super) enum Line<'p> {
 /// is `__name__`.
 pub(super) fn line<'p>(text: &'p str, syntax: Syntax, labels: &mut Vec<Label<'p>>) -> Result<Line<'p>, Expected> {
     labels.clear();
-    let mut cursor = Cursor { rest: text, syntax };
-    cursor.skip_padding();
-    if cursor.take("#") {
-        return cursor.comment();
-    }
-    if cursor.rest.is_empty() && syntax == Syntax::Text {
-        return Ok(Line::Comment);
-    }
-    let allows_colons = true;
-    let mut name = cursor.word(allows_colons).map(Cow::Borrowed);
-    cursor.skip_padding();
-    if cursor.take("{") {
-        cursor.labels(labels, &mut name)?;
-    }
-    labels.push((NAME.into(), name.filter(|name| !name.is_empty()).ok_or(Expected("a metric's name"))?));
-    cursor.sample()
+    let comment = preceded(char('#'), |input| comment(input, syntax));
+    let blank = value(Line::Comment, only_if(syntax == Syntax::Text, eof));
+    let sample = preceded(|input| series(input, syntax, labels), |input| value_and_time(input, syntax));
+    preceded(padding(syntax), alt((comment, blank, sample))).parse(text).finish().map(|(_, line)| line)
 }
 
-/// The unread part of a line.
-struct Cursor<'p> {
-    rest: &'p str,
-    syntax: Syntax,
+/// What follows a `#`: `"HELP" name text / "TYPE" name type / "UNIT" name unit / "EOF"`. The last two belong to
+/// OpenMetrics, which allows no other comments.
+fn comment(input: &str, syntax: Syntax) -> Parsed<'_, Line<'_>> {
+    let is_strict = syntax == Syntax::OpenMetrics;
+    let separator = || alt((only_if(!is_strict, space1), tag(" ")));
+    let family = |keyword| {
+        let name = expect("a metric's name", alt((quoted, name(&METRIC_BYTES))));
+        delimited((separator(), tag(keyword), separator()), name, opt(separator()))
+    };
+    let escapable: &[char] = if is_strict { &['\\', 'n', '"'] } else { &['\\', 'n'] };
+    let kind = rest
+        .map(|written| if written == "untyped" { "unknown" } else { written })
+        .map_opt(|written| TYPES.into_iter().find(|kind| *kind == written));
+    let line = alt((
+        (family("HELP"), rest).map(|(name, help)| Line::Help(name, unescape(help, escapable))),
+        (family("TYPE"), expect("a metric's type", kind)).map(|(name, kind)| Line::Type(name, kind)),
+        only_if(is_strict, (family("UNIT"), rest)).map(|(name, unit)| Line::Unit(name, unit)),
+        only_if(is_strict, value(Line::End, (tag(" EOF"), eof))),
+        only_if(!is_strict, success(Line::Comment)),
+    ));
+    expect("HELP, TYPE, UNIT or EOF after `#`", line).parse(input)
 }
 
-impl<'p> Cursor<'p> {
-    /// Consumes `prefix` if the rest of the line starts with it. Returns true if the prefix was consumed.
-    fn take(&mut self, prefix: &str) -> bool {
-        let Some(rest) = self.rest.strip_prefix(prefix) else { return false };
-        self.rest = rest;
-        true
-    }
-
-    /// Consumes bytes while `is_part` is true. `is_part` must give the same result for all non-ASCII bytes, so that no
-    /// character is split.
-    fn take_while(&mut self, is_part: impl Fn(u8) -> bool) -> &'p str {
-        let (taken, rest) = self.rest.split_at(self.rest.bytes().take_while(|byte| is_part(*byte)).count());
-        self.rest = rest;
-        taken
-    }
-
-    /// Skips blanks, which the text format allows anywhere and OpenMetrics nowhere. Returns true if any were skipped.
-    fn skip_padding(&mut self) -> bool {
-        if self.syntax != Syntax::Text {
-            return false;
+/// `[ name ] [ "{" *label "}" ]`, which is appended to `labels`. The metric's name may instead stand among the labels,
+/// in quotes, as in `{"my.metric"}`.
+fn series<'p>(input: &'p str, syntax: Syntax, labels: &mut Vec<Label<'p>>) -> Parsed<'p, ()> {
+    let (mut input, (mut metric, _, brace)) =
+        (opt(name(&METRIC_BYTES)), padding(syntax), opt(char('{'))).parse(input)?;
+    let mut is_open = brace.is_some();
+    while is_open {
+        let next = alt((value(None, char('}')), (|input| label(input, syntax, metric.is_none())).map(Some)));
+        let (rest, label) = preceded(padding(syntax), next).parse(input)?;
+        match label {
+            Some((name, Some(value))) => labels.push((name, value)),
+            Some((name, None)) => metric = Some(name),
+            None => is_open = false,
         }
-        let blanks = self.take_while(|byte| matches!(byte, b' ' | b'\t'));
-        !blanks.is_empty()
+        input = rest;
     }
-
-    /// Skips the space between two words. Returns true if there was any.
-    fn skip_separator(&mut self) -> bool {
-        self.skip_padding() || self.take(" ")
-    }
-
-    /// Consumes an unquoted name; `None` if no name comes next. `allows_colons` is true for a metric's name, and false
-    /// for a label's name or a keyword.
-    fn word(&mut self, allows_colons: bool) -> Option<&'p str> {
-        if self.rest.starts_with(|letter: char| letter.is_ascii_digit()) {
-            return None;
-        }
-        let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || (allows_colons && byte == b':');
-        let word = self.take_while(is_part);
-        if word.is_empty() { None } else { Some(word) }
-    }
-
-    /// Consumes and unescapes a quoted string; `None` if no quote comes next.
-    fn quoted(&mut self) -> Result<Option<Cow<'p, str>>, Expected> {
-        if !self.take("\"") {
-            return Ok(None);
-        }
-        let end = closing_quote(self.rest).ok_or(Expected("a closing quote"))?;
-        let (text, rest) = self.rest.split_at(end);
-        self.rest = &rest[1..];
-        Ok(Some(unescape(text, true)))
-    }
-
-    /// Reads labels up to the closing brace. A quoted string without a value, as in `{"my.metric"}`, is the metric's
-    /// name.
-    fn labels(&mut self, labels: &mut Vec<Label<'p>>, metric: &mut Option<Cow<'p, str>>) -> Result<(), Expected> {
-        loop {
-            self.skip_padding();
-            if self.take("}") {
-                return Ok(());
-            }
-            let quoted = self.quoted()?;
-            let is_quoted = quoted.is_some();
-            let name = quoted.or_else(|| self.word(false).map(Cow::Borrowed)).filter(|name| !name.is_empty());
-            let name = name.ok_or(Expected("a label's name"))?;
-            self.skip_padding();
-            if self.take("=") {
-                self.skip_padding();
-                labels.push((name, self.quoted()?.ok_or(Expected("a label's value in quotes"))?));
-                self.skip_padding();
-            } else if is_quoted && metric.is_none() && self.rest.starts_with([',', '}']) {
-                *metric = Some(name);
-            } else {
-                return Err(Expected("`=` after a label's name"));
-            }
-            // The text format tolerates a missing comma.
-            let has_comma = self.take(",");
-            if !has_comma && self.syntax == Syntax::OpenMetrics && !self.rest.starts_with('}') {
-                return Err(Expected("`,` or `}` after a label"));
-            }
-        }
-    }
-
-    /// Consumes the next word after the labels, which is the value or the timestamp; `None` at the end of the line or
-    /// at an exemplar.
-    fn value_or_timestamp(&mut self) -> Option<&'p str> {
-        if self.starts_exemplar() {
-            return None;
-        }
-        // Only the text format lets the value follow the labels directly.
-        let has_separator = self.skip_separator();
-        if !has_separator && self.syntax != Syntax::Text {
-            return None;
-        }
-        let part = self.take_while(|byte| !matches!(byte, b' ' | b'\t'));
-        if part.is_empty() { None } else { Some(part) }
-    }
-
-    fn starts_exemplar(&self) -> bool {
-        self.syntax == Syntax::OpenMetrics && self.rest.starts_with(" # {")
-    }
-
-    /// Reads a sample's value and optional timestamp.
-    fn sample(&mut self) -> Result<Line<'p>, Expected> {
-        let value = self.value_or_timestamp().and_then(number).ok_or(Expected("a number as the value"))?;
-        let time = match self.value_or_timestamp() {
-            Some(text) => Some(timestamp(text, self.syntax).ok_or(Expected("a timestamp after the value"))?),
-            None => None,
-        };
-        self.skip_padding();
-        // Exemplars are not stored.
-        if self.rest.is_empty() || self.starts_exemplar() {
-            return Ok(Line::Sample(value, time));
-        }
-        Err(Expected("the end of the line"))
-    }
-
-    /// Reads what follows a `#`.
-    fn comment(&mut self) -> Result<Line<'p>, Expected> {
-        let keyword = if self.skip_separator() { self.word(false) } else { None };
-        let is_strict = self.syntax == Syntax::OpenMetrics;
-        let has_separator = self.skip_separator();
-        let keyword = match (keyword, has_separator) {
-            (Some("EOF"), false) if is_strict && self.rest.is_empty() => return Ok(Line::End),
-            (Some(keyword @ ("HELP" | "TYPE")), true) => keyword,
-            (Some("UNIT"), true) if is_strict => "UNIT",
-            _ if is_strict => return Err(Expected("HELP, TYPE, UNIT or EOF after `#`")),
-            _ => return Ok(Line::Comment),
-        };
-        let name = self.quoted()?.or_else(|| self.word(true).map(Cow::Borrowed)).ok_or(Expected("a metric's name"))?;
-        self.skip_separator();
-        match keyword {
-            "HELP" => Ok(Line::Help(name, unescape(self.rest, is_strict))),
-            "UNIT" => Ok(Line::Unit(name, self.rest)),
-            _ => {
-                let written = if self.rest == "untyped" { "unknown" } else { self.rest };
-                let kind = TYPES.into_iter().find(|kind| *kind == written);
-                Ok(Line::Type(name, kind.ok_or(Expected("a metric's type"))?))
-            }
-        }
-    }
+    labels.push((NAME.into(), metric.ok_or(nom::Err::Failure(Expected("a metric's name")))?));
+    Ok((input, ()))
 }
 
-/// The offset of the first quote that no backslash escapes.
-fn closing_quote(text: &str) -> Option<usize> {
-    let mut is_escaped = false;
-    for (at, byte) in text.bytes().enumerate() {
-        if byte == b'"' && !is_escaped {
-            return Some(at);
-        }
-        is_escaped = byte == b'\\' && !is_escaped;
-    }
-    None
+/// `name "=" quoted ","`. If the metric still `needs_name`, a quoted name may have no value.
+#[inline(always)]
+fn label(input: &str, syntax: Syntax, needs_name: bool) -> Parsed<'_, (Cow<'_, str>, Option<Cow<'_, str>>)> {
+    let name = alt((name(&LABEL_BYTES), verify(quoted, |name: &str| !name.is_empty())));
+    let assigned = preceded((char('='), padding(syntax)), expect("a label's value in quotes", quoted));
+    let alone = only_if(needs_name && input.starts_with('"'), peek(alt((char(','), char('}')))));
+    let label_value = expect("`=` after a label's name", alt((assigned.map(Some), value(None, alone))));
+    // The text format tolerates a missing comma.
+    let comma = alt((char(','), peek(char('}')), only_if(syntax == Syntax::Text, success(','))));
+    let comma = preceded(padding(syntax), expect("`,` or `}` after a label", comma));
+    (expect("a label's name", name), delimited(padding(syntax), label_value, comma)).parse(input)
+}
+
+/// `SP value [ SP timestamp ] [ exemplar ]`. Exemplars are not stored.
+fn value_and_time(input: &str, syntax: Syntax) -> Parsed<'_, Line<'_>> {
+    // Only the text format lets the value follow the labels directly.
+    let gap = || alt((only_if(syntax == Syntax::Text, padding(syntax)), tag(" ")));
+    let word = || verify(until(b" \t"), |word: &str| !word.is_empty());
+    let exemplar = || only_if(syntax == Syntax::OpenMetrics, tag(" # {"));
+    let value = expect("a number as the value", preceded(gap(), word().map_opt(number)));
+    let time = word().and_then(expect("a timestamp after the value", rest.map_opt(|text| timestamp(text, syntax))));
+    let time = opt(preceded((not(exemplar()), gap()), opt(time))).map(Option::flatten);
+    let end = preceded(padding(syntax), expect("the end of the line", alt((eof, exemplar()))));
+    terminated((value, time), end).map(|(value, time)| Line::Sample(value, time)).parse(input)
+}
+
+/// An unquoted name, which consists of the `allowed` bytes, and never begins with a digit.
+fn name<'p>(allowed: &[bool; 256]) -> impl Parser<&'p str, Output = Cow<'p, str>, Error = Expected> {
+    let name = ascii0(|byte| allowed[usize::from(byte)]);
+    verify(name, |name: &str| name.bytes().next().is_some_and(|first| !first.is_ascii_digit())).map(Cow::from)
+}
+
+/// A string in quotes, unescaped.
+#[inline(always)]
+fn quoted(input: &str) -> Parsed<'_, Cow<'_, str>> {
+    let text = preceded(char('"'), expect("a closing quote", until_closing_quote));
+    text.map(|text| unescape(text, &['\\', 'n', '"'])).parse(input)
+}
+
+/// Blanks, which the text format allows anywhere and OpenMetrics nowhere.
+fn padding<'p>(syntax: Syntax) -> impl Parser<&'p str, Output = &'p str, Error = Expected> {
+    ascii0(move |byte| matches!(byte, b' ' | b'\t') && syntax == Syntax::Text)
+}
+
+/// Makes the line invalid unless `parser` matches, so that no alternative is tried.
+fn expect<'p, P: Parser<&'p str, Error = Expected>>(
+    description: &'static str,
+    parser: P,
+) -> impl Parser<&'p str, Output = P::Output, Error = Expected> {
+    parser.or(move |_| Err(nom::Err::Failure(Expected(description))))
 }
 
 /// Parses a sample's timestamp as ms. The text format writes whole ms without a sign, and OpenMetrics writes seconds.
@@ -226,27 +172,6 @@ fn timestamp(text: &str, syntax: Syntax) -> Option<i64> {
             seconds.is_finite().then_some((seconds * 1e3) as i64)
         }
     }
-}
-
-/// Decodes `\\` and `\n`, and also `\"` if `has_quotes` is true. Any other backslash stays in the text.
-fn unescape(text: &str, has_quotes: bool) -> Cow<'_, str> {
-    if !text.contains('\\') {
-        return Cow::Borrowed(text);
-    }
-    let mut plain = String::with_capacity(text.len());
-    let mut letters = text.chars().peekable();
-    while let Some(letter) = letters.next() {
-        if letter != '\\' {
-            plain.push(letter);
-            continue;
-        }
-        match letters.next_if(|next| matches!(next, '\\' | 'n') || (has_quotes && *next == '"')) {
-            Some('n') => plain.push('\n'),
-            Some(escaped) => plain.push(escaped),
-            None => plain.push('\\'),
-        }
-    }
-    Cow::Owned(plain)
 }
 
 /// Parses a number. A number too large for an `f64` is `None` rather than infinite; `+Inf` and `NaN` are accepted.
