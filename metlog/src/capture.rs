@@ -130,6 +130,13 @@ impl Captured {
         *lock(&self.contents) = Contents::default();
     }
 
+    /// Holds up the sender thread while `work` runs.
+    #[cfg(all(test, feature = "metrics"))]
+    pub(crate) fn stall_during(&self, work: impl FnOnce()) {
+        let _contents = lock(&self.contents);
+        work();
+    }
+
     pub(crate) fn keep_datagram(&self, bytes: &[u8]) {
         lock(&self.contents).datagrams.push(bytes.to_owned());
     }

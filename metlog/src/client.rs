@@ -20,8 +20,8 @@ use std::time::Duration;
 /// A client that is not global. Clones are cheap and share everything; when the last one is dropped, everything
 /// queued is sent, within [`Config::exit_timeout`].
 ///
-/// No call blocks, panics or fails, whatever the state of network and listener. A forked child may continue to use the
-/// client: on the child's first call, the child gets its own queue, sender thread and sender ID.
+/// No call waits for I/O, panics or fails, whatever the state of network and listener. A forked child may continue to
+/// use the client: on the child's first call, the child gets its own queue, sender thread and sender ID.
 ///
 /// ```
 /// use metlog::{Client, Config, Destination, Outcome};

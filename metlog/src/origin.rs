@@ -51,6 +51,7 @@ pub(crate) fn hostname() -> String {
 }
 
 /// Now, in µs since 1970 UTC.
+#[inline]
 pub(crate) fn now() -> i64 {
     nanos() / 1_000
 }

@@ -56,23 +56,24 @@ fn a_listener_that_is_killed_and_started_again() {
 #[test]
 fn a_full_queue_and_what_is_too_large() {
     let listener = Running::up("");
-    let config = client(&listener.address("metlog")).queue_bytes(16_384).datagram_bytes(1_432);
+    let config = client(&listener.address("metlog")).queue_bytes(16_384);
     let client = Client::new(config).unwrap();
     let payload = "x".repeat(PAYLOAD_BYTES);
-    let mut outcomes: Vec<Outcome> = (0..20_000).map(|_| client.send(["n"], &payload)).collect();
-    outcomes.push(client.send(["n"], "x".repeat(2_000)));
-    outcomes.push(client.message("x").field("f", "x".repeat(2_000)).send());
+    let mut outcomes: Vec<Outcome> = (0..2_000).map(|_| client.send(["n"], &payload)).collect();
+    outcomes.push(client.send(["n"], "x".repeat(20_000))); // fits a datagram, but not the queue
+    outcomes.push(client.send(["n"], "x".repeat(70_000)));
+    outcomes.push(client.message("x").field("f", "x".repeat(70_000)).send());
     flush(&client); // now there is room again
-    client.span("large").attribute("a", "x".repeat(2_000).as_str()); // sent, without its attribute
+    client.span("large").attribute("a", "x".repeat(70_000).as_str()); // sent, without its attribute
     flush(&client);
     let of = |outcome| outcomes.iter().filter(|of| **of == outcome).count() as u64;
     let queued = of(Outcome::Queued) + 1;
     let dropped = of(Outcome::Dropped) + of(Outcome::Oversize);
-    assert_eq!((queued + dropped, of(Outcome::Oversize)), (20_003, 2), "nothing else became of any");
+    assert_eq!((queued + dropped, of(Outcome::Oversize)), (2_004, 2), "nothing else became of any");
     let stats = client.stats();
     assert_eq!((stats.queued, stats.dropped, stats.oversize), (queued, dropped, 2));
     assert!(of(Outcome::Dropped) > 0, "the queue was never full");
-    until("it adds up", || counted(&listener).iter().sum::<u64>() == 20_003);
+    until("it adds up", || counted(&listener).iter().sum::<u64>() == 2_004);
     assert_eq!(counted(&listener)[2], dropped);
 }
 

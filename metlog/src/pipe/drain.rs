@@ -18,11 +18,10 @@
 //! The [`Sender`] has a [`Drain`] for each lane, which takes the datagrams out. The drain's [`Output`] numbers them,
 //! and passes them to an [`Outlet`] for each destination, which owns the socket. An [`Encoder`] is a datagram of
 //! messages, and [`Lines`] is a datagram of statsd lines.
-use super::clock::{Clock, Measure};
 use super::heartbeat::{CLOSING_PAUSES, Schedule};
 use super::lane::{Datagram, Lane, Lines, restore_pool};
 use super::moves::Moves;
-use super::send::Outlet;
+use super::send::{Blocked, Outlet};
 use super::{Control, Lifecycle, Pipe, State, TICK};
 use crate::config::Settings;
 use crate::origin::{self, Origin};
@@ -90,6 +89,7 @@ pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
         let logger = &settings.logger;
         Encoder::new(bytes, origin.sender, origin.pid, hostname, logger, settings.key.clone())
     };
+    let blocked = Blocked::default();
     let mut messages = None;
     let mut message_drain = None;
     if !settings.destinations.is_empty() {
@@ -99,16 +99,16 @@ pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
         // `Moves` tells a listener which datagrams went elsewhere, when the destination's address changes.
         let outlet = |destination| Outlet::with_moves(destination, Moves::new(encoder(settings.datagram_bytes)));
         messages = Some(lane);
-        message_drain = Some(Drain::new(spare, settings.destinations.iter().cloned().map(outlet).collect()));
+        message_drain = Some(Drain::new(spare, settings.destinations.iter().cloned().map(outlet).collect(), &blocked));
     }
     let mut statsd = None;
     let mut statsd_drain = None;
     if let Some(statsd_settings) = &settings.statsd {
         let (lane, spare) = Lane::new(statsd_settings.datagrams, || Lines::new(statsd_settings.datagram_bytes));
         statsd = Some(lane);
-        statsd_drain = Some(Drain::new(spare, vec![Outlet::new(statsd_settings.destination.clone())]));
+        statsd_drain = Some(Drain::new(spare, vec![Outlet::new(statsd_settings.destination.clone())], &blocked));
     }
-    let state = State { messages, statsd, control: Control::new(), clock: Clock::default() };
+    let state = State { messages, statsd, control: Control::new(blocked) };
     (state, Sender { messages: message_drain, statsd: statsd_drain, heartbeats: Schedule::default() })
 }
 
@@ -147,16 +147,18 @@ impl Sender {
     /// The sender thread's loop, which returns when the pipe is closed.
     fn run(&mut self, ExitGuard(pipe): &ExitGuard) {
         let mut quiet_ticks = 0;
-        let mut calibration = Measure::new();
         let mut pause = TICK;
         let mut last_tick = Instant::now();
         loop {
-            pipe.sleep(quiet_ticks >= QUIET_TICKS, pause, self.heartbeats.pause(Instant::now()));
+            let look_up_in = self.outlets().filter_map(Outlet::follow_name).min();
+            let heartbeat_in = self.heartbeats.pause(Instant::now());
+            let duty_in = look_up_in.into_iter().chain(heartbeat_in).min();
+            pipe.sleep(quiet_ticks >= QUIET_TICKS, pause, duty_in);
             let now = Instant::now();
             let elapsed = now - last_tick;
             last_tick = now;
             pause = TICK;
-            match self.tick(pipe, &mut calibration) {
+            match self.tick(pipe) {
                 Tick::Sent { share } => {
                     quiet_ticks = 0;
                     pause = next_pause(share, elapsed);
@@ -167,9 +169,16 @@ impl Sender {
         }
     }
 
+    /// The outlets of both lanes.
+    fn outlets(&mut self) -> impl Iterator<Item = &mut Outlet> {
+        let messages = self.messages.iter_mut().flat_map(|drain| &mut drain.output.outlets);
+        let statsd = self.statsd.iter_mut().flat_map(|drain| &mut drain.output.outlets);
+        messages.chain(statsd)
+    }
+
     /// Sends everything that is queued now. Items that arrive meanwhile wait for the next tick, so that a tick always
     /// ends.
-    fn tick(&mut self, pipe: &Pipe, calibration: &mut Measure) -> Tick {
+    fn tick(&mut self, pipe: &Pipe) -> Tick {
         let mut state = pipe.lock();
         // Flushes are numbered. This tick completes all flushes that have been requested so far.
         let flush_wanted = state.control.flush_wanted;
@@ -201,14 +210,7 @@ impl Sender {
                 }
             }
         }
-        // Each tick also recalibrates the clock that dates messages.
-        let rate = calibration.rate();
-        let mut state = pipe.lock();
-        state.control.flush_done = flush_wanted;
-        if let Some(rate) = rate {
-            state.clock.set_rate(rate);
-        }
-        drop(state);
+        pipe.lock().control.flush_done = flush_wanted;
         pipe.done.notify_all();
         if closing {
             Tick::Last
@@ -302,7 +304,10 @@ impl Output {
 }
 
 impl<D: Traffic> Drain<D> {
-    fn new(spare: D, outlets: Vec<Outlet>) -> Drain<D> {
+    fn new(spare: D, mut outlets: Vec<Outlet>, blocked: &Blocked) -> Drain<D> {
+        for outlet in &mut outlets {
+            outlet.blocked = blocked.clone();
+        }
         let output = Output { outlets, sequence: 0, announced_dropped: 0, send_errors: 0, refused_values: 0 };
         Drain { spare, batch: Vec::with_capacity(BATCH_DATAGRAMS), output }
     }
@@ -316,6 +321,7 @@ impl<D: Traffic> Drain<D> {
             // One lock per batch returns the sent datagrams to the pool, and takes the next ones.
             let mut state = pipe.lock();
             self.update_stats(&mut state, taken);
+            state.control.stalled = false;
             let dropped = state.control.stats.dropped;
             let Some(lane) = D::lane(&mut state) else { return };
             lane.free.append(&mut self.batch);
@@ -377,16 +383,16 @@ impl Drain<Encoder> {
 }
 
 impl Pipe {
-    /// Sleeps for `pause`, but no longer than until the next heartbeat is due or a caller reports urgency.
+    /// Sleeps for `pause`, but no longer than until a heartbeat or a lookup is due, or a caller reports urgency.
     ///
     /// If `is_quiet`, the thread first sleeps until a caller queues something. It then still sleeps for `pause`, so
     /// that a burst of messages shares one datagram.
-    fn sleep(&self, is_quiet: bool, pause: Duration, heartbeat_in: Option<Duration>) {
+    fn sleep(&self, is_quiet: bool, pause: Duration, duty_in: Option<Duration>) {
         let mut state = self.lock();
         if is_quiet && state.is_idle() {
             state.control.asleep = true;
             let asleep = |state: &mut State| state.control.asleep;
-            state = match heartbeat_in {
+            state = match duty_in {
                 None => self.wake.wait_while(state, asleep).unwrap_or_else(PoisonError::into_inner),
                 Some(limit) => {
                     let waited = self.wake.wait_timeout_while(state, limit, asleep);
@@ -396,10 +402,10 @@ impl Pipe {
             };
             if state.control.asleep {
                 state.control.asleep = false;
-                return; // no caller woke the thread, so a heartbeat is due
+                return; // no caller woke the thread, so a heartbeat or a lookup is due
             }
         }
-        let limit = heartbeat_in.map_or(pause, |limit| limit.min(pause));
+        let limit = duty_in.map_or(pause, |limit| limit.min(pause));
         let waited = self.wake.wait_timeout_while(state, limit, |state| !state.control.urgent);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         state.control.urgent = false;

@@ -140,6 +140,8 @@ pub(crate) struct Lane<D> {
     pub free: Vec<D>,
     /// Scratch space for a message too long for a pooled datagram; `None` if such messages are dropped.
     pub long: Option<D>,
+    /// How many datagrams are free when nothing is queued.
+    free_max: usize,
 }
 
 impl<D: Datagram> Lane<D> {
@@ -149,11 +151,13 @@ impl<D: Datagram> Lane<D> {
         // Two of the datagrams are not free: the current one and the spare.
         let free_count = datagrams.saturating_sub(2).max(1);
         let free = (0..free_count).map(|_| make()).collect();
-        (Lane { current: make(), full: VecDeque::with_capacity(free_count), free, long: None }, make())
+        let full = VecDeque::with_capacity(free_count);
+        (Lane { current: make(), full, free, long: None, free_max: free_count }, make())
     }
 
     /// Calls `write` to add an item to the current datagram, or to the next one if the current one is full. Returns the
-    /// outcome, and whether the sender thread should be woken early.
+    /// outcome, and whether the sender thread should be woken early. For a dropped item, that is true if sending would
+    /// make room for the item.
     ///
     /// The second argument of `write` is true if no larger datagram is available. The attempts form a loop, so that
     /// `write` has a single call site and is inlined. The loop ends because an empty datagram either takes the item or
@@ -170,8 +174,7 @@ impl<D: Datagram> Lane<D> {
                 long => (&mut self.current, long.is_none()),
             };
             match write(datagram, is_largest) {
-                // A few long messages would fill the queue, so the sender thread is woken at once.
-                Ok(()) if is_long => return (self.queue_long(), true),
+                Ok(()) if is_long => return self.queue_long(),
                 Ok(()) => return (Outcome::Queued, urgent),
                 // `never` means that the item would not fit even if the datagram were empty.
                 Err(DoesNotFit { never: true }) if is_largest => return (Outcome::Oversize, urgent),
@@ -179,7 +182,7 @@ impl<D: Datagram> Lane<D> {
                 Err(DoesNotFit { never: false }) => {
                     let has_rotated = self.rotate();
                     if !has_rotated {
-                        return (Outcome::Dropped, urgent);
+                        return (Outcome::Dropped, true);
                     }
                     urgent = self.is_urgent();
                 }
@@ -190,22 +193,23 @@ impl<D: Datagram> Lane<D> {
     /// Queues the long message in `self.long` as a datagram of its own, after all earlier messages. Removes free
     /// datagrams of the same total size from the pool, or drops the message if there are too few.
     #[cold]
-    fn queue_long(&mut self) -> Outcome {
-        let Some(scratch) = &mut self.long else { return Outcome::Oversize };
+    fn queue_long(&mut self) -> (Outcome, bool) {
+        let Some(scratch) = &mut self.long else { return (Outcome::Oversize, false) };
         let datagram = scratch.to_fitted();
         scratch.clear();
         let displaced = datagram.buffer_bytes().div_ceil(self.current.buffer_bytes());
         // A partly filled datagram must be queued first, which takes one more free datagram.
         let needed = if self.current.is_empty() { displaced } else { displaced + 1 };
         if self.free.len() < needed {
-            return Outcome::Dropped;
+            return (Outcome::Dropped, displaced <= self.free_max);
         }
         if !self.current.is_empty() {
             self.rotate();
         }
         self.free.truncate(self.free.len() - displaced);
         self.full.push_back(datagram);
-        Outcome::Queued
+        // A few long messages would fill the queue, so the sender thread is woken at once.
+        (Outcome::Queued, true)
     }
 
     /// Queues the current datagram and begins a free one. Returns false if none is free.

@@ -7,10 +7,12 @@
 //! full, and after a long message. The sender thread polls more often the more traffic there is, and sleeps while there
 //! is none. The thread never holds the mutex while it sends.
 //!
+//! A loop of calls can fill the pool before the sender thread gets a processor. The caller then *pauses* until there is
+//! room, unless the sender thread is waiting for DNS or a socket: in that case the item is dropped at once.
+//!
 //! Messages and statsd lines each have their own pool, called a [`Lane`]. An [`Encoder`] is a datagram of messages, and
 //! [`Lines`] is a datagram of statsd lines. A *frame* is one item in an `Encoder`: a message, a span, or a result of
 //! the *mesh*, metlog's network prober. A *draft* is a message or span that borrows its text and is not encoded yet.
-mod clock;
 mod current;
 mod drain;
 mod fork;
@@ -23,11 +25,11 @@ pub(crate) use current::Pipes;
 pub(crate) use fork::generation;
 
 use crate::config::Settings;
-use crate::origin::Origin;
+use crate::origin::{self, Origin};
 use crate::outcome::{Outcome, Stats};
-use clock::Clock;
-use lane::{Lane, Lines};
+use lane::{Datagram, Lane, Lines};
 use metlog_wire::v1::{DoesNotFit, Draft, Encoder, Ping, Probe, SpanDraft};
+use send::Blocked;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -35,6 +37,10 @@ use std::time::{Duration, Instant};
 /// The longest time between the sender thread's rounds while there is traffic. This is well within the 100 ms after
 /// which a queued message must have been sent.
 const TICK: Duration = Duration::from_millis(20);
+/// How long a caller that finds the pool full sleeps before it tries again.
+const PAUSE: Duration = Duration::from_micros(200);
+/// After this many pauses in one call, the sender thread counts as stalled.
+const PAUSES_MAX: u32 = 1_000;
 
 /// The stages of a pipe. A stage that is less than `Closed` still has a sender thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
@@ -55,6 +61,9 @@ struct Control {
     asleep: bool,
     /// True if the sender thread should start its next round at once.
     urgent: bool,
+    /// True if a caller has paused in vain. No caller pauses then, until the sender thread has sent something.
+    stalled: bool,
+    blocked: Blocked,
     /// The number of flushes that callers have requested.
     flush_wanted: u64,
     /// How many of the requested flushes the sender thread has completed.
@@ -69,8 +78,6 @@ struct State {
     messages: Option<Lane<Encoder>>,
     statsd: Option<Lane<Lines>>,
     control: Control,
-    /// Turns the processor's tick count into a timestamp, which is cheaper than reading the system clock.
-    clock: Clock,
 }
 
 /// One process's queues and sender thread.
@@ -89,9 +96,24 @@ pub(crate) struct Pipe {
 }
 
 impl Control {
-    fn new() -> Control {
-        let stats = Stats::default();
-        Control { lifecycle: Lifecycle::Running, asleep: false, urgent: false, flush_wanted: 0, flush_done: 0, stats }
+    fn new(blocked: Blocked) -> Control {
+        Control {
+            lifecycle: Lifecycle::Running,
+            asleep: false,
+            urgent: false,
+            stalled: false,
+            blocked,
+            flush_wanted: 0,
+            flush_done: 0,
+            stats: Stats::default(),
+        }
+    }
+
+    /// Whether a caller that has made `pauses` pauses for a full pool should make another one.
+    #[cold]
+    fn may_pause(&mut self, pauses: u32) -> bool {
+        self.stalled |= pauses >= PAUSES_MAX;
+        !self.stalled && !self.blocked.is_set()
     }
 
     /// Counts a dropped item, and returns `outcome`.
@@ -222,13 +244,9 @@ impl Pipe {
     /// larger datagram is available.
     #[inline]
     fn push_frame(&self, mut push: impl FnMut(&mut Encoder, i64, bool) -> Result<(), DoesNotFit>) -> Outcome {
-        let ticks = clock::ticks(); // the time of the call, however long locking takes
-        let mut guard = self.lock();
-        let State { messages, control, clock, .. } = &mut *guard;
-        let (Some(lane), Lifecycle::Running) = (messages, control.lifecycle) else { return control.refuse() };
-        let now = clock.micros(ticks);
-        let (outcome, urgent) = lane.push(|encoder, is_largest| push(encoder, now, is_largest));
-        self.count_and_wake(guard, urgent, outcome, |stats| stats.queued += 1)
+        let now = origin::now(); // the time of the call, however long locking takes
+        let write = |encoder: &mut Encoder, is_largest| push(encoder, now, is_largest);
+        self.push_to(|state| &mut state.messages, write, |stats| stats.queued += 1)
     }
 
     /// Queues one statsd value, given in parts: a line, or the two lines of a negative gauge.
@@ -240,23 +258,31 @@ impl Pipe {
     /// second time if the current datagram is full.
     #[inline]
     pub fn push_statsd_with(&self, write: impl Fn(&mut Lines) -> Result<(), DoesNotFit>) -> Outcome {
-        let mut guard = self.lock();
-        let State { statsd, control, .. } = &mut *guard;
-        let (Some(lane), Lifecycle::Running) = (statsd, control.lifecycle) else { return control.refuse() };
-        let (outcome, urgent) = lane.push(|lines, _| write(lines));
-        self.count_and_wake(guard, urgent, outcome, |stats| stats.statsd_queued += 1)
+        self.push_to(|state| &mut state.statsd, |lines, _| write(lines), |stats| stats.statsd_queued += 1)
     }
 
-    /// Counts an outcome, unlocks, and wakes the sender thread if needed. `count` increments the counter for a queued
-    /// item. `urgent` is true if the lane is filling up, so that the sender thread should not wait for its next round.
+    /// Adds an item to a lane, counts the outcome, and wakes the sender thread if needed. `count` increments the
+    /// counter for a queued item.
     #[inline]
-    fn count_and_wake(
+    fn push_to<D: Datagram>(
         &self,
-        mut guard: MutexGuard<'_, State>,
-        urgent: bool,
-        outcome: Outcome,
+        lane: impl Fn(&mut State) -> &mut Option<Lane<D>>,
+        mut write: impl FnMut(&mut D, bool) -> Result<(), DoesNotFit>,
         count: impl Fn(&mut Stats),
     ) -> Outcome {
+        let mut guard = self.lock();
+        let mut pauses = 0;
+        let (outcome, urgent) = loop {
+            let lifecycle = guard.control.lifecycle;
+            let (Some(lane), Lifecycle::Running) = (lane(&mut guard), lifecycle) else { return guard.control.refuse() };
+            let (outcome, urgent) = lane.push(&mut write);
+            let lacks_room = outcome == Outcome::Dropped && urgent;
+            if !lacks_room || !guard.control.may_pause(pauses) {
+                break (outcome, urgent);
+            }
+            guard = self.pause(guard);
+            pauses += 1;
+        };
         let control = &mut guard.control;
         if outcome == Outcome::Queued {
             count(&mut control.stats);
@@ -269,6 +295,15 @@ impl Pipe {
             self.wake.notify_one();
         }
         outcome
+    }
+
+    /// Leaves the queue and the processor to the sender thread for a moment.
+    #[cold]
+    fn pause<'s>(&'s self, mut state: MutexGuard<'s, State>) -> MutexGuard<'s, State> {
+        self.wake_urgently(&mut state.control);
+        drop(state);
+        std::thread::sleep(PAUSE);
+        self.lock()
     }
 
     /// Counts a message that a filter rejected.

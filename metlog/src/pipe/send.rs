@@ -5,8 +5,8 @@
 //!
 //! - The socket is full. The outlet waits briefly for room, but only once until the socket accepts a datagram again.
 //! - A send fails. The outlet opens a new socket, unless the last attempt to open one was recent.
-//! - A hostname gets a new address. The outlet looks the name up every minute and after failures, in another thread,
-//!   and keeps sending to the old address until the answer arrives.
+//! - A hostname gets a new address. The outlet looks the name up every five seconds, in another thread, and keeps
+//!   sending to the old address until the answer arrives.
 //!
 //! The targets `Capture`, which keeps datagrams for tests, and `Noop`, which discards them, have no socket.
 use super::moves::Moves;
@@ -17,13 +17,13 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 #[cfg(unix)]
 use std::os::unix::net::UnixDatagram;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, sync_channel};
 use std::time::{Duration, Instant};
 
-/// After a UDP error, how long until the socket is reopened and its hostname is looked up again.
+/// How often a hostname is looked up, and how long until a UDP socket is reopened after an error.
 const REOPEN_UDP_AFTER: Duration = Duration::from_secs(5);
-/// How often a name is looked up while sending succeeds: a host that has gone away returns no errors.
-const LOOK_UP_AGAIN_AFTER: Duration = Duration::from_secs(60);
 /// After an error on a Unix socket, how long until its path is opened again. A listener that restarts creates a new
 /// socket at the same path.
 const REOPEN_UNIX_AFTER: Duration = Duration::from_millis(100);
@@ -49,6 +49,24 @@ enum Socket {
     Unix(UnixDatagram),
 }
 
+/// Tells callers whether the sender thread is waiting for DNS or a socket, so that they do not wait for the thread.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Blocked(Arc<AtomicBool>);
+
+impl Blocked {
+    pub fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Sets the flag while `wait` runs.
+    pub fn during<T>(&self, wait: impl FnOnce() -> T) -> T {
+        self.0.store(true, Ordering::Relaxed);
+        let result = wait();
+        self.0.store(false, Ordering::Relaxed);
+        result
+    }
+}
+
 /// One destination and its socket, opened when it is first needed.
 #[derive(Debug)]
 pub(super) struct Outlet {
@@ -66,6 +84,7 @@ pub(super) struct Outlet {
     /// numbers went elsewhere, so that they do not count as lost. `None` for statsd lines, whose datagrams are not
     /// numbered.
     moves: Option<Moves>,
+    pub blocked: Blocked,
 }
 
 impl Outlet {
@@ -78,6 +97,7 @@ impl Outlet {
             looked_up: false,
             congested: false,
             moves: None,
+            blocked: Blocked::default(),
         }
     }
 
@@ -126,7 +146,7 @@ impl Outlet {
         if let Target::Noop = self.destination.0 {
             return true;
         }
-        self.follow_name(LOOK_UP_AGAIN_AFTER);
+        self.follow_name();
         let mut sent = self.try_send(bytes);
         if matches!(&sent, Err(error) if error.kind() == ErrorKind::ConnectionRefused) {
             // On UDP, `ConnectionRefused` reports the failure of an earlier datagram, and the current one was not sent.
@@ -157,7 +177,7 @@ impl Outlet {
             match socket.send(bytes) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if is_full(&error) && !self.congested && Instant::now() < give_up_at => {
-                    std::thread::sleep(Duration::from_millis(1));
+                    self.blocked.during(|| std::thread::sleep(Duration::from_millis(1)));
                 }
                 Err(error) if is_full(&error) => return Err(ErrorKind::WouldBlock.into()),
                 sent => return sent.map(drop),
@@ -209,7 +229,7 @@ impl Outlet {
             FIRST_LOOK_UP_WAIT
         };
         self.looked_up = true;
-        match looking_up.recv_timeout(wait) {
+        match self.blocked.during(|| looking_up.recv_timeout(wait)) {
             Ok(address) => open_udp(address?),
             Err(RecvTimeoutError::Timeout) => {
                 self.looking_up = Some(looking_up);
@@ -219,22 +239,24 @@ impl Outlet {
         }
     }
 
-    /// Keeps the socket of a hostname up to date with DNS. Starts a background lookup once the last one is `age` old,
-    /// and reconnects when the answer arrives. If the lookup fails, the old address stays.
+    /// Keeps the socket of a hostname up to date with DNS, because a host that has gone away returns no errors. Starts
+    /// a background lookup when one is due, and reconnects once the answer is there. If the lookup fails, the old
+    /// address stays.
     ///
-    /// Returns false, and does nothing, unless the destination is a hostname with an open UDP socket.
-    fn follow_name(&mut self, age: Duration) -> bool {
-        let Target::Udp { host, port } = &self.destination.0 else { return false };
-        let Some(Socket::Udp(socket)) = &self.socket else { return false };
+    /// Returns when to call again, even without anything to send: the first datagram after a pause must not go to an
+    /// old address. Returns `None`, and does nothing, unless the destination is a hostname with an open UDP socket.
+    pub fn follow_name(&mut self) -> Option<Duration> {
+        let Target::Udp { host, port } = &self.destination.0 else { return None };
+        let Some(Socket::Udp(socket)) = &self.socket else { return None };
         // An IP address is never looked up.
         if !self.looked_up {
-            return false;
+            return None;
         }
         // `None` means that no lookup is pending. Otherwise `try_recv` polls the lookup, whose answer may itself be an
         // error.
         match self.looking_up.as_ref().map(Receiver::try_recv) {
             // No lookup is pending, and the last one is old.
-            None if self.opened_at.is_none_or(|at| at.elapsed() >= age) => {
+            None if self.may_reopen() => {
                 self.opened_at = Some(Instant::now());
                 self.looking_up = look_up(host.clone(), *port).ok();
             }
@@ -255,7 +277,8 @@ impl Outlet {
                 }
             }
         }
-        true
+        let due_in = REOPEN_UDP_AFTER.saturating_sub(self.opened_at?.elapsed());
+        Some(due_in.max(LOOK_UP_WAIT))
     }
 
     /// True if enough time has passed since the last attempt to open the socket.
@@ -264,10 +287,10 @@ impl Outlet {
         self.opened_at.is_none_or(|opened_at| opened_at.elapsed() >= after)
     }
 
-    /// Handles a failed send, after which the destination may have moved. A hostname is looked up again. Any other
-    /// socket is closed, so that the next send reopens it. Neither happens while the socket is still new.
+    /// Handles a failed send by closing the socket, so that the next send reopens it. A socket that is still new stays
+    /// open, and so does that of a hostname, which each lookup replaces.
     fn reconnect_if_due(&mut self) {
-        let is_hostname = self.follow_name(REOPEN_UDP_AFTER);
+        let is_hostname = self.follow_name().is_some();
         if !is_hostname && self.may_reopen() {
             self.socket = None;
         }
@@ -370,7 +393,7 @@ mod tests {
         let mut outlet = Outlet::new(Destination::from(format!("localhost:{}", new.local_addr().unwrap().port())));
         outlet.socket = open_udp(old.local_addr().unwrap()).ok();
         outlet.looked_up = true;
-        outlet.opened_at = Instant::now().checked_sub(LOOK_UP_AGAIN_AFTER);
+        outlet.opened_at = Instant::now().checked_sub(REOPEN_UDP_AFTER);
         assert!(outlet.send_lines(b"meanwhile"));
         assert_eq!(received(&old), b"meanwhile");
         while outlet.looking_up.is_some() {
@@ -381,6 +404,23 @@ mod tests {
         outlet.looking_up = Some(sync_channel(1).1);
         assert!(outlet.send_lines(b"kept"));
         assert_eq!(received(&new), b"kept");
+    }
+
+    #[test]
+    fn a_name_is_followed_while_nothing_is_sent() {
+        let [old, new] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+        let mut outlet = Outlet::new(Destination::from(format!("localhost:{}", new.local_addr().unwrap().port())));
+        assert_eq!(outlet.follow_name(), None, "an unused destination needs no lookups");
+        outlet.socket = open_udp(old.local_addr().unwrap()).ok();
+        outlet.looked_up = true;
+        outlet.opened_at = Instant::now().checked_sub(Duration::from_secs(5));
+        assert!(outlet.follow_name().unwrap() <= Duration::from_secs(5));
+        while outlet.looking_up.is_some() {
+            std::thread::yield_now();
+            outlet.follow_name();
+        }
+        assert!(outlet.send_lines(b"after the pause"));
+        assert_eq!(received(&new), b"after the pause");
     }
 
     #[test]

@@ -144,6 +144,40 @@ fn a_full_queue_drops_and_counts() {
     assert!(pipe.lock().control.urgent, "the sender thread was asked to start its next round at once");
 }
 
+/// Scenario: a loop of calls outruns the sender thread, whose queue has only a few datagrams.
+/// Guarantees: short and long messages and statsd values all arrive, in order.
+#[test]
+fn a_loop_loses_nothing() {
+    let (destination, captured) = Destination::capture();
+    let config = Config::default().destination(destination.clone()).statsd_destination(destination);
+    let pipe = running_pipe(config.queue_bytes(32 << 10));
+    let mut payloads = Vec::new();
+    let mut lines = Vec::new();
+    for number in 0..20_000 {
+        let width = if number % 100 == 0 { 9_000 } else { 1 };
+        payloads.push(format!("{number:width$}"));
+        lines.push(format!("rows:{number}|c"));
+    }
+    assert!(payloads.iter().all(|payload| push(&pipe, payload) == Outcome::Queued));
+    assert!(lines.iter().all(|line| pipe.push_statsd(&[line]) == Outcome::Queued));
+    assert!(pipe.close(TIMEOUT));
+    assert!(captured.messages().into_iter().map(|message| message.payload).eq(payloads));
+    assert!(captured.statsd_lines() == lines);
+}
+
+/// Scenario: the sender thread waits for I/O, or a message is larger than the whole queue.
+/// Guarantees: the caller does not pause, which would end with the thread counting as stalled.
+#[test]
+fn a_caller_pauses_only_if_that_can_help() {
+    let (pipe, _sender) = stalled_pipe(Config::default().queue_bytes(16 << 10).statsd(false));
+    assert_eq!(push(&pipe, &"x".repeat(20_000)), Outcome::Dropped);
+    let blocked = pipe.lock().control.blocked.clone();
+    blocked.during(|| while push(&pipe, "x") == Outcome::Queued {});
+    assert!(!pipe.lock().control.stalled);
+    assert_eq!(push(&pipe, "x"), Outcome::Dropped);
+    assert!(pipe.lock().control.stalled);
+}
+
 #[test]
 fn long_messages_are_charged_to_the_queue_until_they_are_sent() {
     let (destination, captured) = Destination::capture();

@@ -262,14 +262,16 @@ fn the_cache_of_series_is_bounded() {
 fn an_absolute_value_includes_dropped_increases() {
     let (client, captured) = capturing_client(|config| config.statsd_datagram_bytes(512).queue_bytes(16_384));
     with_local_recorder(&Recorder::with_client(client.clone()), || {
-        // Fill the queue, so that the next values may be dropped.
-        let filler = counter!("x".repeat(400));
-        while client.stats().dropped == 0 {
-            filler.increment(1);
-        }
-        for n in 1..100 {
-            counter!("total").absolute(n);
-        }
+        captured.stall_during(|| {
+            // Fill the queue, so that the next values are dropped.
+            let filler = counter!("x".repeat(400));
+            while client.stats().dropped == 0 {
+                filler.increment(1);
+            }
+            for n in 1..100 {
+                counter!("total").absolute(n);
+            }
+        });
         assert!(client.flush());
         counter!("total").absolute(100);
     });
