@@ -26,7 +26,7 @@ def stored_payloads(warehouse):
 
 
 class TracedHost:
-    """A host whose every run of metlog is traced. Its HTTP sink sets everything aside, and its carbon is down."""
+    """A host whose every run of metlog is traced. Its carbon is down, and so at first is its HTTP receiver."""
 
     def __init__(self, binary, root):
         self.folder, self.warehouse, self.trace = root / "host", root / "lake/warehouse", root / "trace"
@@ -36,7 +36,7 @@ class TracedHost:
         self.log.touch()
         self.carbon, self.receiver = Carbon(), Receiver()
         self.carbon.close()
-        self.receiver.away, self.receiver.away_status = True, 400
+        self.receiver.away, self.receiver.away_status = True, 503
         self.port, self.numbers, self.sent, self.metlog = free_port(), itertools.count(), [], None
         # With `--daemonize`, the process that is started becomes metlog, and so gets the test's signals.
         self.binary = root / "traced"
@@ -90,12 +90,16 @@ class TracedHost:
             log.write(self.mark("line") + "\n")
         until("the line is read", lambda: self.metlog.ledger()["received"] > received)
 
-    def queue(self, line):
-        """Sends a statsd value, and waits until it is in Graphite's queue, in a file whose name counts one value."""
-        queue = self.folder / "data/graphite"
-        earlier = len(list(queue.glob("*_1.*")))
-        self.metlog.send(self.metlog.statsd, [line])
-        until("the value is queued", lambda: len(list(queue.glob("*_1.*"))) > earlier)
+    def queue(self, name, value):
+        """Sends a statsd value, and waits until it is in Graphite's queue."""
+
+        def is_queued():
+            parts = [read_or_empty(path) for path in self.folder.glob("data/graphite/waiting_*")]
+            streams = [pyarrow.input_stream(pyarrow.py_buffer(part), "zstd") for part in parts if part]
+            return any(name.encode() in stream.read() for stream in streams)
+
+        self.metlog.send(self.metlog.statsd, [f"{name}:{value}"])
+        until(f"{name} is queued", is_queued)
 
     def wait_until_delivered(self):
         """Waits until every sink has the segments that exist now, so that they are deleted."""
@@ -120,8 +124,13 @@ def host(binary, tmp_path):
 def test_nothing_relies_on_what_is_not_synced(host):
     # A first start, in directories that do not exist yet. Concurrent requests share syncs.
     host.start(roll="200ms")
-    # A value with its own time is queued just before its segment's receipt, here into a new directory.
-    host.queue(f"depth:1|g|T{int(clock.now())}")
+    # A value with its own time is queued just before its segment's receipt, here into a new directory. The HTTP sink
+    # is held up meanwhile, because its receipts would sync the data directory too.
+    host.post()
+    all_stored(host.metlog)
+    host.queue("depth", f"1|g|T{int(clock.now())}")
+    # From now on, the HTTP sink sets every document aside.
+    host.receiver.away_status = 400
     for _ in range(3):
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(host.post, range(8)))
@@ -130,7 +139,7 @@ def test_nothing_relies_on_what_is_not_synced(host):
     # An outage of one sink keeps a sealed segment in the journal.
     host.receiver.away_status = 503
     host.post()
-    host.queue(f"depth:2|g|T{int(clock.now())}")
+    host.queue("width", f"2|g|T{int(clock.now())}")
     all_stored(host.metlog)
     host.kill()
     host.undo_receipts_of_graphite()
@@ -141,7 +150,7 @@ def test_nothing_relies_on_what_is_not_synced(host):
     host.post()
     damaged = host.sent.pop()
     host.append_line()
-    host.queue("logins:1|c")
+    host.queue("logins", "1|c")
     host.kill()
 
     # Start-up sets aside a damaged record.
@@ -170,7 +179,7 @@ def test_nothing_relies_on_what_is_not_synced(host):
     rules |= {"receipt of parquet", "receipt of graphite", "receipt of http", "deleted segment", "set aside"}
     assert set(host.disk.checked) == rules | {"start-up", "manifest", "deleted original"}
     # Each response is checked twice: for its record's content, and for its segment's name.
-    assert host.disk.checked["response"] == 2 * 29
+    assert host.disk.checked["response"] == 2 * 30
 
 
 def allow_tracing():
