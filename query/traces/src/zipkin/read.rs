@@ -191,25 +191,24 @@ pub(super) async fn traces(
 fn annotations(query: &str) -> Vec<String> {
     let terms = query.split(" and ").map(str::trim).filter(|term| !term.is_empty());
     let condition = |term: &str| match term.split_once('=') {
-        Some((key, value)) => {
-            let name = literal(key.trim());
-            let value = literal(value.trim());
-            // Also match the tags that `json::tags` derives for spans of other formats.
-            let derived = match key.trim() {
-                "error" => format!("status = 'error' and coalesce(nullif(status_message, ''), 'true') = {value}"),
-                "otel.scope.name" => format!("scope_name = {value}"),
-                "otel.scope.version" => format!("scope_version = {value}"),
-                _ => "false".to_owned(),
-            };
-            format!("(attributes[{name}] = {value} or resource_attributes[{name}] = {value} or ({derived}))")
-        }
+        Some((key, value)) => format!("({})", tag_condition(key.trim(), &format!("= {}", literal(value.trim())))),
         None => {
-            let name = literal(term);
-            let error = if term == "error" { " or status = 'error'" } else { "" };
-            format!("(attributes[{name}] is not null or array_has(event_names(events), {name}){error})")
+            format!("({} or array_has(event_names(events), {}))", tag_condition(term, "is not null"), literal(term))
         }
     };
     terms.map(condition).collect()
+}
+
+/// Applies an SQL test, such as `= 'GET'`, to each place from which `json::tags` may take the tag `key`.
+fn tag_condition(key: &str, test: &str) -> String {
+    let name = literal(key);
+    let derived = match key {
+        "error" => format!(" or (status = 'error' and coalesce(nullif(status_message, ''), 'true') {test})"),
+        "otel.scope.name" => format!(" or nullif(scope_name, '') {test}"),
+        "otel.scope.version" => format!(" or nullif(scope_version, '') {test}"),
+        _ => String::new(),
+    };
+    format!("attributes[{name}] {test} or resource_attributes[{name}] {test}{derived}")
 }
 
 /// Parses a trace id, which Zipkin requires to be at most 32 lower-case hexadecimal digits.

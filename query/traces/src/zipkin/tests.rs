@@ -117,6 +117,9 @@ async fn names_dependencies_and_searches() {
         ("serviceName=shop&spanName=work%202&remoteServiceName=front", vec!["1"]),
         ("serviceName=all&annotationQuery=http.method=GET%20and%20wire%20sent", vec!["1"]),
         ("annotationQuery=error", vec!["2"]),
+        ("annotationQuery=error=no%20money", vec!["2"]),
+        ("serviceName=bank&annotationQuery=host.ip", vec!["2"]),
+        ("annotationQuery=otel.scope.name", vec![]),
         ("minDuration=5&maxDuration=6", vec![latest.as_str(), "2", "1"]),
         ("minDuration=6", vec![]),
     ] {
