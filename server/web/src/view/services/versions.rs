@@ -59,6 +59,7 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
         }
         false => ByName::new(),
     };
+    let [_, lead_up] = measure::with_lead_up(&request.range);
     let logged: BTreeMap<&str, Seen> = sum_by(messages.iter(), |it| &*it.version);
     let rows = html! { @for (at, (name, seen)) in versions.iter().enumerate().take(VERSIONS_MAX) {
         @let compared = [Some(*name), versions.get(at + 1).map(|(older, _)| *older)];
@@ -81,8 +82,8 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
             (of_spans(Unit::Milliseconds, |of| of.durations[0], "", "longest").cell_against("Previous version"))
             (of_spans(Unit::Milliseconds, Totals::p95, "", "longest").cell_against("Previous version"))
             (of_messages(Unit::Count, |of| of.errors).alone().cell())
-            // A version that was already sending at the start of the period has probably sent earlier too.
-            @let is_older = silence(seen).is_some_and(|silence| seen.first - both[0].start <= silence);
+            // A version that was already sending when the activity begins has probably sent earlier too.
+            @let is_older = silence(seen).is_some_and(|silence| seen.first - lead_up.start <= silence);
             @let [first, last] = [seen.first, seen.last].map(|at| time(at - at.rem_euclid(1_000_000)));
             td.t { (first) @if is_older { " " span.note { "or earlier" } } }
             td.t { (last) }
