@@ -49,7 +49,7 @@ impl Parser<'_> {
         loop {
             let at = self.cursor;
             if let Some(trim) = ["</", ">/"].into_iter().find(|trim| at.is_at(trim)) {
-                return Err(at.error(format!("`{trim}` is for native histograms, which are not supported")));
+                return Err(at.error(format!("`{trim}` is for native histograms, but trimming them is not supported")));
             }
             let Some((infix, right_least)) = self.infix(&INFIXES, least)? else { return Ok(left) };
             let modifiers = self.operator_modifiers()?;
