@@ -8,7 +8,8 @@
 //! is none. The thread never holds the mutex while it sends.
 //!
 //! A loop of calls can fill the pool before the sender thread gets a processor. The caller then *pauses* until there is
-//! room, unless the sender thread is waiting for DNS or a socket: in that case the item is dropped at once.
+//! room, for at most [`PAUSING_MAX`]. If the sender thread is waiting for a socket, or for any DNS lookup but a
+//! destination's first, the item is dropped at once.
 //!
 //! Messages and statsd lines each have their own pool, called a [`Lane`]. An [`Encoder`] is a datagram of messages, and
 //! [`Lines`] is a datagram of statsd lines. A *frame* is one item in an `Encoder`: a message, a span, or a result of
@@ -39,8 +40,8 @@ use std::time::{Duration, Instant};
 const TICK: Duration = Duration::from_millis(20);
 /// How long a caller that finds the pool full sleeps before it tries again.
 const PAUSE: Duration = Duration::from_micros(200);
-/// After this many pauses in one call, the sender thread counts as stalled.
-const PAUSES_MAX: u32 = 1_000;
+/// Once a call has paused for this long, the sender thread counts as stalled.
+const PAUSING_MAX: Duration = Duration::from_millis(200);
 
 /// The stages of a pipe. A stage that is less than `Closed` still has a sender thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
@@ -109,10 +110,10 @@ impl Control {
         }
     }
 
-    /// Whether a caller that has made `pauses` pauses for a full pool should make another one.
+    /// Whether a caller that found the pool full at `since` should pause again.
     #[cold]
-    fn may_pause(&mut self, pauses: u32) -> bool {
-        self.stalled |= pauses >= PAUSES_MAX;
+    fn may_pause(&mut self, since: Instant) -> bool {
+        self.stalled |= since.elapsed() >= PAUSING_MAX;
         !self.stalled && !self.blocked.is_set()
     }
 
@@ -271,17 +272,16 @@ impl Pipe {
         count: impl Fn(&mut Stats),
     ) -> Outcome {
         let mut guard = self.lock();
-        let mut pauses = 0;
+        let mut full_since = None;
         let (outcome, urgent) = loop {
             let lifecycle = guard.control.lifecycle;
             let (Some(lane), Lifecycle::Running) = (lane(&mut guard), lifecycle) else { return guard.control.refuse() };
             let (outcome, urgent) = lane.push(&mut write);
             let lacks_room = outcome == Outcome::Dropped && urgent;
-            if !lacks_room || !guard.control.may_pause(pauses) {
+            if !lacks_room || !guard.control.may_pause(*full_since.get_or_insert_with(Instant::now)) {
                 break (outcome, urgent);
             }
             guard = self.pause(guard);
-            pauses += 1;
         };
         let control = &mut guard.control;
         if outcome == Outcome::Queued {

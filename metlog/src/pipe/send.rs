@@ -6,7 +6,7 @@
 //! - The socket is full. The outlet waits briefly for room, but only once until the socket accepts a datagram again.
 //! - A send fails. The outlet opens a new socket, unless the last attempt to open one was recent.
 //! - A hostname gets a new address. The outlet looks the name up every five seconds, in another thread, and keeps
-//!   sending to the old address until the answer arrives.
+//!   sending to the old address until an answer no longer includes it.
 //!
 //! The targets `Capture`, which keeps datagrams for tests, and `Noop`, which discards them, have no socket.
 use super::moves::Moves;
@@ -49,7 +49,11 @@ enum Socket {
     Unix(UnixDatagram),
 }
 
-/// Tells callers whether the sender thread is waiting for DNS or a socket, so that they do not wait for the thread.
+/// The addresses that a lookup has found, the preferred one first.
+type Answer = io::Result<Vec<SocketAddr>>;
+
+/// Tells callers whether the sender thread is waiting for a socket or a repeated DNS lookup, so that they do not wait
+/// for the thread.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Blocked(Arc<AtomicBool>);
 
@@ -75,9 +79,11 @@ pub(super) struct Outlet {
     /// When the last attempt to open the socket, or to look up its hostname, began.
     opened_at: Option<Instant>,
     /// The pending DNS lookup. It runs in its own thread, so a resolver that does not answer holds up no other outlet.
-    looking_up: Option<Receiver<io::Result<SocketAddr>>>,
+    looking_up: Option<Receiver<Answer>>,
     /// True once a lookup of the hostname has been started.
     looked_up: bool,
+    /// True if a send has failed since a lookup last replaced the socket.
+    has_failed: bool,
     /// True if the socket stayed full for [`CONGESTION_WAIT`], and has not taken a datagram since.
     congested: bool,
     /// The destination's former addresses. When the address changes, `Moves` tells the new listener which sequence
@@ -95,6 +101,7 @@ impl Outlet {
             opened_at: None,
             looking_up: None,
             looked_up: false,
+            has_failed: false,
             congested: false,
             moves: None,
             blocked: Blocked::default(),
@@ -216,21 +223,18 @@ impl Outlet {
 
     /// Opens a UDP socket to the address that a DNS lookup gives. Only a lookup that has just started is waited for. A
     /// lookup that is still pending is kept for the next send.
-    fn open_when_resolved(
-        &mut self,
-        looking_up: Receiver<io::Result<SocketAddr>>,
-        is_new_attempt: bool,
-    ) -> io::Result<Socket> {
-        let wait = if !is_new_attempt {
-            Duration::ZERO
+    fn open_when_resolved(&mut self, looking_up: Receiver<Answer>, is_new_attempt: bool) -> io::Result<Socket> {
+        let answer = if !is_new_attempt {
+            looking_up.recv_timeout(Duration::ZERO)
         } else if self.looked_up {
-            LOOK_UP_WAIT
+            self.blocked.during(|| looking_up.recv_timeout(LOOK_UP_WAIT))
         } else {
-            FIRST_LOOK_UP_WAIT
+            // Callers may pause meanwhile, because a loop fills the pool faster than even a local resolver answers.
+            looking_up.recv_timeout(FIRST_LOOK_UP_WAIT)
         };
         self.looked_up = true;
-        match self.blocked.during(|| looking_up.recv_timeout(wait)) {
-            Ok(address) => open_udp(address?),
+        match answer {
+            Ok(addresses) => open_udp(*addresses?.first().ok_or(ErrorKind::NotFound)?),
             Err(RecvTimeoutError::Timeout) => {
                 self.looking_up = Some(looking_up);
                 Err(ErrorKind::NotConnected.into())
@@ -240,8 +244,8 @@ impl Outlet {
     }
 
     /// Keeps the socket of a hostname up to date with DNS, because a host that has gone away returns no errors. Starts
-    /// a background lookup when one is due, and reconnects once the answer is there. If the lookup fails, the old
-    /// address stays.
+    /// a background lookup when one is due. Once the answer is there, replaces the socket if the name no longer has the
+    /// socket's address, or if a send has failed. If the lookup fails, the old address stays.
     ///
     /// Returns when to call again, even without anything to send: the first datagram after a pause must not go to an
     /// old address. Returns `None`, and does nothing, unless the destination is a hostname with an open UDP socket.
@@ -264,12 +268,15 @@ impl Outlet {
             None | Some(Err(TryRecvError::Empty)) => {}
             Some(answer) => {
                 self.looking_up = None;
-                let address = match answer {
-                    Ok(Ok(address)) => Ok(address),
-                    // The lookup failed, so keep the current address.
-                    _ => socket.peer_addr(),
-                };
-                if let Ok(opened) = address.and_then(open_udp) {
+                let found = answer.ok().and_then(Result::ok).unwrap_or_default();
+                let current = socket.peer_addr().ok();
+                // A resolver may rotate its answers, so their order is no reason to move.
+                let stays = found.is_empty() || current.is_some_and(|address| found.contains(&address));
+                let address = if stays { current } else { found.first().copied() };
+                if (!stays || self.has_failed)
+                    && let Some(Ok(opened)) = address.map(open_udp)
+                {
+                    self.has_failed = false;
                     if let (Some(moves), Socket::Udp(new)) = (&mut self.moves, &opened) {
                         moves.announce(socket, new);
                     }
@@ -288,8 +295,9 @@ impl Outlet {
     }
 
     /// Handles a failed send by closing the socket, so that the next send reopens it. A socket that is still new stays
-    /// open, and so does that of a hostname, which each lookup replaces.
+    /// open, and so does that of a hostname, which the next lookup replaces.
     fn reconnect_if_due(&mut self) {
+        self.has_failed = true;
         let is_hostname = self.follow_name().is_some();
         if !is_hostname && self.may_reopen() {
             self.socket = None;
@@ -336,7 +344,7 @@ fn open_udp(address: SocketAddr) -> io::Result<Socket> {
 }
 
 /// Resolves a hostname in a new thread, which ends after sending the answer.
-fn look_up(host: String, port: u16) -> io::Result<Receiver<io::Result<SocketAddr>>> {
+fn look_up(host: String, port: u16) -> io::Result<Receiver<Answer>> {
     let (sender, receiver) = sync_channel(1);
     std::thread::Builder::new()
         .name("metlog-resolver".into())
@@ -344,12 +352,12 @@ fn look_up(host: String, port: u16) -> io::Result<Receiver<io::Result<SocketAddr
     Ok(receiver)
 }
 
-/// The first IPv4 address of a host, or else its first address. Blocks until the resolver answers.
-fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
+/// The addresses of a host, those of IPv4 first. Blocks until the resolver answers.
+fn resolve(host: &str, port: u16) -> Answer {
     let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
     // `false` sorts first, and the sort is stable.
     addresses.sort_by_key(SocketAddr::is_ipv6);
-    addresses.into_iter().next().ok_or_else(|| ErrorKind::NotFound.into())
+    Ok(addresses)
 }
 
 #[cfg(test)]
@@ -423,6 +431,46 @@ mod tests {
         assert_eq!(received(&new), b"after the pause");
     }
 
+    /// Scenario: a name has two addresses, whose order changes with each lookup; later a send fails.
+    /// Guarantees: the outlet keeps its listener, and keeps its socket until the failure.
+    #[test]
+    fn rotating_answers_change_neither_listener_nor_socket() {
+        let listeners = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+        let [first, second] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        let mut outlet = Outlet::new(first.into());
+        assert!(outlet.send_lines(b"a:1|c"));
+        outlet.looked_up = true;
+        let ends_after = |outlet: &mut Outlet, addresses: &[SocketAddr]| {
+            let (answer, receiver) = sync_channel(1);
+            answer.send(Ok(addresses.to_vec())).unwrap();
+            outlet.looking_up = Some(receiver);
+            outlet.follow_name();
+            let Some(Socket::Udp(socket)) = &outlet.socket else { panic!("it stays open") };
+            (socket.local_addr().unwrap(), socket.peer_addr().unwrap())
+        };
+        let (source, _) = ends_after(&mut outlet, &[first, second]);
+        assert_eq!(ends_after(&mut outlet, &[second, first]), (source, first));
+        assert_eq!(ends_after(&mut outlet, &[]), (source, first));
+        assert!(!outlet.send_lines(&vec![0; 70_000]));
+        let (new_source, peer) = ends_after(&mut outlet, &[second, first]);
+        assert!(new_source != source && peer == first);
+        assert_eq!(ends_after(&mut outlet, &[first]), (new_source, first));
+        assert_eq!(ends_after(&mut outlet, &[second]).1, second);
+    }
+
+    /// Scenario: the first lookup of a name does not answer while the sender thread waits.
+    #[test]
+    fn callers_may_pause_for_the_first_lookup() {
+        let mut outlet = Outlet::new(Destination::from("localhost:9"));
+        let blocked = outlet.blocked.clone();
+        let (_answer, looking_up) = sync_channel(1);
+        let sender = std::thread::spawn(move || outlet.open_when_resolved(looking_up, true));
+        while !sender.is_finished() {
+            assert!(!blocked.is_set());
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
     #[test]
     fn a_new_address_is_told_what_went_elsewhere() {
         let listeners = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
@@ -434,7 +482,7 @@ mod tests {
         outlet.looked_up = true;
         for (at, next, left_at) in [(1, 1, 0), (0, 2, 1), (1, 3, 2)] {
             let (answer, receiver) = sync_channel(1);
-            answer.send(Ok(address(at))).unwrap();
+            answer.send(Ok(vec![address(at)])).unwrap();
             outlet.looking_up = Some(receiver);
             assert!(outlet.send_messages(b"moved"));
             for _ in 0..3 {

@@ -165,6 +165,35 @@ fn a_loop_loses_nothing() {
     assert!(captured.statsd_lines() == lines);
 }
 
+/// Scenario: a loop fills the queue while the destination's name is looked up for the first time.
+#[test]
+fn a_loop_to_a_name_loses_nothing_at_the_start() {
+    let listener = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    listener.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let name = format!("localhost:{}", listener.local_addr().unwrap().port());
+    let config = Config::default().destination(Destination::capture().0).statsd_destination(name);
+    let pipe = running_pipe(config.queue_bytes(32 << 10));
+    // Several times the queue, but less than the listener's socket holds.
+    let lines: Vec<String> = (0..4_000).map(|number| format!("rows:{number}|c")).collect();
+    assert!(lines.iter().all(|line| pipe.push_statsd(&[line]) == Outcome::Queued));
+    assert!(pipe.close(TIMEOUT));
+    let mut received = Vec::new();
+    let mut bytes = [0; 2_048];
+    while received.len() < lines.len() {
+        let length = listener.recv(&mut bytes).unwrap();
+        received.extend(String::from_utf8_lossy(&bytes[..length]).lines().map(str::to_owned));
+    }
+    assert!(received == lines);
+}
+
+#[test]
+fn pausing_is_bounded_by_time() {
+    let mut control = Control::new(Blocked::default());
+    assert!(control.may_pause(Instant::now() + TIMEOUT));
+    assert!(!control.may_pause(Instant::now().checked_sub(PAUSING_MAX).unwrap()));
+    assert!(control.stalled);
+}
+
 /// Scenario: the sender thread waits for I/O, or a message is larger than the whole queue.
 /// Guarantees: the caller does not pause, which would end with the thread counting as stalled.
 #[test]
