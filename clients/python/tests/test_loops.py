@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 import threading
+import types
 
 import pytest
 from apps import patient
@@ -94,6 +95,54 @@ def test_a_caller_sends_only_its_share():
         assert len(client._pipe.values) <= 10_000
     assert {after - before for before, after in zip(taken, taken[1:])} == {0, _pipe.SHARE}
     client.close()
+
+
+def test_a_pause_ends_by_the_clock_and_a_stall_with_the_next_share(monkeypatch):
+    client = without_thread(statsd_destination=metlog.Captured(), queue_messages=4)
+    pipe, pauses = client._pipe, []
+    with monkeypatch.context() as patch:
+        patch.setattr(pipe, "wake", lambda: pauses.append(0.15))
+        patch.setattr(_pipe, "time", types.SimpleNamespace(monotonic=lambda: sum(pauses)))
+        with pipe._draining:
+            assert [client.incr("a") for _ in range(6)] == [Outcome.QUEUED] * 4 + [Outcome.DROPPED] * 2
+        assert len(pauses) == 2
+        assert client.incr("a") is Outcome.QUEUED
+    client.close()
+
+
+def test_a_pause_ends_when_the_sender_advances_although_others_refill_the_queue(monkeypatch):
+    client = without_thread(statsd_destination=metlog.Captured(), queue_messages=4)
+    pipe = client._pipe
+
+    def take_and_refill():
+        pipe.lines.take(pipe.values, 1)
+        pipe.values.append("other")
+
+    monkeypatch.setattr(pipe, "wake", take_and_refill)
+    with pipe._draining:
+        assert [client.incr("a") for _ in range(5)] == [Outcome.QUEUED] * 5
+    assert pipe.lines.taken == 1
+    client.close()
+
+
+@pytest.mark.parametrize("sending", ["share", "flush"])
+def test_a_signal_handler_that_interrupts_sending_does_not_pause(sending, monkeypatch):
+    sent = metlog.Captured()
+    client = without_thread(statsd_destination=sent, queue_messages=100)
+    pipe, take = client._pipe, client._pipe.lines.take
+    monkeypatch.setattr(pipe, "wake", lambda: pytest.fail("the handler paused"))
+
+    def interrupted(*arguments):
+        client.incr("handler")
+        take(*arguments)
+
+    for _ in range(100):
+        client.incr("a")
+    with monkeypatch.context() as patch:
+        patch.setattr(pipe.lines, "take", interrupted)
+        assert client.flush() if sending == "flush" else client.incr("a") is Outcome.QUEUED
+    client.close()
+    assert (lines(sent).count("handler:1|c"), client.stats().dropped) == (1, 0)
 
 
 def test_a_caller_does_not_wait_for_a_full_socket(monkeypatch):

@@ -173,6 +173,18 @@ def test_a_moved_name_is_followed_during_a_pause(monkeypatch):
         client.close()
 
 
+def test_a_name_keeps_its_address_while_that_is_among_the_answers(monkeypatch):
+    answer = []
+    monkeypatch.setattr(_outlet._socket, "getaddrinfo", lambda *_: list(answer))
+    outlet = _outlet.Outlet(_outlet.Destination("two.invalid:9"))
+    for hosts, expected in [((2, 3), 2), ((3, 2), 2), ((), 2), ((4, 3), 4), ((2, 3, 4), 4)]:
+        answer[:] = [(socket.AF_INET, socket.SOCK_DGRAM, 0, "", (f"127.0.0.{host}", 9)) for host in hosts]
+        outlet.look_up_at = 0
+        assert outlet.resolve(time.monotonic() + 30)
+        outlet.follow_name()
+        assert outlet._found[1] == (f"127.0.0.{expected}", 9)
+
+
 def test_span_too_large(sent):
     client = patient.Client(destinations=sent, statsd=False, datagram_bytes=1_432)
     parent = metlog.Context(1, 2, 1, "a=" + "s" * 4_000)

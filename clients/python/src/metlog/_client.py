@@ -1,6 +1,6 @@
 """The client that applications call.
 
-**Calls never block or raise**, except for an invalid configuration. Each returns an :class:`Outcome`, which is
+**Calls never wait for I/O or raise**, except for an invalid configuration. Each returns an :class:`Outcome`, which is
 safe to ignore: losses are counted and reported to the listener in the next datagram.
 """
 

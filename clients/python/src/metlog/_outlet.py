@@ -88,10 +88,11 @@ def _port(text: str, where: Any) -> int:
 class LookUp:
     """Resolves a hostname on its own thread, so that a slow resolver blocks nothing else."""
 
-    __slots__ = ("_done", "_family", "address")
+    __slots__ = ("_done", "_family", "addresses")
 
     def __init__(self, host: str, port: int, family: Optional[int] = None) -> None:
-        self.address: Optional[Tuple[int, Any]] = None
+        #: The preferred one comes first. Empty if the lookup has failed.
+        self.addresses: List[Tuple[int, Any]] = []
         self._family = family or 0
         self._done = _native.original("_thread", "allocate_lock")()
         self._done.acquire()
@@ -109,8 +110,8 @@ class LookUp:
             found = _socket.getaddrinfo(host, port, self._family, _socket.SOCK_DGRAM)
             # Prefer IPv4, like the other clients.
             found.sort(key=lambda one: one[0] != _socket.AF_INET)
-            self.address = (found[0][0], found[0][4])
-        except (OSError, IndexError, TypeError, ValueError):
+            self.addresses = [(one[0], one[4]) for one in found]
+        except (OSError, TypeError, ValueError):
             pass
         finally:
             self._done.release()
@@ -160,7 +161,7 @@ class Outlet:
         self._opened_at: Optional[float] = None
         family = None if destination.host is None else _literal(destination.host)
         self._is_named = destination.host is not None and family is None
-        #: The address for the next datagram: the numeric one, or the latest answer of DNS.
+        #: The address for the next datagram: the numeric one, or one from the latest answer of DNS.
         self._found: Optional[Tuple[int, Any]] = None
         if family is not None:
             self._found = (family, (destination.host, destination.port))
@@ -276,7 +277,10 @@ class Outlet:
         """Collects the answer of a DNS lookup, and starts the next one when it is due. The sender thread calls this
         even with nothing to send, so that the first datagram after a pause does not go to an old address."""
         if self._look_up is not None and self._look_up.wait(0):
-            self._found = self._look_up.address or self._found
+            addresses = self._look_up.addresses
+            # A resolver may rotate its answers, so their order is no reason to move.
+            if addresses and self._found not in addresses:
+                self._found = addresses[0]
             self._look_up = None
         now = time.monotonic()
         host = self.destination.host

@@ -14,7 +14,8 @@ from __future__ import annotations
 import os
 import time
 from collections import deque
-from typing import TYPE_CHECKING, Any, Deque, Dict, List, Optional, Tuple
+from itertools import compress
+from typing import TYPE_CHECKING, Any, Callable, Deque, Dict, List, Optional, Tuple
 
 from . import _messages, _native, _process, _switch, _wire, _workers
 from ._config import Filters, Settings
@@ -45,9 +46,9 @@ _DIRECT_POLL = 1.0
 SHARE = 64
 #: While sending waits for DNS or a socket, a queue may grow to this many times its limit.
 STRETCH = 10
-#: A caller leaves the GIL to the sender for this many seconds at a time, and gives up after so many such pauses.
+#: A caller leaves the GIL to the sender for this many seconds at a time, and gives up after so many in all.
 _PAUSE = 0.0002
-_PAUSES_MAX = 1_000
+_PAUSING_MAX = 0.2
 
 
 class Pipe:
@@ -78,6 +79,9 @@ class Pipe:
         self._wake = _native.original("_thread", "allocate_lock")()
         self._wake.acquire()
         self._draining = _native.original("_thread", "allocate_lock")()
+        #: The ID of the thread that holds ``_draining``, or nothing. See :meth:`_exclusively`.
+        self._drainer: List[int] = []
+        self._thread_id = _native.original("_thread", "get_ident")
         self._counting = _native.original("threading", "RLock")()
         sender = int.from_bytes(os.urandom(8), "little") or 1
         self.datagrams = _wire.Datagrams(
@@ -171,46 +175,62 @@ class Pipe:
         """Returns whether a full queue may take one more item. Never waits for I/O.
 
         The caller sends the oldest :data:`SHARE` items itself. If another thread is sending, or a socket could make the
-        caller wait, it pauses instead until the sender has taken an item. If the sender is waiting for I/O, the queue
-        grows, up to ``length_max``.
+        caller wait, it pauses instead until the sender has taken an item. If the sender is waiting for I/O, or is
+        this very thread, which a signal handler has interrupted, the queue grows, up to ``length_max``.
         """
         length = len(queue)
+        if self._drainer == [self._thread_id()]:
+            return length < length_max
         outlets = self._all_outlets()
+        packer = self.lines if queue is self.values else self.frames
+        taken = packer.taken
         sleep = _native.original("time", "sleep")
-        for _ in range(_PAUSES_MAX):
-            if self.is_closed or self._is_stalled:
-                return False
-            if all(outlet.is_prompt() for outlet in outlets) and self._send_share(queue, outlets):
+        give_up_at = time.monotonic() + _PAUSING_MAX
+        while not self.is_closed:
+            if all(outlet.is_prompt() for outlet in outlets) and self._exclusively(0, self._send_share, queue):
                 return True
             if self._resolve_until or any(outlet.is_waiting for outlet in outlets):
                 if length < length_max and length % SHARE == 0:
                     sleep(0)  # the waiting thread needs the GIL to go on
                 return length < length_max
+            if self._is_stalled:
+                break
             self.wake()
             sleep(_PAUSE)
-            if len(queue) < length or not queue:
+            # The queue's length would not show progress, because other callers fill it up again.
+            if packer.taken != taken or not queue:
                 return True
-        self._is_stalled = True
+            if time.monotonic() >= give_up_at:
+                self._is_stalled = True
         return False
 
-    def _send_share(self, queue: "Deque[Any]", outlets: List[Outlet]) -> bool:
-        """Packs and sends the oldest items. Returns False if another thread is sending, or an address is missing."""
-        acquired: List[bool] = []
+    def _exclusively(self, seconds: float, work: Callable[..., bool], *arguments: Any) -> bool:
+        """Returns the result of ``work``, which runs under ``_draining``. Returns False if another thread holds that
+        lock for ``seconds``, and at once if this thread does."""
+        this_thread = [self._thread_id()]
+        if self._drainer == this_thread:
+            return False
         try:
-            # One step, so that an exception from a signal handler cannot come between locking and noting it.
-            acquired.extend(map(self._draining.acquire, [False]))
-            if acquired != [True] or (self._resolve_until != 0 and not self._resolve(0.0)):
-                return False
-            for outlet in outlets:
-                outlet.may_wait = False
-            packer = self.lines if queue is self.values else self.frames
-            packer.take(queue, min(SHARE, len(queue)))
-            if not self.messages:
-                self._long_bytes = 0
-            return True
+            # One step, so that no signal handler can run, or raise, between locking and noting it.
+            self._drainer.extend(compress(this_thread, map(self._draining.acquire, [True], [seconds])))
+            return self._drainer == this_thread and work(*arguments)
         finally:
-            if acquired == [True]:
+            if self._drainer == this_thread:
+                del self._drainer[:]
                 self._draining.release()
+
+    def _send_share(self, queue: "Deque[Any]") -> bool:
+        """Packs and sends the oldest items. Returns False if an address is missing."""
+        if self._resolve_until != 0 and not self._resolve(0.0):
+            return False
+        self._is_stalled = False
+        for outlet in self._all_outlets():
+            outlet.may_wait = False
+        packer = self.lines if queue is self.values else self.frames
+        packer.take(queue, min(SHARE, len(queue)))
+        if not self.messages:
+            self._long_bytes = 0
+        return True
 
     def reserve_long(self, size: int) -> bool:
         """Returns whether a long message may be queued: together they get the memory of a full queue of short ones."""
@@ -255,21 +275,19 @@ class Pipe:
 
     def _send_inline(self) -> None:
         """Without a thread: fills the open datagrams, which leave when they are full or old."""
-        if not self._draining.acquire(False):
-            return  # another caller is draining, or a signal handler interrupted this one
-        try:
-            # uWSGI's master serves no requests, and must not fork while a lookup thread runs.
-            if self._resolve_until != 0 and not self._resolve(
-                self.settings.dns_timeout if _native.forks_later() else 0.0
-            ):
-                return
-            self._take()
-            now = time.monotonic_ns()
-            if now - self._inline_since > _INLINE_AGE_MAX:
-                self._inline_since = now
-                self._send_open()
-        finally:
-            self._draining.release()
+        self._exclusively(0, self._fill_open)
+
+    def _fill_open(self) -> bool:
+        """Returns False while the queue is held for the first DNS lookups."""
+        # uWSGI's master serves no requests, and must not fork while a lookup thread runs.
+        if self._resolve_until != 0 and not self._resolve(self.settings.dns_timeout if _native.forks_later() else 0.0):
+            return False
+        self._take()
+        now = time.monotonic_ns()
+        if now - self._inline_since > _INLINE_AGE_MAX:
+            self._inline_since = now
+            self._send_open()
+        return True
 
     def flush(self, seconds: float) -> bool:
         """Drains the queues on the caller's thread. Returns False on timeout."""
@@ -349,28 +367,26 @@ class Pipe:
         self.asleep = False
 
     def _drain(self, seconds: float, is_asked: bool) -> bool:
-        if not self._draining.acquire(True, seconds):
-            return False
-        try:
-            if self._resolve_until != 0:
-                self._was_busy = bool(self.messages or self.values or self.dropped)
-                if not self._was_busy:
-                    return True
-                if not self._resolve(seconds if is_asked else 0.0) and not (is_asked and self.is_closed):
-                    return not is_asked
-            before = self.sequence + self.lines.sent
-            self._take()
-            self._send_open()
-            if is_asked and self.dropped > self._announced and self._outlets:
-                self._send_datagram(time.time_ns() // 1_000, b"")
-            self._was_busy = self.sequence + self.lines.sent != before
-            self._beat(is_asked)
-            if not self.is_closed:
-                for outlet in self._all_outlets():
-                    outlet.follow_name()
-            return True
-        finally:
-            self._draining.release()
+        return self._exclusively(seconds, self._send_all, seconds, is_asked)
+
+    def _send_all(self, seconds: float, is_asked: bool) -> bool:
+        if self._resolve_until != 0:
+            self._was_busy = bool(self.messages or self.values or self.dropped)
+            if not self._was_busy:
+                return True
+            if not self._resolve(seconds if is_asked else 0.0) and not (is_asked and self.is_closed):
+                return not is_asked
+        before = self.sequence + self.lines.sent
+        self._take()
+        self._send_open()
+        if is_asked and self.dropped > self._announced and self._outlets:
+            self._send_datagram(time.time_ns() // 1_000, b"")
+        self._was_busy = self.sequence + self.lines.sent != before
+        self._beat(is_asked)
+        if not self.is_closed:
+            for outlet in self._all_outlets():
+                outlet.follow_name()
+        return True
 
     def _resolve(self, seconds: float) -> bool:
         """Waits up to ``seconds`` for the first DNS lookups. Returns False while the queue should be held for them."""

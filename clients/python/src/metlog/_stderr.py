@@ -29,7 +29,10 @@ def warn_once(warning: str) -> None:
 
 def warn_of_drops() -> None:
     """For the facades, whose users look at no outcome."""
-    warn_once("values or messages were dropped; the client's `stats()` counts them, and this warning is not repeated")
+    warn_once(
+        "values or messages were dropped, and this warning is not repeated; `stats()` of the metlog client counts "
+        "them, which for a statsd or DogStatsD facade is `client.metlog.stats()`"
+    )
 
 
 def _write(text: str) -> None:
