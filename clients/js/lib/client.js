@@ -1,6 +1,6 @@
 /**
- * The client that applications call. Calls never block or throw, except for an invalid configuration. Each returns an
- * `Outcome`, which is safe to ignore: losses are counted and reported to the listener.
+ * The client that applications call. Calls never wait for I/O or throw, except for an invalid configuration. Each
+ * returns an `Outcome`, which is safe to ignore: losses are counted and reported to the listener.
  */
 'use strict'
 

@@ -2,7 +2,8 @@
  * Sends datagrams to one destination. Failed sends are not retried: the listener sees a gap in the sequence.
  *
  * The socket is connected, so sending needs no DNS lookup. Hostnames are resolved again every five seconds, even while
- * nothing is sent, so that the first datagram after a pause does not go to an old address.
+ * nothing is sent, so that the first datagram after a pause does not go to an old address. The exception is a slow
+ * resolver, which is asked only while there is traffic, because a process cannot exit during a lookup.
  */
 'use strict'
 
@@ -14,6 +15,8 @@ const { ThreadLookup, knownToWorker, shareWithWorkers } = require('./thread_look
 const REOPEN_AFTER_MS = 5_000
 /** A lookup that is this late suggests a job that does not return to the event loop. */
 const LATE_MS = 500
+/** After a lookup that took longer than this, the next one waits for traffic. */
+const SLOW_LOOKUP_MS = 2_000
 /** Errors that a new socket would not cure. */
 const PASSING_ERRORS = ['ECONNREFUSED', 'EMSGSIZE', 'ENOBUFS', 'EAGAIN']
 /**
@@ -55,6 +58,8 @@ class Outlet {
     /** Set while waiting to try again after a failed lookup or connect. */
     this.retry = undefined
     this.isLookingUp = false
+    /** True if the next lookup has no timer, because the last one was slow. */
+    this.awaitsTraffic = false
     this.isClosed = false
     if (!destination.captured) this.open()
   }
@@ -84,13 +89,18 @@ class Outlet {
       this.destination.captured.datagrams.push(datagram)
       return
     }
+    this.passOrKeep(datagram)
+    // Only now, because the notice of a move counts this datagram as sent.
+    this.refresh()
+  }
+
+  /** Unlike `send`, starts no lookup. */
+  passOrKeep(datagram) {
     if (this.isConnected) this.pass(datagram)
     else if (this.bytes < this.bytesMax + ACCEPTED_BYTES_MAX && !this.isClosed) {
       this.bytes += datagram.length
       this.waiting.push(datagram)
     } else this.onError()
-    // Only now, because the notice of a move counts this datagram as sent.
-    this.refresh()
   }
 
   /** Resolves to whether the queue emptied in time. */
@@ -210,12 +220,13 @@ class Outlet {
     this.retry.unref?.()
   }
 
-  /** Follows the hostname during a synchronous job, in which no timer fires. */
+  /** Follows the hostname when no timer does: after a slow lookup, and during a synchronous job. */
   refresh() {
     if (this.destination.family || this.address === undefined || this.isClosed) return
     if (performance.now() - this.lookedUpAt > REOPEN_AFTER_MS + LATE_MS && !isExiting()) {
       this.lookedUpAt = performance.now()
-      this.lateLookup = new ThreadLookup(this.destination.host)
+      if (this.awaitsTraffic) this.lookUp()
+      else this.lateLookup = new ThreadLookup(this.destination.host)
     }
     const found = this.lateLookup?.result(0) ?? []
     if (found.length === 0) return
@@ -226,6 +237,7 @@ class Outlet {
   lookUp() {
     if (this.isLookingUp) return
     this.isLookingUp = true
+    this.awaitsTraffic = false
     const startedAt = performance.now()
     this.lookedUpAt = startedAt
     this.lateLookup = undefined
@@ -236,7 +248,8 @@ class Outlet {
       const isOutdated = this.lookedUpAt > startedAt
       this.lookedUpAt = performance.now()
       timers.clearTimeout(this.nextLookup)
-      this.nextLookup = timers.setTimeout(() => this.lookUp(), REOPEN_AFTER_MS).unref()
+      this.awaitsTraffic = this.lookedUpAt - startedAt > SLOW_LOOKUP_MS
+      if (!this.awaitsTraffic) this.nextLookup = timers.setTimeout(() => this.lookUp(), REOPEN_AFTER_MS).unref()
       if (error || !found || found.length === 0 || (isOutdated && this.lateLookup === undefined)) {
         if (this.address === undefined) this.retryLater()
         else this.open() // with the last known address
@@ -256,9 +269,9 @@ class Outlet {
   }
 
   moveTo(found) {
-    // Prefer IPv4, like the other clients.
-    const { address, family } = found.find((one) => one.family === 4) || found[0]
     const former = this.address
+    // A resolver may rotate its answers, so their order is no reason to move. Otherwise prefer IPv4, like the other clients.
+    const { address, family } = found.find((one) => one.address === former) ?? found.find((one) => one.family === 4) ?? found[0]
     if (address !== former) {
       shareWithWorkers(this.destination.host, found)
       this.disconnect()

@@ -223,7 +223,7 @@ class Pipe {
     const { datagrams, dropped } = this.stats
     if (datagrams === 0) return
     const bytes = this.datagram.heartbeat(now(), datagrams, dropped)
-    for (const outlet of this.outlets) if (!outlet.destination.captured) outlet.send(bytes)
+    for (const outlet of this.outlets) if (!outlet.destination.captured) outlet.passOrKeep(bytes)
   }
 
   /** Sends everything queued, and resolves to whether that succeeded. */

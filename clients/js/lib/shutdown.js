@@ -72,7 +72,7 @@ function flushBeforeAnswers() {
   flushesBeforeAnswers = true
   const flushing = new Proxy(MessagePort.prototype.postMessage, {
     apply(postMessage, port, parameters) {
-      // Starting the thread for a lookup posts a message too.
+      // Starting a lookup in a thread posts a message too.
       if (!isStartingThread()) for (const pipe of pipes) if (pipe.mayBeTerminated) pipe.beforeAnswer()
       return Reflect.apply(postMessage, port, parameters)
     },

@@ -3,6 +3,7 @@
 
 const { AsyncLocalStorage } = require('./builtins.js').asyncHooks
 const { shared } = require('./shared.js')
+const { warnOnce } = require('./warn.js')
 
 /** The field, and the attribute of a resource, that holds `serviceVersion`. */
 const VERSION = 'service.version'
@@ -32,16 +33,46 @@ function currentContext() {
   return current.getStore()?.context
 }
 
+/** Stands in for a span while `spans.js` cannot be loaded. It records nothing, and belongs to no trace. */
+class InertSpan {
+  name = ''
+  isRecording = false
+  /** @type {Context} */
+  context = { traceId: '0'.repeat(32), spanId: '0'.repeat(16), flags: 0, traceState: '', baggage: {}, isDecided: false, isDebug: false }
+
+  set() { return this }
+  event() { return this }
+  link() { return this }
+  status() { return this }
+  exception() { return this }
+  end() {}
+
+  /**
+   * @template T
+   * @param {() => T} inside
+   * @returns {T}
+   */
+  run(inside) {
+    return inside()
+  }
+}
+
 /** @type {any} */
 let loaded
 
 /**
  * Returns the class of spans. Its `require` is spelt out, so that bundlers include the module.
+ * Loading fails if, for example, the process has no file descriptor left. The next span then tries again.
  * @returns {any}
  */
 function spanClass() {
   if (loaded === undefined) {
-    loaded = require('./spans.js').Span
+    try {
+      loaded = require('./spans.js').Span
+    } catch (error) {
+      warnOnce(`metlog: spans are not recorded until tracing can be loaded: ${error}`)
+      return InertSpan
+    }
     loaded.prototype.constructor = Span
   }
   return loaded

@@ -266,6 +266,47 @@ test('the first span loads tracing', async (t) => {
   await app.expect(1)
 })
 
+test('a span that cannot load tracing runs its function, and a later span loads it', async (t) => {
+  const app = await application(t, {
+    'app.js': `${HEAD}
+      const assert = require('node:assert/strict')
+      const fs = require('node:fs')
+      metlog.init({ sampling: 0 })
+      console.error('Standard error is open.')
+      const files = []
+      assert.throws(() => { for (;;) files.push(fs.openSync('/dev/null')) }, { code: 'EMFILE' })
+      const work = (span) => span.set('a', 1).event('b').link(span.context).status('ok').run(() => 7)
+      assert.equal(metlog.trace('early', work), 7)
+      assert.throws(() => metlog.trace('failing', () => { throw new RangeError() }), RangeError)
+      const parent = metlog.span('parent')
+      for (const file of files) fs.closeSync(file)
+      assert.match(metlog.trace('late', { parent }, metlog.traceFields).trace_id, /[1-9a-f]/)
+      call(0)`,
+  })
+  const { stderr } = await app.run('sh', '-c', 'ulimit -n 64 && exec node app.js')
+  assert.equal(stderr.match(/spans are not recorded/g).length, 1)
+  await app.expect(1)
+})
+
+test('the lookups of a synchronous job share one thread, which ends afterwards', async (t) => {
+  const app = await application(t, {
+    'app.js': `const assert = require('node:assert/strict')
+      const threads = require('node:worker_threads')
+      const workers = []
+      threads.Worker = new Proxy(threads.Worker, { construct: (Worker, given) => (workers[workers.length] = new Worker(...given)) })
+      const { ThreadLookup } = require('./node_modules/metlog/lib/thread_lookup.js')
+      const lookups = [1, 2, 3].map((n) => new ThreadLookup('127.' + n)).reverse()
+      assert.deepEqual(lookups.map((one) => one.result(30_000)[0].address), ['127.0.0.3', '127.0.0.2', '127.0.0.1'])
+      assert.equal(workers.length, 1)
+      const timer = setTimeout(() => process.exit(1), 30_000)
+      workers[0].on('exit', () => {
+        assert.equal(new ThreadLookup('127.4').result(30_000)[0].address, '127.0.0.4')
+        clearTimeout(timer)
+      })`,
+  })
+  await app.run('node', 'app.js')
+})
+
 test('`destinations` alone warns once, unless statsd is off', async (t) => {
   t.mock.method(dgram.Socket.prototype, 'connect', () => {})
   const { mock } = t.mock.method(process, 'emitWarning', () => {})

@@ -7,6 +7,7 @@ const dgram = require('node:dgram')
 const dns = require('node:dns')
 const { once } = require('node:events')
 const test = require('node:test')
+const timers = require('node:timers')
 const metlog = require('../lib/index.js')
 const pino = require('../lib/pino.js')
 const { extract, inject } = require('../lib/propagation.js')
@@ -91,6 +92,49 @@ for (const failing of ['lookup', 'connect']) {
     await client.close()
   })
 }
+
+test('a name keeps its address while that is among the answers', async (t) => {
+  let addresses = ['127.0.0.2', '127.0.0.3']
+  t.mock.method(dgram.Socket.prototype, 'connect', () => {})
+  t.mock.method(dns, 'lookup', (_host, _options, done) => done(null, addresses.map((address) => ({ address, family: 4 }))))
+  const client = new metlog.Client({ destinations: [], statsdDestination: 'two.invalid:9' })
+  const outlet = client.pipe.statsdOutlet
+  for (const [answer, expected] of [[[3, 2], '127.0.0.2'], [[4, 3], '127.0.0.4'], [[2, 3, 4], '127.0.0.4']]) {
+    addresses = answer.map((last) => `127.0.0.${last}`)
+    outlet.lookUp()
+    assert.equal(outlet.address, expected)
+  }
+  await client.close()
+})
+
+test('a slow resolver is asked again only for traffic, which heartbeats are not', async (t) => {
+  const server = dgram.createSocket('udp4').bind(0, '127.0.0.1')
+  t.after(() => server.close())
+  await once(server, 'listening')
+  let now = performance.now()
+  let lookupMs = 3_000
+  t.mock.method(performance, 'now', () => now)
+  const timeouts = t.mock.method(timers, 'setTimeout').mock
+  const lookups = t.mock.method(dns, 'lookup', (_host, _options, done) => {
+    now += lookupMs
+    done(null, [{ address: '127.0.0.1', family: 4 }])
+  }).mock
+  const counts = () => [lookups.callCount(), timeouts.calls.filter((call) => call.arguments[1] === 5_000).length]
+  const client = new metlog.Client({ destinations: `slow.invalid:${server.address().port}`, statsd: false })
+  const send = () => {
+    client.send([], 'a')
+    client.pipe.flushNow()
+  }
+  send()
+  now += 60_000
+  client.pipe.sendHeartbeat()
+  assert.deepEqual(counts(), [1, 0])
+  lookupMs = 1
+  send()
+  assert.deepEqual(counts(), [2, 1])
+  t.mock.restoreAll()
+  await client.close()
+})
 
 test('span_too_large', async () => {
   const sent = new metlog.Captured()
