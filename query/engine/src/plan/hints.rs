@@ -35,7 +35,12 @@ pub(crate) fn explained(error: DataFusionError, sql: &str, state: &SessionState)
     let error = Error::from(error);
     match (hinted, form) {
         (Some(message), _) => Error { kind: ErrorKind::Sql, message, ..error },
-        (None, Some(form)) if call.is_some_and(|call| call.ends_with("(Utf8)")) => {
+        (None, Some(_)) if call.as_deref().is_some_and(|call| call.starts_with("from_unixtime(")) => {
+            let form = "from_unixtime(seconds[, zone or pattern])";
+            let hint = "the seconds are an integer: write TRY_CAST(x AS BIGINT)";
+            Error { message: format!("{}; usage: {form}; {hint}", error.message), ..error }
+        }
+        (None, Some(form)) if call.as_deref().is_some_and(|call| call.ends_with("(Utf8)")) => {
             let hint = "to use a string as a number, write TRY_CAST(x AS DOUBLE)";
             Error { message: format!("{}; usage: {form}; {hint}", error.message), ..error }
         }

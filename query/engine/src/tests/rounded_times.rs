@@ -31,6 +31,13 @@ const TESTS: [&str; 8] = [
     "in ('2026-01-01', '2026-03-02', '2026-03-05', '2026-04-01')",
 ];
 
+const OTHER_CONDITIONS: [&str; 4] = [
+    "(timestamp at time zone 'Europe/Berlin')::date = '2026-03-04'",
+    "not (timestamp::date = '2026-03-04')",
+    "timestamp::date not in ('2026-03-04', '2026-03-01', '2026-03-02', '2026-03-03')",
+    "dt::date not between '2026-03-04' and '2026-03-05'",
+];
+
 #[test]
 fn random_conditions_on_rounded_times_read_only_matching_objects() {
     let count: usize = random_cases(22, 88);
@@ -42,11 +49,12 @@ fn random_conditions_on_rounded_times_read_only_matching_objects() {
         let engine = engine_with(Config { cache_bytes: 0, ..Config::default() }, &store, None);
         // The lengths of the two lists have no common divisor, so the full tier has every pair.
         let pairs = ROUNDED.iter().cycle().zip(TESTS.iter().cycle());
-        for (rounded, test) in pairs.take(count) {
+        let conditions = pairs.take(count).map(|(rounded, test)| format!("{rounded} {test}"));
+        for condition in conditions.chain(OTHER_CONDITIONS.map(str::to_owned)).collect::<Vec<String>>() {
             // A condition in a result is never rewritten.
-            let counted = format!("select sum(case when {rounded} {test} then 1 else 0 end) as n from messages");
+            let counted = format!("select sum(case when {condition} then 1 else 0 end) as n from messages");
             let expected = ask(&engine, &counted).await.unwrap()[0]["n"].as_u64().unwrap();
-            let sql = format!("select count(payload) as n from messages where {rounded} {test}");
+            let sql = format!("select count(payload) as n from messages where {condition}");
             check(ask(&engine, &sql).await, json!([{"n": expected}]));
             assert_eq!(scanned(&engine.query(&sql).await.unwrap().plan()).objects, expected, "{sql}");
         }

@@ -10,7 +10,7 @@
 //! | other numbers, and texts that begin with a digit | `9`, `10`, `8a41c07` | by length of first word, then as text |
 //! | texts that sort after the digits | `ann`, `f3e9a01` | as text |
 //!
-//! The third part puts numbers in their own order, and leaves hashes, IDs and dates of one length in text order.
+//! The third part puts numbers in their own order, and leaves texts whose first words have one length in text order.
 use crate::functions::simple;
 use arrow::array::{ArrayRef, AsArray, StringArray, StringBuilder};
 use arrow::datatypes::DataType;
@@ -29,8 +29,8 @@ const NEGATIVE: char = '1';
 const DIGITS: char = '2';
 const AFTER_DIGITS: char = '3';
 
-/// The shortest hash that Git prints. A word of this length, such as `12e4567`, is not read as having an exponent.
-const HASH_BYTES_MIN: usize = 7;
+/// A word of this length or more, such as `123e45`, may be a short hash, and is not read as having an exponent.
+const HASH_BYTES_MIN: usize = 6;
 
 /// Returns the functions that [`to_key`] and [`from_key`] build calls of.
 pub(crate) fn functions() -> [Arc<ScalarUDF>; 2] {
@@ -140,7 +140,7 @@ mod tests {
     fn keys_keep_their_texts_and_sort_them() {
         let ascending = "|-|-inf|/cart|-9007199254740993|-9007199254740992|-1e3|-10|-9.55|-9.5|-9|-.5|-5e-05|\
                          0|5e-05|.5|1|1\0x|1.0.1|1.2.3|2.0|+3|007|9|10|10.2.1|10.50|999|9ms|1e3|10ms|\
-                         2026-03-04|2026-12-01|0b3f9d1|12e4567|1.5E6|8a41c07|9912345|\
+                         2026-03-04|2026-12-01|123e45|1e2345|9912ab|0b3f9d1|12e4567|1.5E6|8a41c07|9912345|\
                          9007199254740992|9007199254740993|1e+21|NaN|f3e9a01|inf|é";
         let texts: Vec<&str> = ascending.split('|').collect();
         for pair in texts.windows(2) {

@@ -40,6 +40,12 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
         }
         // Inside a `[…]` literal, DataFusion cannot resolve the columns of an outer query.
         Expr::Array(list) if has_column(&list.elem) => *expr = plain_call("make_array", take(&mut list.elem)),
+        // DataFusion checks a zone only when it computes with the zone, which a key that is not shown never needs.
+        Expr::AtTimeZone { time_zone, .. } => {
+            if let Some(zone) = text_in(time_zone).filter(|zone| zone.parse::<Tz>().is_err()) {
+                return Err(invalid(format!("'{zone}' is not a time zone such as 'Asia/Tokyo' or '+09:00'")));
+            }
+        }
         Expr::Function(call) => match name(call).as_str() {
             "collect_list" => *expr = collected(call.clone(), None),
             "collect_set" => *expr = collected(call.clone(), Some(DuplicateTreatment::Distinct)),

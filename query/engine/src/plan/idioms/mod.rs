@@ -24,7 +24,7 @@ use std::ops::ControlFlow;
 /// # Errors
 /// [`crate::ErrorKind::Sql`] if one of Hive's functions has the wrong arguments.
 pub(crate) fn translate(sql: &mut impl VisitMut) -> Result<(), Error> {
-    walk::sql::visit_mut(sql, &mut Idioms::default()).break_value().map_or(Ok(()), Err)
+    walk::sql::visit_mut(sql, &mut Idioms).break_value().map_or(Ok(()), Err)
 }
 
 /// Returns the zero-based index of the column that a number stands for, as in `ORDER BY 2`.
@@ -59,11 +59,7 @@ fn stop_on_error(outcome: Result<(), Error>) -> ControlFlow<Error> {
     outcome.err().map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
-#[derive(Default)]
-struct Idioms {
-    /// True once the walk has entered a query with a limit. A query's steps are translated last, after all its readers.
-    has_seen_limit: bool,
-}
+struct Idioms;
 
 impl VisitorMut for Idioms {
     type Break = Error;
@@ -80,19 +76,13 @@ impl VisitorMut for Idioms {
         stop_on_error(resolve_positions(select))
     }
 
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
-        self.has_seen_limit |= recursion::has_limit(query);
-        ControlFlow::Continue(())
-    }
-
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
         translate_fetch(query);
         if let SetExpr::Select(select) = query.body.as_ref() {
             resolve_windows(&mut query.order_by, &select.named_window);
         }
         if let Some(with) = query.with.as_mut().filter(|with| with.recursive) {
-            let keep_clauses = |step| recursion::keep_clauses(step, self.has_seen_limit);
-            stop_on_error(with.cte_tables.iter_mut().try_for_each(keep_clauses))?;
+            stop_on_error(with.cte_tables.iter_mut().try_for_each(recursion::keep_clauses))?;
         }
         if has_sorted_distinct_on(query) {
             aliases::separate_later_sorts(query);

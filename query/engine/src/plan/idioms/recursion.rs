@@ -7,39 +7,39 @@
 //! r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r LIMIT 3)
 //! r AS ((WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r) SELECT * FROM r) LIMIT 3)
 //! ```
-use super::calls::{has_column, invalid};
+use super::calls::{self, has_column, invalid};
 use super::{leading_columns, normalized, position};
 use crate::error::Error;
 use crate::walk;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Cte, Expr, Ident, ObjectName, OrderByKind, PipeOperator, Query, Select, SelectItem, SetExpr,
-    SetOperator, TableFactor, Visitor,
+    SetOperator, SetQuantifier, TableFactor,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
+use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 /// The alias that marks a step whose `ORDER BY` is ignored, so that the result gets a note about it.
 pub(crate) const UNSORTED: &str = "unsorted recursion";
 
 /// True if a query returns only some of its rows.
-pub(super) fn has_limit(query: &Query) -> bool {
+fn has_limit(query: &Query) -> bool {
     let is_limit = |operator: &PipeOperator| matches!(operator, PipeOperator::Limit { .. });
     query.limit_clause.is_some() || query.fetch.is_some() || query.pipe_operators.iter().any(is_limit)
 }
 
 /// Moves the union of a step into an inner step of the same name, so that the clauses belong to a plain query.
 ///
-/// `may_stop_early` is true if a reader of the step may have a limit. That limit may be all that ends the recursion,
-/// and a sort would wait for the last row forever. So the step's `ORDER BY` is then ignored, unless the step is sure to
-/// end.
-pub(super) fn keep_clauses(step: &mut Cte, may_stop_early: bool) -> Result<(), Error> {
+/// A sort waits for the last row. So the `ORDER BY` of a step that plainly has no last row is ignored, and a reader's
+/// limit can end the recursion. A step that may end is always sorted.
+pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     let mut sql = format!("WITH RECURSIVE step AS (SELECT 1) SELECT * FROM {}", step.alias.name);
     let has_limit = has_limit(&step.query);
     let has_order = step.query.order_by.is_some();
     if has_order && counts_in_order(step).is_some() {
         step.query.order_by = None;
-    } else if has_order && may_stop_early && !has_limit && may_be_endless(step) {
+    } else if has_order && !has_limit && is_endless(step) {
         step.query.order_by = None;
         sql += &format!(" AS \"{UNSORTED}\"");
     }
@@ -58,25 +58,60 @@ pub(super) fn keep_clauses(step: &mut Cte, may_stop_early: bool) -> Result<(), E
     Ok(())
 }
 
-/// True if a step is a union that reads the step itself, and has no counter that ends it. `WITH RECURSIVE` may also
-/// list plain steps.
-fn may_be_endless(step: &Cte) -> bool {
-    let SetExpr::SetOperation { op: SetOperator::Union, right, .. } = &*step.query.body else { return false };
-    let condition = sides(step).and_then(|(_, next)| next.selection.as_ref());
-    walk::sql::visit(right, &mut FindTable(&step.alias.name)).is_break()
-        && !condition.is_some_and(|condition| bounds_counter(condition, step))
+/// True if each row of a round is sure to make a row of the next round.
+fn is_endless(step: &Cte) -> bool {
+    let Some((_, next)) = sides(step) else { return false };
+    let keeps_duplicates = matches!(*step.query.body, SetExpr::SetOperation { set_quantifier: SetQuantifier::All, .. });
+    let has_new_values = (0..next.projection.len()).any(|at| trend(step, at).is_some_and(Ordering::is_ne));
+    let stop_at_unnest = |part: &Expr| match part {
+        Expr::Function(call) if calls::name(call) == "unnest" => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    let has_unnest = walk::sql::walk_expressions(&next.projection, stop_at_unnest).is_break();
+    let mut conditions = next.selection.iter().chain(&next.having).chain(&next.qualify);
+    (keeps_duplicates || has_new_values)
+        && reads_only_step(next, step)
+        && !has_unnest
+        && conditions.all(|condition| stays_true(condition, step))
 }
 
-/// True if `condition` stops a counter at a constant, as in `SELECT n + 1 … WHERE n < 9`.
-fn bounds_counter(condition: &Expr, step: &Cte) -> bool {
+/// True if `condition` compares a column with a constant that the column never approaches, as in
+/// `SELECT n * 2 … WHERE n > 0`.
+fn stays_true(condition: &Expr, step: &Cte) -> bool {
     let Expr::BinaryOp { left, op, right } = condition else { return false };
-    let direction = match op {
-        BinaryOperator::And => return bounds_counter(left, step) || bounds_counter(right, step),
-        BinaryOperator::Lt | BinaryOperator::LtEq => BinaryOperator::Plus,
-        BinaryOperator::Gt | BinaryOperator::GtEq => BinaryOperator::Minus,
-        _ => return false,
+    let trend = place_of(left, step).and_then(|at| trend(step, at)).filter(|_| !has_column(right));
+    match op {
+        BinaryOperator::And => stays_true(left, step) && stays_true(right, step),
+        // A negative bound would let in negative values, which a product makes smaller.
+        BinaryOperator::Gt | BinaryOperator::GtEq => {
+            trend.is_some_and(Ordering::is_ge) && !right.to_string().starts_with('-')
+        }
+        BinaryOperator::Lt | BinaryOperator::LtEq => trend.is_some_and(Ordering::is_le),
+        _ => false,
+    }
+}
+
+/// Returns how a positive value of the step's column `at` compares with its value of the round before, if that is plain.
+fn trend(step: &Cte, at: usize) -> Option<Ordering> {
+    let next_value = leading_columns(&sides(step)?.1.projection).nth(at)?;
+    let Expr::BinaryOp { left, op, right } = next_value else { return None };
+    let constant: f64 = match &**right {
+        Expr::Interval(_) if !right.to_string().contains('-') => 1.0,
+        other => other.to_string().parse().ok()?,
     };
-    place_of(left, step).is_some_and(|at| is_counter(step, at, &direction)) && !has_column(right)
+    match op {
+        _ if place_of(left, step) != Some(at) => None,
+        BinaryOperator::Plus => constant.partial_cmp(&0.0),
+        BinaryOperator::Minus => constant.partial_cmp(&0.0).map(Ordering::reverse),
+        BinaryOperator::Multiply if constant > 1.0 => Some(Ordering::Greater),
+        _ => None,
+    }
+}
+
+fn reads_only_step(next: &Select, step: &Cte) -> bool {
+    let [rows] = &next.from[..] else { return false };
+    matches!(&rows.relation, TableFactor::Table { name, .. } if is_named(name, &step.alias.name))
+        && rows.joins.is_empty()
 }
 
 /// Returns `Some` if the step is one counter that is sorted in the order of counting, as in
@@ -85,18 +120,17 @@ fn bounds_counter(condition: &Expr, step: &Cte) -> bool {
 fn counts_in_order(step: &Cte) -> Option<()> {
     let (first, next) = sides(step)?;
     let OrderByKind::Expressions(keys) = &step.query.order_by.as_ref()?.kind else { return None };
-    let ([key], [rows]) = (&keys[..], &next.from[..]) else { return None };
+    let [key] = &keys[..] else { return None };
     let at = position(&key.expr).or_else(|| place_of(&key.expr, step))?;
     let direction = if key.options.asc == Some(false) { BinaryOperator::Minus } else { BinaryOperator::Plus };
-    let reads_only_step = matches!(&rows.relation, TableFactor::Table { name, .. } if is_named(name, &step.alias.name))
-        && rows.joins.is_empty();
     // A table, or a call such as `unnest`, could start several counters at once, whose rows would interleave.
     let stop_at_call = |part: &Expr| match part {
         Expr::Function(_) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     };
     let has_call = walk::sql::walk_expressions(&first.projection, stop_at_call).is_break();
-    (reads_only_step && first.from.is_empty() && !has_call && is_counter(step, at, &direction)).then_some(())
+    (reads_only_step(next, step) && first.from.is_empty() && !has_call && is_counter(step, at, &direction))
+        .then_some(())
 }
 
 /// True if each round adds a positive constant to the step's column `at`, or subtracts one, as `direction` says.
@@ -140,16 +174,5 @@ fn place_of(column: &Expr, step: &Cte) -> Option<usize> {
         columns.position(|it| matches!(it, SelectItem::ExprWithAlias { alias, .. } if is_meant(alias)))
     } else {
         step.alias.columns.iter().position(|column| is_meant(&column.name))
-    }
-}
-
-/// Stops at the first table of this name.
-struct FindTable<'n>(&'n Ident);
-
-impl Visitor for FindTable<'_> {
-    type Break = ();
-
-    fn pre_visit_relation(&mut self, table: &ObjectName) -> ControlFlow<()> {
-        if is_named(table, self.0) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 }

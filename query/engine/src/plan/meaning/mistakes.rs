@@ -19,7 +19,7 @@ pub(super) fn in_node(node: &LogicalPlan) -> Option<&'static str> {
     match node {
         LogicalPlan::RecursiveQuery(recursion) => in_recursion(recursion),
         LogicalPlan::SubqueryAlias(step) if step.alias.table() == UNSORTED => {
-            Some("ORDER BY is ignored in a recursion that a later LIMIT may have to end: sort outside the step.")
+            Some("ORDER BY is ignored in a recursion that has no end: give the step a bound.")
         }
         LogicalPlan::Values(rows) if rows.values.iter().flatten().any(loses_zone) => Some(
             "In VALUES, a local time beside a date becomes a time in UTC: write the date as timestamp '2026-12-28'.",

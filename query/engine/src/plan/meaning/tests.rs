@@ -158,13 +158,13 @@ async fn a_lost_zone_or_fraction_and_a_misspelt_day_are_noted() {
     let growth = |first: &str| {
         format!("with recursive r (f) as (select {first} union select f * 1.05 from r where f < 110) select f from r")
     };
-    let series = |limit: &str| {
-        let step = "select 1 union all select n * 2 from r where n < 9 order by n";
-        format!("with recursive r (n) as ({step}) select n from r {limit}")
+    let series = |condition: &str| {
+        let step = format!("select 1 union all select n * 2 from r where {condition} order by n");
+        format!("with recursive r (n) as ({step}) select n from r limit 3")
     };
     let beside_local = |day: &str| format!("values ({day} '2026-12-28'), (now() at time zone 'Asia/Tokyo')");
     for (mistake, meant, advice) in [
-        (series("limit 3"), series(""), "ORDER BY is ignored"),
+        (series("n > 0"), series("n < 9"), "ORDER BY is ignored"),
         (beside_local("date"), beside_local("timestamp"), "becomes a time in UTC"),
         (choice("timestamp at time zone 'Asia/Tokyo'"), choice("timestamp"), "only one zone"),
         (growth("100"), growth("100::double"), "drops the fractions"),

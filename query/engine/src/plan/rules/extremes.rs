@@ -62,7 +62,9 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
         }
         Expr::AggregateFunction(call) => {
             let ranked = ranked_argument(call.func.name(), &mut call.params.args);
-            key_each(sort_keys(&mut call.params.order_by).chain(ranked), schema, scope)
+            // With `DISTINCT`, the sort keys must stay equal to the arguments.
+            let may_change = !call.params.distinct;
+            key_each(sort_keys(&mut call.params.order_by).filter(|_| may_change).chain(ranked), schema, scope)
         }
         Expr::WindowFunction(call) => {
             let ranked = ranked_argument(call.fun.name(), &mut call.params.args);

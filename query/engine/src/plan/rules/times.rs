@@ -160,16 +160,11 @@ fn in_zone(value: Expr, kind: &DataType, local: &DataType) -> Expr {
     cast(cast(value, like_value(DataType::Timestamp(TimeUnit::Nanosecond, None))), like_value(local.clone()))
 }
 
-/// Completes a text such as `'2019-01-22 00:28+01'` that is cast to a time or a date.
+/// Completes a text such as `'2019-01-22 00:28+01'` that is converted to a time or a date without a format.
 pub(super) fn add_seconds(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
-    let (Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field })) = &mut expr else {
-        return Transformed::no(expr);
-    };
-    if !matches!(field.data_type(), DataType::Timestamp(..) | DataType::Date32) {
-        return Transformed::no(expr);
-    }
-    let is_completed = matches!(&**value, Expr::ScalarFunction(call) if call.name() == seconds::NAME);
-    **value = match text(value).map(seconds::completed) {
+    let Some(value) = read_as_time(&mut expr) else { return Transformed::no(expr) };
+    let is_completed = matches!(&*value, Expr::ScalarFunction(call) if call.name() == seconds::NAME);
+    *value = match text(value).map(seconds::completed) {
         Some(Cow::Owned(constant)) => lit(constant),
         None if !is_completed && matches!(value.get_type(schema), Ok(DataType::Utf8)) => {
             seconds::function().call(vec![Expr::clone(value)])
@@ -177,6 +172,20 @@ pub(super) fn add_seconds(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr
         _ => return Transformed::no(expr),
     };
     Transformed::yes(expr)
+}
+
+/// Returns the value that a cast, or a call without a format, converts to a time or a date.
+fn read_as_time(conversion: &mut Expr) -> Option<&mut Expr> {
+    match conversion {
+        Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field }) => {
+            matches!(field.data_type(), DataType::Timestamp(..) | DataType::Date32).then_some(&mut **value)
+        }
+        Expr::ScalarFunction(call) if call.args.len() == 1 => {
+            let is_parser = matches!(call.name(), "to_date" | "to_unixtime") || call.name().starts_with("to_timestamp");
+            call.args.first_mut().filter(|_| is_parser)
+        }
+        _ => None,
+    }
 }
 
 /// Converts `dt` to a date with `try_cast`, where the query casts it or compares it with a date. That cast never fails.
