@@ -345,7 +345,9 @@ impl Files {
             return;
         }
         let problems = self.follower.problems().iter().chain(&self.scan_failure).chain(&self.notices);
-        let problems: BTreeSet<String> = problems.cloned().collect();
+        let rules = self.pipeline.ingest.privacy_rules();
+        let unprotected = self.follower.privacy_warnings(|logger| rules.protects(logger));
+        let problems: BTreeSet<String> = problems.cloned().chain(unprotected).collect();
         let failures: BTreeSet<String> = self.follower.failures().iter().chain(&self.scan_failure).cloned().collect();
         let with_prefix = |problem: &String| format!("listener.files: {problem}");
         let warnings = problems.difference(&failures).map(with_prefix).collect();

@@ -124,6 +124,12 @@ impl Rules {
         self.rules.is_empty()
     }
 
+    /// True if a rule covers a part of the messages of just this logger.
+    pub fn protects(&self, logger: &str) -> bool {
+        let mut rules = self.rules.iter().map(|compiled| &compiled.rule);
+        rules.any(|rule| rule.logger.as_deref() == Some(logger) && !matches!(rule.target, Target::Message))
+    }
+
     /// True if any rule can change a metric's tags or a series' labels.
     pub(crate) fn has_tag_rules(&self) -> bool {
         self.tag_rules().next().is_some()

@@ -48,6 +48,12 @@ impl Recipe {
     /// Sets the files to read, and warns about those that a logger's privacy rules may miss.
     pub fn set_files(&mut self, sources: &Sources) {
         self.intake.files[self.intake.files_for_settings].paths.clone_from(&sources.files);
+        let rules = Rules::new(self.privacy.clone());
+        for file in &sources.files {
+            if let Some(warning) = self.naming.identify(file).privacy_warning(|logger| rules.protects(logger)) {
+                logs::say(&warning);
+            }
+        }
         let unmatched = sources.files.iter().filter(|file| self.naming.identify(file).input.is_none());
         let unmatched = Vec::from_iter(unmatched.map(|file| sources.name_of(file)));
         if let Some((first, more)) = unmatched.split_first()

@@ -60,11 +60,6 @@ impl Position {
     pub fn unmarked(offset: u64) -> Position {
         Position { offset, ..Position::default() }
     }
-
-    /// Whether the marked head has more than one line. A single line may be a header that many logs have.
-    pub fn marks_several_lines(&self) -> bool {
-        self.first_line.bytes < self.head.bytes
-    }
 }
 
 /// The first bytes of a file and the bytes before an offset, from which a [`Position`] is computed.

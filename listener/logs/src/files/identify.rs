@@ -24,7 +24,7 @@ use super::content::{Position, Sample, is_start_of};
 use super::entry::{Entry, Role, Tracked};
 use super::listing::{Candidate, FileId, Log, Stamp};
 use super::missed::Rotations;
-use super::names::{are_related, differ_only_in_numbers, is_named_after, is_usual_rotation, looks_rotated};
+use super::names::{are_related, is_named_after, is_usual_rotation, looks_rotated};
 use super::writers::BUFFER_BYTES;
 use metlog_model::rotation::originals;
 use std::collections::{HashMap, HashSet};
@@ -226,7 +226,8 @@ impl<'s> Identification<'s> {
     /// read. Nothing is known of that file's content, so the skip moves to the oldest new rotation that can have it.
     fn follow_skip(&mut self, at: usize) {
         let entry = &self.tracked.files[at];
-        let Some(skip) = entry.previous.skipped.filter(|skip| skip.until > 0) else { return };
+        // A compressed file is skipped whole, up to `END`, and is not written to again.
+        let Some(skip) = entry.previous.skipped.filter(|skip| (1..END).contains(&skip.until)) else { return };
         let is_renamed = entry.found.as_ref().is_some_and(|found| found.path != entry.log.target);
         let is_deleted_but_open = entry.found.is_none() && entry.file.is_some();
         if entry.position.offset > 0 || entry.is_compressed || is_renamed || is_deleted_but_open {
@@ -253,6 +254,16 @@ impl<'s> Identification<'s> {
             entry.file = None;
         } else if entry.found.as_ref().is_some_and(|found| found.stamp.size < skip.until) {
             entry.previous.skipped = None;
+        } else if entry.file.is_none()
+            && entry.lines == 0
+            && let Some(found) = &entry.found
+            && (found.stamp.size != skip.until || found.stamp != entry.stamp)
+            && found.open().is_ok()
+        {
+            let cause =
+                format!("it changed before it could be read, and start_at skips its first {} bytes", skip.until);
+            let notice = format!("{cause}: if it was truncated meanwhile, the new lines among them are lost");
+            self.notices.push((entry.log.name.clone(), notice));
         }
     }
 
@@ -280,11 +291,10 @@ impl<'s> Identification<'s> {
             if entry.log.paths().iter().any(|path| is_named_after(&file.path, path)) {
                 return file.rotation_of.is_none_or(|log| !self.is_namesake(log, entry)).then_some(file);
             }
-            // Under any other name, the file may as well be a new log with the same header, or the next job's log.
-            let is_distinct = position.marks_several_lines() && !differ_only_in_numbers(&file.path, &entry.log.target);
+            // Under any other name, a file that is not compressed may as well be a new log with the same banner.
             let has_just_gone = entry.missing_since.is_none();
             let has_new_path = file.named.is_some_and(|log| !self.followed.contains(&log));
-            (has_just_gone && has_new_path && (is_distinct || start.is_compressed)).then_some(file)
+            (has_just_gone && has_new_path && start.is_compressed).then_some(file)
         }));
         self.starts = Some(starts);
         copies

@@ -7,9 +7,10 @@
 //! app.log.0    the log's new file
 //! ```
 //!
-//! So a log must first have shown, by a rotation that was seen, how and where it names its rotations.
+//! So a log must first have shown, by a rotation that was seen, how and where it names its rotations. A file that a
+//! pattern matches may be a live log, so that file must also have a name that no live log can have.
 use super::listing::Candidate;
-use super::names::{is_numbered_like, looks_rotated, numbers_of, shape_of};
+use super::names::{counts_below, extends_name, is_numbered_like, looks_rotated, numbers_of, shape_of};
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
@@ -18,8 +19,9 @@ use std::path::{Path, PathBuf};
 pub struct Rotations(HashMap<PathBuf, Vec<Rotation>>);
 
 struct Rotation {
-    /// The index of the log, and the numbers in the log's name.
+    /// The index of the log, its path, and the numbers in its name.
     log: usize,
+    log_path: PathBuf,
     log_numbers: Vec<u64>,
     numbers: Vec<u64>,
     modified: (i64, i64),
@@ -31,6 +33,11 @@ impl Rotation {
     fn precedes(&self, file: &Candidate, numbers: &[u64]) -> bool {
         self.modified < file.stamp.modified || (self.modified == file.stamp.modified && numbers < &self.numbers[..])
     }
+
+    /// Whether this rotation shows that a file of the same shape, with these `numbers`, is no live log.
+    fn vouches_for(&self, file: &Candidate, numbers: &[u64]) -> bool {
+        extends_name(&file.path, &self.log_path) || counts_below(numbers, &self.numbers, &self.log_numbers)
+    }
 }
 
 impl Rotations {
@@ -38,7 +45,9 @@ impl Rotations {
     pub fn add(&mut self, log: usize, path: &Path, file: &Candidate) {
         if file.path != path && looks_rotated(path, &file.path) {
             let numbers = numbers_of(&file.path);
-            let rotation = Rotation { log, log_numbers: numbers_of(path), numbers, modified: file.stamp.modified };
+            let modified = file.stamp.modified;
+            let rotation =
+                Rotation { log, log_path: path.to_owned(), log_numbers: numbers_of(path), numbers, modified };
             self.0.entry(shape_of(&file.path)).or_default().push(rotation);
         }
     }
@@ -48,6 +57,7 @@ impl Rotations {
         let rotations = self.0.get(&shape_of(&file.path))?;
         let numbers = numbers_of(&file.path);
         let alike = rotations.iter().filter(|known| is_numbered_like(&numbers, &known.numbers, &known.log_numbers));
+        let alike = alike.filter(|known| file.named.is_none() || known.vouches_for(file, &numbers));
         // Earlier scans gave an entry to each file that has a log. Any other file may have been there for long.
         let earlier = alike.filter(|known| file.log().is_some() || known.precedes(file, &numbers));
         // An old `app.log.1` that a pattern matches is a log of its own, but the file that is written is `app.log.0`.

@@ -252,6 +252,12 @@ impl Follower {
         &self.problems.failures
     }
 
+    /// The [`Identity::privacy_warning`] of each log that is being read.
+    pub fn privacy_warnings(&self, has_rules: impl Fn(&str) -> bool) -> Vec<String> {
+        let entries = self.tracked.files.iter().filter(|entry| entry.input.is_some());
+        entries.filter_map(|entry| self.identity_of(entry)?.privacy_warning(&has_rules)).collect()
+    }
+
     /// The lag of each file that is being read.
     pub fn lags(&self) -> Vec<Lag> {
         let entries = self.tracked.files.iter().enumerate().filter(|(_, entry)| entry.input.is_some());

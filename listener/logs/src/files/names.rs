@@ -25,6 +25,15 @@ pub fn is_usual_rotation(file: &Path, log: &Path) -> bool {
     is_usual && is_named_after(file, log)
 }
 
+/// Whether a file's name is the whole name of `log`, followed by a counter, a date or a compression suffix. Programs do
+/// not give such names to live logs, unlike `worker-2.log`, `app-2025-03-04.log` or `app.log.4711`.
+pub fn extends_name(file: &Path, log: &Path) -> bool {
+    let Some(log_name) = log.file_name() else { return false };
+    let name = uncompressed_name(file);
+    let has_suffix = name == log_name.as_bytes() || has_counter(file, log) || adds_date(file, log);
+    name.starts_with(log_name.as_bytes()) && has_suffix && is_named_after(file, log)
+}
+
 /// Whether moving the file of `log` to `path` looks like a rotation, as from `app.log.0` to `old/app.log.1`.
 pub fn looks_rotated(log: &Path, path: &Path) -> bool {
     is_named_after(path, log) || letters(path) == letters(log)
@@ -81,11 +90,6 @@ pub fn shape_of(path: &Path) -> PathBuf {
     path.with_file_name(OsStr::from_bytes(&without_numbers(&uncompressed_name(path))))
 }
 
-/// Whether two paths differ only in their numbers, like those of two jobs.
-pub fn differ_only_in_numbers(a: &Path, b: &Path) -> bool {
-    without_numbers(a.as_os_str().as_bytes()) == without_numbers(b.as_os_str().as_bytes())
-}
-
 fn without_numbers(text: &[u8]) -> Vec<u8> {
     let runs = text.chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit());
     runs.map(|run| if run[0].is_ascii_digit() { b'#' } else { run[0] }).collect()
@@ -97,6 +101,14 @@ pub fn numbers_of(path: &Path) -> Vec<u64> {
         digits.iter().fold(0_u64, |value, digit| value.saturating_mul(10).saturating_add(u64::from(digit - b'0')))
     };
     uncompressed_name(path).split(|byte| !byte.is_ascii_digit()).filter(|run| !run.is_empty()).map(value).collect()
+}
+
+/// Whether a file has a lower counter than a known `rotation` of a `log`. Each argument is the numbers in a name. The
+/// rotation has then passed through the file's name, so no other log can be written there.
+pub fn counts_below(file: &[u64], rotation: &[u64], log: &[u64]) -> bool {
+    let is_counter = |number: u64| number < 10_u64.pow(COUNTER_DIGITS_MAX as u32);
+    let difference = file.iter().zip(rotation).find(|(file, rotation)| file != rotation);
+    file.len() <= log.len() + 1 && difference.is_some_and(|(file, rotation)| file < rotation && is_counter(*rotation))
 }
 
 /// Whether a file is numbered like a known `rotation` of a `log`. Each argument is the numbers in a name. The file must

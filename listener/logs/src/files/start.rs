@@ -7,6 +7,7 @@ use super::content::{Position, Sample};
 use super::entry::{Entry, Role};
 use super::identify::Scope;
 use crate::parse::Skip;
+use metlog_model::rotation::uncompressed;
 use metlog_model::time::SECOND;
 use std::time::Duration;
 
@@ -58,7 +59,9 @@ impl Follower {
             // If the file was last written before the cutoff, all its lines are old, even those without a time.
             let (modified_seconds, _) = entry.stamp.modified;
             let before = if modified_seconds < cutoff / SECOND { i64::MAX } else { cutoff };
-            let until = if entry.is_compressed { u64::MAX } else { entry.stamp.size };
+            // Only its name shows that a file is compressed, if the file cannot be read yet.
+            let is_compressed = entry.is_compressed || (entry.stamp.size > 0 && uncompressed(entry.path()).is_some());
+            let until = if is_compressed { u64::MAX } else { entry.stamp.size };
             entry.previous.skipped = Some(Skip { until, before });
         }
     }

@@ -4,7 +4,7 @@ use super::{END, Identification, has_content};
 use crate::files::content::{Position, Sample, is_start_of};
 use crate::files::entry::{Entry, Role};
 use crate::files::listing::Candidate;
-use crate::files::names::is_usual_rotation;
+use crate::files::names::{extends_name, is_usual_rotation};
 use crate::parse::Plan;
 use metlog_model::rotation::originals;
 use std::fs::File;
@@ -16,7 +16,8 @@ impl Identification<'_> {
     pub(super) fn add(&mut self, candidate: Candidate) {
         // A path that is followed for the first time has old files, which no log has missed.
         let may_be_missed = candidate.named.is_none_or(|log| self.is_known[log]);
-        let missed_by = self.rotations.log_of(&candidate).filter(|log| may_be_missed && self.intact(*log).is_none());
+        let rotated_log = self.rotations.log_of(&candidate).or_else(|| self.log_extended_by(&candidate));
+        let missed_by = rotated_log.filter(|log| may_be_missed && self.intact(*log).is_none());
         let Some(log) = missed_by.or(candidate.log()) else { return };
         let originals = originals(&candidate.path);
         let namesakes = originals.iter().filter_map(|original| self.by_name.get(original.file_name()?));
@@ -39,6 +40,15 @@ impl Identification<'_> {
         let found = Some(candidate);
         self.tracked.files.push(Entry { log, role, position, heritage, is_compressed, found, ..Entry::default() });
         self.join_family(self.tracked.files.len() - 1);
+    }
+
+    /// The followed log beside a named file, if only a rotation of that log can have the file's name. A rotation is
+    /// never written after the log's live file.
+    fn log_extended_by(&self, file: &Candidate) -> Option<usize> {
+        let log = file.rotation_of.filter(|log| file.named.is_some() && self.followed.contains(log))?;
+        let mut live = self.family(log).filter_map(|entry| entry.found.as_ref()).filter(|it| it.named == Some(log));
+        let is_older = live.all(|live| file.stamp.modified <= live.stamp.modified);
+        (is_older && self.logs[log].paths().iter().any(|path| extends_name(&file.path, path))).then_some(log)
     }
 
     /// The latest plan (where lines have their time, level and text) of the files of `log`, for a new file to inherit.
@@ -95,14 +105,8 @@ impl Identification<'_> {
         }
         let Ok(end) = self.sample(candidate, END) else { return Some(Role::Read) };
         self.compared.extend(namesakes);
-        for log in namesakes {
-            // Comparing the starts first saves opening the files of most logs.
-            let mut alike = self.family(*log).filter(|it| it.position.offset == 0 || end.starts_like(&it.position));
-            if let Some(original) = alike.find(|entry| self.is_copy_of(candidate, &end, entry, *log)) {
-                return role_of_copy(original, &end);
-            }
-        }
-        Some(Role::Read)
+        let original = namesakes.iter().find_map(|log| self.original_of(candidate, &end, *log));
+        original.map_or(Some(Role::Read), |original| role_of_copy(original, &end))
     }
 
     /// Decides whether a new file that is named like a rotation of `log` is read, ignored or a copy. `None` means that
@@ -127,7 +131,7 @@ impl Identification<'_> {
         }
         let end = self.sample(candidate, END);
         if let Ok(end) = &end
-            && let Some(original) = family.iter().find(|entry| self.is_copy_of(candidate, end, entry, log))
+            && let Some(original) = self.original_of(candidate, end, log)
         {
             return role_of_copy(original, end);
         }
@@ -166,14 +170,18 @@ impl Identification<'_> {
         is_read && !self.differs(candidate, File::open(original).map(Arc::new))
     }
 
-    /// Whether `candidate`, whose last bytes are `end`, is a copy of the file of `entry`, which belongs to `log`. The
-    /// original must be live or unlisted, be no younger than the copy, and have the copy's content.
-    fn is_copy_of(&self, candidate: &Candidate, end: &Sample, entry: &Entry, log: usize) -> bool {
+    /// The entry of `log` whose file `candidate` is a copy of, given the candidate's last bytes. The original must be
+    /// live or unlisted, be no younger than the copy, and have the copy's content.
+    fn original_of(&self, candidate: &Candidate, end: &Sample, log: usize) -> Option<&Entry> {
         let is_named = candidate.named.is_some();
-        (is_live_file_of(entry, log) || entry.found.is_none())
-            && entry.found.as_ref().map_or(entry.id, |found| found.id).created <= candidate.id.created
-            && has_content(entry, &end.position())
-            && !(is_named && entry.open().is_some_and(|original| self.differs(candidate, original)))
+        self.family(log).find(|entry| {
+            (is_live_file_of(entry, log) || entry.found.is_none())
+                // Comparing the starts first saves opening the files of most logs.
+                && (entry.position.offset == 0 || end.starts_like(&entry.position))
+                && entry.found.as_ref().map_or(entry.id, |found| found.id).created <= candidate.id.created
+                && has_content(entry, &end.position())
+                && !(is_named && entry.open().is_some_and(|original| self.differs(candidate, original)))
+        })
     }
 
     /// Whether `copy` is certainly not a copy of `original`. Returns false while either file is being moved, which

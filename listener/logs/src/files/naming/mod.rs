@@ -27,6 +27,21 @@ pub struct Identity {
     pub input: Option<usize>,
     /// The loggers of the logs whose rotations are named like this file, unless the file's name reveals them.
     pub similar_loggers: BTreeSet<String>,
+    /// The loggers of the logs whose rotations are named like this file, but which have another format or pattern.
+    loggers_parsed_otherwise: BTreeSet<String>,
+}
+
+impl Identity {
+    /// A warning if the privacy rules of a similar log may miss values in this file, because the file is not split into
+    /// the same fields. `has_rules` says whether a logger has such rules.
+    pub fn privacy_warning(&self, has_rules: impl Fn(&str) -> bool) -> Option<String> {
+        let logger = self.loggers_parsed_otherwise.iter().find(|logger| has_rules(logger))?;
+        Some(format!(
+            "{}: named like a rotation of the logger {logger}, but read with another format or line_regex, so that \
+             logger's privacy rules may miss its values: match both in one [[listener.files]]",
+            self.log.display()
+        ))
+    }
 }
 
 /// Finds the names and the settings of logs.
@@ -36,11 +51,11 @@ pub struct Naming {
     found: HashMap<PathBuf, usize>,
     /// Maps the target of each symbolic link in `found` to the link.
     links: HashMap<PathBuf, PathBuf>,
-    /// Maps the file names of the logs in `found` to their configured loggers.
-    loggers: HashMap<String, BTreeSet<String>>,
+    /// Maps the file names of the logs in `found` to the indexes of their inputs.
+    inputs_by_name: HashMap<String, BTreeSet<usize>>,
     /// The inputs' patterns in order, each with the index of its input. They also match logs that do not exist now.
     patterns: Vec<(usize, Pattern)>,
-    /// The inputs, reduced to their exclusions and their logger.
+    /// The inputs, reduced to their exclusions and their options for parsing.
     inputs: Vec<Input>,
 }
 
@@ -59,9 +74,7 @@ impl Naming {
             if log.target != log.name {
                 naming.links.entry(log.target.clone()).or_insert_with(|| log.name.clone());
             }
-            if let Some(logger) = &inputs[reason.input].parse.logger {
-                naming.loggers.entry(file_name(&log.name)).or_default().insert(logger.clone());
-            }
+            naming.inputs_by_name.entry(file_name(&log.name)).or_default().insert(reason.input);
         }
         for (at, pattern) in &watched.patterns {
             if let Ok(pattern) = Pattern::new(&pattern.to_string_lossy()) {
@@ -69,8 +82,7 @@ impl Naming {
             }
         }
         for Input { exclude, parse, .. } in inputs {
-            let parse = parse::Options { logger: parse.logger.clone(), ..parse::Options::default() };
-            naming.inputs.push(Input { exclude: exclude.clone(), parse, ..Input::default() });
+            naming.inputs.push(Input { exclude: exclude.clone(), parse: parse.clone(), ..Input::default() });
         }
         naming
     }
@@ -86,23 +98,35 @@ impl Naming {
         let log = configured.unwrap_or(&file.name).clone();
         let name = file_name(&log);
         let input = self.first_input(&log);
-        let mut similar_loggers = self.similar_loggers(&log);
-        similar_loggers.remove(input.and_then(|at| self.inputs[at].parse.logger.as_ref()).unwrap_or(&name));
-        Identity { log, name, is_name_configured: false, input, similar_loggers }
+        let own = input.map(|at| &self.inputs[at].parse);
+        let mut similar_loggers = BTreeSet::new();
+        let mut loggers_parsed_otherwise = BTreeSet::new();
+        for (similar_name, at) in self.similar_logs(&log) {
+            let similar = at.map(|at| &self.inputs[at].parse);
+            let configured = similar.and_then(|similar| similar.logger.clone());
+            let logger = configured.clone().unwrap_or_else(|| similar_name.clone());
+            if own.zip(similar).is_some_and(|(own, similar)| !gives_same_fields(own, similar)) {
+                loggers_parsed_otherwise.insert(logger.clone());
+            }
+            if configured.is_some() || !is_name_of(&similar_name, &name) {
+                similar_loggers.insert(logger);
+            }
+        }
+        similar_loggers.remove(own.and_then(|own| own.logger.as_ref()).unwrap_or(&name));
+        Identity { log, name, is_name_configured: false, input, similar_loggers, loggers_parsed_otherwise }
     }
 
-    /// The loggers of the logs whose rotations are named like the file at `path`, in whichever directory.
-    fn similar_loggers(&self, path: &Path) -> BTreeSet<String> {
-        let mut loggers = BTreeSet::new();
+    /// The name and the input of each log whose rotations are named like the file at `path`, in whichever directory.
+    fn similar_logs(&self, path: &Path) -> Vec<(String, Option<usize>)> {
+        let mut logs = Vec::new();
         for name in log_names(&file_name(path)) {
-            loggers.extend(self.loggers.get(&name).into_iter().flatten().cloned());
+            logs.extend(self.inputs_by_name.get(&name).into_iter().flatten().map(|at| (name.clone(), Some(*at))));
             // A log in the file's own directory also counts if it does not exist now, or is the target of a link.
             let beside = path.with_file_name(&name);
             let log = self.configured_path(&beside).unwrap_or(&beside);
-            let configured = self.first_input(log).and_then(|at| self.inputs[at].parse.logger.clone());
-            loggers.extend(configured.or_else(|| Some(file_name(log)).filter(|link| *link != name)));
+            logs.push((file_name(log), self.first_input(log)));
         }
-        loggers
+        logs
     }
 
     /// The path under which an input has found this file: the file's own, or that of a link to it.
@@ -128,6 +152,11 @@ pub fn is_name_of(name: &str, file: &str) -> bool {
     // Privacy rules ask this for every message, and most names already differ in their first word.
     let first_word_end = |text: &str| text.find(['.', '-', '_']).unwrap_or(text.len());
     name[..first_word_end(name)] == file[..first_word_end(file)] && log_names(file).iter().any(|log| log == name)
+}
+
+fn gives_same_fields(one: &parse::Options, other: &parse::Options) -> bool {
+    let patterns = [one, other].map(|options| options.pattern.as_ref().map(|pattern| pattern.as_str()));
+    one.format == other.format && patterns[0] == patterns[1]
 }
 
 fn file_name(path: &Path) -> String {

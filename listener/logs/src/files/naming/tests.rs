@@ -53,6 +53,31 @@ fn a_file_that_is_named_like_a_rotation_lists_the_logger_of_that_log() {
 }
 
 #[test]
+fn a_similar_file_that_is_parsed_otherwise_gets_a_warning_if_the_log_has_privacy_rules() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let input = |name: &str, parse| Input { paths: vec![path(name)], parse, ..Input::default() };
+    let pattern = Some(regex::Regex::new("(?<email>.*)").unwrap());
+    let naming = Naming::from_inputs(&[
+        input("app.log", parse::Options { logger: Some("accounts".into()), pattern, ..Default::default() }),
+        input("db.log", parse::Options { format: parse::Format::Json, ..Default::default() }),
+        input("web.log", parse::Options::default()),
+        input("**/*", parse::Options::default()),
+    ]);
+    // A file, the logger that has rules, and whether a warning is due.
+    for (file, logger, is_due) in [
+        ("app.log.1", "accounts", true),
+        ("old/app.log.2.gz", "accounts", true),
+        ("db.log.1", "db.log", true),
+        ("app.log.1", "db.log", false),
+        ("app.log", "accounts", false),
+        ("web.log.1", "web.log", false),
+    ] {
+        assert_eq!(naming.identify(&path(file)).privacy_warning(|it| it == logger).is_some(), is_due, "{file}");
+    }
+}
+
+#[test]
 fn the_name_of_a_log_may_stand_for_its_rotations() {
     for file in "app.log app.log.1 app.log.2.gz app.log-20250304 app.log.old app.1.log app-2025-03-04.log.1".split(' ')
     {

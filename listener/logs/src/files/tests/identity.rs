@@ -95,8 +95,8 @@ fn files_that_were_rotated_during_a_stop_are_read_for_their_log() {
 }
 
 #[test]
-fn a_copy_in_another_directory_stays_with_its_log_under_any_name() {
-    for (name, is_stopped) in ["old/app.log.1", "old/app.log", "old/backup"].into_iter().zip([true, false, true]) {
+fn a_copy_in_another_directory_stays_with_its_log() {
+    for (name, is_stopped) in [("old/app.log.1", true), ("old/app-1.log", false)] {
         let mut harness = Harness::from_patterns(&["**/*"]);
         harness.write("app.log", "a b");
         assert_eq!(harness.rows(), "a:app.log b:app.log");
@@ -108,7 +108,7 @@ fn a_copy_in_another_directory_stays_with_its_log_under_any_name() {
         fs::write(harness.path("app.log"), json("d")).unwrap();
         assert_eq!(harness.rows(), "c:app.log d:app.log", "{name}");
         harness.write("app.log", "e");
-        harness.compress("app.log", &format!("{name}-2.gz"));
+        harness.compress("app.log", "old/backup.gz");
         harness.write("app.log", "f");
         assert_eq!(harness.rows(), "e:app.log f:app.log", "{name}");
         assert!(harness.follower().take_notices().is_empty(), "{name}");
@@ -164,6 +164,100 @@ fn start_at_the_end_follows_a_file_that_is_rotated_before_its_first_line_is_read
         fs::write(harness.path("app.log"), "").unwrap();
         harness.write("app.log", if way == "truncated" { "b" } else { "b c d" });
         assert_eq!(harness.rows(), expected, "{way}");
+    }
+}
+
+#[test]
+fn a_new_log_stays_apart_although_it_has_the_shape_of_a_known_rotation() {
+    for (rotation, live) in [
+        ("worker-20270103.log", "worker-2.log"),
+        ("worker-1.log", "worker-2.log"),
+        ("worker.log.1", "worker.log.4711"),
+        ("worker-2027-01-03.log", "worker-10-0-1.log"),
+    ] {
+        for is_same_scan in [false, true] {
+            let mut harness = Harness::from_patterns(&["*"]);
+            harness.write("worker.log", "a");
+            harness.rows();
+            harness.rename("worker.log", rotation);
+            harness.append("worker.log", "");
+            if !is_same_scan {
+                harness.rows();
+            }
+            harness.write(live, "b");
+            assert_eq!(harness.rows(), format!("b:{live}"), "{rotation}");
+        }
+    }
+}
+
+#[test]
+fn a_new_log_with_the_banner_of_a_replaced_log_stays_apart() {
+    for twin in ["old/other.log", "old/app.log"] {
+        let mut harness = Harness::from_patterns(&["**/*.log"]);
+        harness.write("app.log", "hello world");
+        harness.rows();
+        harness.kill();
+        harness.write(twin, "hello world b");
+        fs::remove_file(harness.path("app.log")).unwrap();
+        harness.write("app.log", "a");
+        let name = twin.trim_start_matches("old/");
+        assert_eq!(harness.rows(), format!("a:app.log b:{name} hello:{name} world:{name}"));
+        assert!(harness.follower().take_notices().concat().contains("no copy was found"), "{twin}");
+    }
+}
+
+#[test]
+fn the_first_rotation_of_an_empty_log_belongs_to_it_whether_or_not_a_pattern_matches() {
+    for patterns in [&["app.log"], &["app.log*"]] {
+        for rotation in ["app.log.1", "app.log-20270103"] {
+            let mut harness = Harness::from_patterns(patterns);
+            harness.append("app.log", "");
+            harness.rows();
+            harness.kill();
+            harness.write("app.log", "a");
+            fs::copy(harness.path("app.log"), harness.path(rotation)).unwrap();
+            fs::write(harness.path("app.log"), "").unwrap();
+            assert_eq!(harness.rows(), "a:app.log", "{patterns:?} {rotation}");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_is_written_after_an_empty_log_is_no_rotation_of_it() {
+    let mut harness = Harness::from_patterns(&["app.log*"]);
+    fs::File::create(harness.path("app.log")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    harness.rows();
+    harness.write("app.log.1", "a");
+    assert_eq!(harness.rows(), "a:app.log.1");
+}
+
+#[test]
+fn start_at_the_end_skips_all_of_an_archive_whose_content_cannot_be_seen_at_first() {
+    let mut harness = Harness { start: Start::End, patterns: &["app.log*"], ..Harness::new() };
+    let archive = gzip(json("old").repeat(500).as_bytes());
+    harness.write("app.log", "old");
+    harness.append("app.log.2.gz", &archive[..1]);
+    harness.scan_and_step(0);
+    harness.append("app.log.2.gz", &archive[1..]);
+    harness.write("app.log", "new");
+    assert_eq!(harness.rows(), "new:app.log");
+}
+
+#[test]
+fn start_at_the_end_reports_a_file_that_changed_before_it_was_read() {
+    for is_changed in [false, true] {
+        let mut harness = Harness { start: Start::End, ..Harness::new() };
+        harness.write("app.log", "old");
+        harness.scan_and_step(0);
+        let (follower, changes) = harness.running.as_mut().unwrap();
+        harness.positions.extend(changes.take(follower));
+        harness.kill();
+        if is_changed {
+            fs::write(harness.path("app.log"), json("one") + &json("two")).unwrap();
+        }
+        harness.rows();
+        let notices = harness.follower().take_notices().concat();
+        assert_eq!(notices.matches("changed before it could be read").count(), usize::from(is_changed), "{notices}");
     }
 }
 

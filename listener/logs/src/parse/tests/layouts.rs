@@ -171,6 +171,31 @@ fn a_line_with_a_blank_time_starts_a_message_if_it_has_a_level() {
 }
 
 #[test]
+fn a_line_with_a_blank_time_needs_no_level_in_the_same_column() {
+    const TIME: &str = "2025-03-04 05:06:07";
+    // The dated line's time and text, what the next line keeps of that time, its text, and whether it is an error.
+    for (time, dated, kept, next, is_error) in [
+        ("Mar  4 05:06:07", "web1 app[1]: INFO order", "", "web1 app[1]: ERROR order", true),
+        (TIME, "shop INFO order", "2025-03-04", "shop ERROR order", true),
+        (TIME, "shop starting", "", "shop ERROR failed", true),
+        (TIME, "shop starting", "", "shop.cart ERROR failed", true),
+        (TIME, "starting", "", "ERROR failed", true),
+        (TIME, "main INFO order", "", "pool 1 worker ERROR order", true),
+        (TIME, "main INFO order", "", "Signal Dispatcher ERROR order", true),
+        (TIME, "main INFO totals", "", "There was no ERROR today", false),
+        (TIME, "totals", "", "no ERROR today", false),
+        (TIME, "running a query", "", "where level = 'ERROR'", false),
+        (TIME, "shop INFO totals", "  row 3", "shop ERROR 5", false),
+    ] {
+        let width = time.len();
+        let records = read_auto("app.log", format!("{time} {dated}\n{kept:width$} {next}\n").repeat(10));
+        let expected = if is_error { [INFO, ERROR].repeat(10) } else { [INFO].repeat(10) };
+        assert_eq!(Vec::from_iter(records.iter().map(|record| record.severity)), expected, "{next}");
+        assert!(records.iter().all(|record| record.timestamp == records[0].timestamp), "{next}");
+    }
+}
+
+#[test]
 fn details_of_postgresql_are_joined_wherever_the_prefix_counts_lines() {
     // Prefixes of PostgreSQL's lines. `#` stands for the line's number in its session.
     for prefix in ["[811]: [#-1] user=shop,db=shop ", "[#] [811] ", "67c68a3f.32b #: ", "[811-#] "] {
