@@ -114,6 +114,16 @@ def test_status_fails_only_for_a_series_that_both_send(start):
     assert run(apart, "status")[0] == 0
 
 
+def test_a_shared_series_is_found_for_hosts_whose_names_have_numbers(start):
+    """As text, the name with 10 is the smaller. By its numbers, it is the greater."""
+    first, second = start("a", hostname="9-web"), start("b", hostname="10-web", command="listen")
+    for metlog in (first, second):
+        metlog.send(metlog.statsd, ["logins:1|c"])
+    until("the windows have closed", lambda: first.one("select count(*) from metrics") == 2)
+    code, text = run(first, "status")
+    assert code == 1 and "both send logins" in text, text
+
+
 def test_a_listener_that_replaces_a_killed_one_is_not_reported(start):
     start("a", command="listen").kill()
     # `status --fleet` fails because the first is down.

@@ -47,6 +47,7 @@ def test_a_late_backlog_is_withheld_and_restored(start_metlog, tmp_path):
 
         status = status_of(late)
         assert status.returncode == 1 and last in given_up(status.stdout), status
+        assert "share one warehouse" in status.stdout and "roll_after" in status.stdout, status
         # On a busy machine, the first host may have been late too.
         run_printed_commands(late, status.stdout + status_of(punctual).stdout)
         until("carbon has the totals of SQL", lambda: cache.points(PATH) == expected, 60)

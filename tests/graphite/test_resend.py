@@ -290,8 +290,61 @@ def test_an_aggregators_sums_are_restored_from_exactly_the_hosts_that_feed_it(st
     last = clock.now()
     assert total(resent(metlog, first, last, "--all-listeners"), "stats.counters.n.count") == 11
     assert clock.now() > last + 6, "the aggregator could still have replaced the restored sums"
-    done = resend(metlog, first, last, "--listener", "b", "--force")
-    assert done.returncode == 2 and "would replace its sums by ones without a:" in done.stderr, done
+    cache = Carbon()
+    to_cache = ["--address", f"127.0.0.1:{cache.port}"]
+    for arguments in [["--force"], to_cache]:
+        done = resend(metlog, first, last, "--listener", "b", *arguments)
+        assert done.returncode == 2 and "would replace its sums by ones without a:" in done.stderr, done
+    assert not cache.lines
+    done = resend(metlog, first, last, "--all-listeners", *to_cache)
+    assert done.returncode == 0 and "combining the hosts a, b" in done.stderr and "warning" not in done.stderr, done
+    cache.close()
+    aggregator.close()
+
+
+def test_a_sum_of_one_host_is_restored_with_a_warning(start):
+    """First the warehouse has no other host, and then it has one with another aggregator."""
+    aggregator, other_aggregator, cache = Carbon(), Carbon(), Carbon()
+    sums = f'running_totals = false\ncache_address = "127.0.0.1:{cache.port}"\n'
+    first = clock.now() - 5
+    metlog = start("a", aggregator.port, graphite=sums)
+    metlog.send(metlog.statsd, ["n:4|c"])
+    until("the window has closed", lambda: metlog.one("select sum(count) from metrics") == 4)
+    done = resend(metlog, first, clock.now(), "--all-listeners")
+    assert done.returncode == 0 and "warning: this warehouse has only the host a " in done.stderr, done
+
+    other = start("b", other_aggregator.port, graphite=sums)
+    other.send(other.statsd, ["n:36|c"])
+    until("the window has closed", lambda: other.one("select sum(count) from metrics") == 40)
+    done = resend(metlog, first, clock.now(), "--listener", "a")
+    assert done.returncode == 0 and "that send to another address: b." in done.stderr, done
+    assert total(cache.last(), "stats.counters.n.count") == 4
+    for carbon in (aggregator, other_aggregator, cache):
+        carbon.close()
+
+
+@pytest.mark.parametrize("prefix", ["", "dc2"])
+def test_a_dead_host_holds_back_only_the_sums_that_it_has_a_share_in(start, tmp_path, prefix):
+    aggregator, cache = Carbon(), Carbon()
+    sums = f'running_totals = false\ncache_address = "127.0.0.1:{cache.port}"\n'
+    first = clock.now() - 5
+    metlog = start("a", aggregator.port, graphite=sums)
+    dead = start("b", aggregator.port, graphite=f'{sums}prefix = "{prefix}"\n', command="listen", roll="1h")
+    metlog.send(metlog.statsd, ["n:4|c"])
+    dead.send(dead.statsd, ["n:36|c"])
+    announcement = tmp_path / "warehouse/listeners/of_b.json"
+    until("it announces the count", lambda: json.loads(announcement.read_text())["ledger"]["held"])
+    until("the window has closed", lambda: metlog.one("select sum(count) from metrics where hostname = 'a'") == 4)
+    dead.kill()
+    last = clock.now()
+    done = resend(metlog, first, last, "--all-listeners")
+    if prefix:
+        assert done.returncode == 0, done
+    else:
+        assert done.returncode == 1 and "--force" in done.stderr and not cache.lines, done
+        resend(metlog, first, last, "--all-listeners", "--force")
+    assert total(cache.last(), "stats.counters.n.count") == 4
+    cache.close()
     aggregator.close()
 
 
@@ -307,7 +360,7 @@ def test_a_range_beyond_the_finest_retention_is_refused(start):
         assert done.returncode == 2 and "beyond carbon's finest retention" in done.stderr, done
     carbon.close()
     assert not carbon.lines
-    assert not resent(metlog, now - 5 * 3600, now - 60)
+    assert not resent(metlog, now - 4 * 3600, now - 60)
     assert (
         total(resent(metlog, now - 8 * 3600, now - 60, "--finest-retention", "1d"), "hosts.a.stats.counters.n.count")
         == 1

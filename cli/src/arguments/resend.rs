@@ -8,7 +8,7 @@ use std::time::Duration;
 pub(super) const RESEND_HELP: &str = "Examples:
   metlog resend --config metlog.toml --from -1h
   metlog resend --config metlog.toml --listener web-1 --from -30m --to -20m
-  metlog resend --config metlog.toml --from -5h --address new-graphite:2003
+  metlog resend --config metlog.toml --from -4h --address new-graphite:2003
 
 Paths follow the file's [sink.graphite]. Carbon replaces the points that it has, so the command can be repeated. A
 range beyond carbon's finest retention is refused, because each coarser step would be replaced by its last window.";

@@ -93,7 +93,8 @@ impl CarbonTarget {
         !(self.is_aggregator && other.is_aggregator) && self.shares_paths_with(other)
     }
 
-    fn is_same_carbon(&self, other: &CarbonTarget) -> bool {
+    /// True if the two addresses are known to lead to one carbon.
+    pub fn is_same_carbon(&self, other: &CarbonTarget) -> bool {
         if self.resolved.is_empty() || other.resolved.is_empty() {
             let is_remote = self.local.is_none() && other.local.is_none();
             return is_remote && self.address.eq_ignore_ascii_case(&other.address);

@@ -14,9 +14,13 @@ use std::time::Duration;
 /// The default of [`Graphite::with_finest_retention`](super::Graphite::with_finest_retention), which is also that of
 /// `docker/carbon/storage-schemas.conf`.
 pub const FINEST_RETENTION: Duration = Duration::from_secs(6 * 3_600);
-/// Carbon computes a coarse step from the fine points that remain, so the oldest step of the finest archive must be
-/// left alone too. The margin covers that step, and the time that sending takes.
+/// How much of the finest retention's end is left alone, to allow for the time that sending takes.
 const RETENTION_MARGIN: Duration = Duration::from_secs(300);
+/// Carbon computes a coarse step from the fine points that remain, so a step that has lost some must be left alone too.
+/// Its length is unknown, and is taken to divide the first of these, in seconds, that the finest retention holds
+/// [`COARSE_STEPS_MIN`] times. With a shorter retention, the margin covers the step.
+const COARSE_STEPS: [i64; 2] = [3_600, 600];
+const COARSE_STEPS_MIN: u64 = 3;
 /// The greatest age, in intervals, at which a point is written to a summing receiver.
 const SENT_WITHIN_INTERVALS: f64 = 4.5;
 /// The greatest age, in intervals, at which a summing receiver is trusted to remember an interval. Half an interval is
@@ -63,15 +67,41 @@ impl Receiver {
     /// The earliest time at which a point leaves carbon's rolled-up totals intact.
     pub fn earliest_fine(&self, now: i64) -> i64 {
         let age = self.finest_retention - self.retention_margin();
-        now.div_euclid(SECOND).saturating_sub_unsigned(age.as_secs())
+        let limit = now.div_euclid(SECOND).saturating_sub_unsigned(age.as_secs());
+        let fits = |step: &i64| step.unsigned_abs() * COARSE_STEPS_MIN <= self.finest_retention.as_secs();
+        let step = COARSE_STEPS.into_iter().find(fits).unwrap_or(1);
+        limit + (step - limit.rem_euclid(step)) % step
     }
 
     /// The earliest time in a suggested `metlog resend` command, which must still be accepted a little later.
     pub fn earliest_suggested(&self, now: i64) -> i64 {
-        self.earliest_fine(now) + self.retention_margin().as_secs() as i64
+        self.earliest_fine(now + self.retention_margin().as_micros() as i64)
     }
 
     fn retention_margin(&self) -> Duration {
         RETENTION_MARGIN.min(self.finest_retention / 4)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3_600;
+
+    #[test]
+    fn an_accepted_time_is_in_a_coarse_step_that_has_all_its_fine_points() {
+        for (retention, step) in [(6 * HOUR, 60), (6 * HOUR, 600), (24 * HOUR, HOUR), (HOUR, 600), (600, 60)] {
+            let finest_retention = Duration::from_secs(retention.unsigned_abs());
+            let receiver = Receiver { finest_retention, ..Receiver::default() };
+            for now in 100 * HOUR..101 * HOUR {
+                let earliest = receiver.earliest_fine(now * SECOND);
+                let a_minute_later = now + 60;
+                assert!(earliest - earliest % step > a_minute_later - retention, "{retention} {step} {now}");
+                assert!(earliest <= now - retention * 2 / 3, "{retention} {now}");
+                let suggested = receiver.earliest_suggested(now * SECOND);
+                assert!(suggested >= receiver.earliest_fine(a_minute_later * SECOND), "{retention} {now}");
+            }
+        }
     }
 }

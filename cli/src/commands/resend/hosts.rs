@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::failure::Failure;
 use crate::output::logs;
 use chrono::{DateTime, SecondsFormat};
-use metlog_fleet::{Fleet, KnownListener};
+use metlog_fleet::{CarbonTarget, Fleet, KnownListener};
 use metlog_model::fleet::{ListenerRow, State};
 use metlog_model::time::SECOND;
 use metlog_read::harmless;
@@ -89,6 +89,18 @@ impl Listeners {
         !profiles.is_empty() && targets.all(|target| target.prefix() != prefix)
     }
 
+    /// The carbons that the listeners of this host announce.
+    fn carbons_of<'a>(&'a self, hostname: &'a str) -> Vec<&'a CarbonTarget> {
+        self.of_host(hostname).filter_map(|listener| listener.profile.as_ref()?.carbon.as_ref()).collect()
+    }
+
+    /// False only if both hosts announce their carbons, and have none in common.
+    fn may_share_carbon(&self, hostname: &str, other: &str) -> bool {
+        let own = self.carbons_of(hostname);
+        let others = self.carbons_of(other);
+        own.is_empty() || others.is_empty() || own.iter().any(|own| others.iter().any(|it| own.is_same_carbon(it)))
+    }
+
     /// Fails if two listeners had this host name at the same time, but sent to different paths or carbons.
     fn require_one_destination(&self, hostname: &str, range: &Range<i64>) -> Result<(), Failure> {
         let mut sinks = Vec::new();
@@ -129,6 +141,8 @@ pub struct Hosts {
     withholding: Vec<(String, i64)>,
     /// The hosts that have a share in the range's paths, but were not chosen.
     omitted: Vec<String>,
+    /// The hosts that have the same paths and were not chosen, but announce another carbon than the chosen hosts.
+    of_other_carbons: Vec<String>,
 }
 
 impl Hosts {
@@ -147,10 +161,12 @@ impl Hosts {
         }
         let with_rows = spans.iter().filter(|(_, span)| span.first < range.end).map(|(name, _)| name.clone());
         // A host with other paths, or without a Graphite sink, never had a share in an aggregator's sums.
-        let (elsewhere, sharing): (Vec<String>, Vec<String>) = with_rows.partition(|hostname| {
+        let sends_elsewhere = |hostname: &str| {
             let prefix = config.sinks.naming.prefix_of(hostname);
             config.sinks.graphite.is_aggregator() && listeners.sends_elsewhere(hostname, &prefix)
-        });
+        };
+        let (elsewhere, sharing): (Vec<String>, Vec<String>) =
+            with_rows.partition(|hostname| sends_elsewhere(hostname));
         if selected.is_empty() {
             if !elsewhere.is_empty() {
                 let names = list(elsewhere.iter());
@@ -166,8 +182,10 @@ impl Hosts {
             }
         }
         let last_window = |hostname: &str| spans.get(hostname).and_then(|span| span.last_window);
-        let omitted = sharing.into_iter().filter(|hostname| !selected.contains(hostname)).collect();
-        let mut hosts = Hosts { complete_until: BTreeMap::new(), withholding: Vec::new(), omitted };
+        let not_selected = sharing.into_iter().filter(|hostname| !selected.contains(hostname));
+        let (omitted, of_other_carbons): (Vec<String>, Vec<String>) =
+            not_selected.partition(|hostname| selected.iter().any(|it| listeners.may_share_carbon(hostname, it)));
+        let mut hosts = Hosts { complete_until: BTreeMap::new(), withholding: Vec::new(), omitted, of_other_carbons };
         for hostname in &selected {
             if !options.all_listeners {
                 listeners.require_one_destination(hostname, range)?;
@@ -183,7 +201,7 @@ impl Hosts {
         for listener in listeners.iter().filter(|listener| listeners.may_withhold(&listener.row, range)) {
             let is_wanted = match hostname_of(listener) {
                 Some(hostname) if listener.row.state == State::Isolated && is_past_range(hostname) => false,
-                _ if options.listeners.is_empty() => true,
+                hostname if options.listeners.is_empty() => !hostname.is_some_and(sends_elsewhere),
                 Some(hostname) => selected.contains(hostname),
                 None => has_unannounced,
             };
@@ -209,23 +227,46 @@ impl Hosts {
         self.complete_until.clone()
     }
 
-    /// Fails if the chosen hosts have only a share of an aggregator's sums.
+    /// Fails if the chosen hosts have only a share of an aggregator's sums. Hosts with another address cause only a
+    /// warning, since that address may lead to another aggregator or to a proxy of the same one.
     pub fn require_whole_sums(&self) -> Result<(), Failure> {
-        if self.omitted.is_empty() {
-            return Ok(());
+        if !self.omitted.is_empty() {
+            return Err(Failure::usage(format!(
+                "carbon would replace its sums by ones without {}: pass --all-listeners instead of --listener",
+                list(self.omitted.iter())
+            )));
         }
-        Err(Failure::usage(format!(
-            "the aggregator would replace its sums by ones without {}: pass --all-listeners instead of --listener",
-            list(self.omitted.iter())
-        )))
+        if !self.of_other_carbons.is_empty() {
+            logs::say(&format!(
+                "warning: the sums leave out the hosts that send to another address: {}. If those feed the same \
+                 aggregator, run this again with --all-listeners",
+                list(self.of_other_carbons.iter())
+            ));
+        }
+        Ok(())
     }
 
-    /// Fails if part of the range may not have been in the table.
-    pub fn require_complete(&self) -> Result<(), Failure> {
+    /// Names the hosts whose series are combined. If a warehouse has only one host of an aggregator, the other hosts
+    /// may have warehouses of their own.
+    pub fn say_combined(&self, is_for_aggregator: bool) {
+        let names = list(self.complete_until.keys());
+        match self.complete_until.len() {
+            2.. => logs::say(&format!("combining the hosts {names}")),
+            1 if is_for_aggregator && self.of_other_carbons.is_empty() => logs::say(&format!(
+                "warning: this warehouse has only the host {names} for these paths, so its values replace the sums in \
+                 carbon. If other hosts feed the aggregator, they must all share one warehouse, or their share is lost"
+            )),
+            _ => (),
+        }
+    }
+
+    /// Fails if part of the range may not have been in the table. `alternative` ends the error's message.
+    pub fn require_complete(&self, alternative: &str) -> Result<(), Failure> {
         let Some(since) = self.withholding.iter().map(|(_, since)| *since).min() else { return Ok(()) };
         let since = DateTime::from_timestamp_micros(since).unwrap_or_default();
         Err(Failure::failed(format!(
-            "rows after {} may be missing, because {} had not stored them: run this again when they are stored",
+            "rows after {} may be missing, because {} had not stored them: run this again when they are \
+             stored{alternative}",
             since.to_rfc3339_opts(SecondsFormat::Secs, true),
             list(self.withholding.iter().map(|(name, _)| name))
         )))

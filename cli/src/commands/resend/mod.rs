@@ -124,15 +124,19 @@ async fn resend(
     let table = MetricsTable::new(config, warehouse, fleet, listeners.unreachable())?;
     let spans = table.spans(&(read.start..read.end + idle_after)).await?;
     let hosts = Hosts::select(options, config, &listeners, spans, &range)?;
-    if is_to_aggregator {
+    let is_combined = !config.sinks.naming.names_hosts();
+    // The carbon-cache behind an aggregator has a sum in each path that hosts share.
+    if is_to_aggregator || (is_combined && config.sinks.graphite.is_aggregator()) {
         hosts.require_whole_sums()?;
     }
     // A sum without the rows of an unreachable listener would replace one that may include them.
     if config.sinks.graphite.is_aggregator() && !options.force {
-        hosts.require_complete()?;
+        hosts.require_complete(", or pass --force to send the sums without them")?;
+    }
+    if is_combined {
+        hosts.say_combined(config.sinks.graphite.is_aggregator());
     }
 
-    let is_combined = !config.sinks.naming.names_hosts();
     let mut sending = Sending {
         resend,
         windows: Windows::new(range.start, idle_after, hosts.complete_until(), is_combined),
@@ -170,7 +174,7 @@ async fn resend(
         let timers = counted(sending.old_timers, "row");
         logs::say(&format!("warning: left out {timers} of timers that were stored without all of their statistics"));
     }
-    hosts.require_complete()
+    hosts.require_complete("")
 }
 
 /// Takes rows in time order, and passes the rebuilt windows and the timestamped values on to the sink.

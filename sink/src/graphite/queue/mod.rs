@@ -15,7 +15,8 @@
 //!
 //! - A part leaves the queue only if carbon has read it, or if it is reported as given up or in doubt.
 //! - Parts are sent in order, so an older running total never replaces a newer one.
-//! - A part that was written whole and closed in order is never sent again. Any other repeat is reported.
+//! - A part is not sent again if the receiver closed in order while the sender still waited. That wait is short for a
+//!   receiver that has never closed, and a later close counts as none. Every repeat is reported.
 //! - A summing receiver gets no part twice, and no point of an interval that it has forgotten.
 mod deliver;
 mod label;
@@ -48,6 +49,12 @@ use tokio::time::sleep;
 
 /// The pause before a failed disk write is retried, and between checks for held counts (see `release_held_counts`).
 const TICK: Duration = Duration::from_secs(1);
+/// The further reason for which a summing receiver's windows are given up.
+const TOO_OLD: &str = "they were too old for the aggregator (after an outage, or as `|T` values, which wait for \
+     `sink.parquet.roll_after`: keep that within three flush intervals), or ";
+/// What a suggested `metlog resend` command needs if the receiver sums.
+const FOR_AGGREGATOR: &str = ", whose address is the carbon-cache behind the aggregator. Run it only if all hosts \
+     that feed the aggregator share one warehouse, since it replaces their sums";
 
 /// The queue of a listener's Graphite sink; see [`Sink::open_queue`](crate::Sink::open_queue).
 #[derive(Debug)]
@@ -163,7 +170,7 @@ impl Queue {
             });
         }
         if let Some(times) = summary.notes.get(Note::GivenUp) {
-            let too_old = if self.receiver.sums { "they were too old for the aggregator, or " } else { "" };
+            let too_old = if self.receiver.sums { TOO_OLD } else { "" };
             problems.push(format!(
                 "windows {times} were given up, because {too_old}the queue was full or damaged. {}. Delete {} to clear \
                  this",
@@ -195,8 +202,8 @@ impl Queue {
         }
         if let Some(times) = notes.get(Note::RolledUp) {
             warnings.push(format!(
-                "points {times} were older than `sink.graphite.finest_retention` when they were sent, so carbon keeps \
-                 only the last of each coarse step. SQL has their totals"
+                "points {times} were near or beyond the end of `sink.graphite.finest_retention` when they were sent, so \
+                 carbon may keep only the last of each coarse step. SQL has their totals"
             ));
         }
         warnings
@@ -207,13 +214,13 @@ impl Queue {
     fn advice(&self, times: Times) -> String {
         let first = times.first.max(self.receiver.earliest_suggested(micros_now()));
         if first > times.last {
-            return "They are beyond `sink.graphite.finest_retention`, so only SQL has their totals".to_owned();
+            return "They are too old for `sink.graphite.finest_retention`, so only SQL has their totals".to_owned();
         }
         let which = if first == times.first { "them" } else { "those that carbon has not rolled up" };
         let [from, to] = [first, times.last].map(rfc3339_seconds);
         let command = format!("metlog resend --from {from} --to {to} {}", self.resend_arguments);
-        let address = if self.receiver.sums { ", whose address is the carbon-cache behind the aggregator" } else { "" };
-        format!("To restore {which}, run `{}`{address}", command.trim_end())
+        let needs = if self.receiver.sums { FOR_AGGREGATOR } else { "" };
+        format!("To restore {which}, run `{}`{needs}", command.trim_end())
     }
 
     /// Stops sending windows of segments after `segment`, so that a shutdown does not interrupt a batch.
