@@ -132,8 +132,25 @@ pub struct Receipts {
     pub missing: u64,
     /// Records from a newer program that have been offered again, and so are no longer set aside.
     pub recovered_records: u64,
-    /// Files in `set_aside` that were offered again, and how many of their messages are now stored.
+    /// Files in `set_aside` that were offered again, and how many of their messages are now stored. A second entry,
+    /// whose name ends in `.rejected`, counts a file's messages that turned out to be invalid.
     pub recovered: BTreeMap<String, u64>,
     /// Additional messages in recovered records, each of which had been counted as one message.
     pub recovered_more: u64,
+}
+
+/// Ends the names in [`Receipts::recovered`] that count rejected messages.
+const REJECTED_SUFFIX: &str = ".rejected";
+
+impl Receipts {
+    /// The messages that were set aside before they were decoded, and were rejected when they were offered again.
+    pub(crate) fn rejected(&self) -> u64 {
+        self.recovered.iter().filter(|(name, _)| name.ends_with(REJECTED_SUFFIX)).map(|(_, count)| count).sum()
+    }
+
+    /// Counts messages of a file in `set_aside` as rejected. A repeated call changes nothing.
+    pub(crate) fn reject(&mut self, file_name: &str, messages: u64) {
+        let counted = self.recovered.insert(format!("{file_name}{REJECTED_SUFFIX}"), messages).unwrap_or_default();
+        self.set_aside = (self.set_aside + counted).saturating_sub(messages);
+    }
 }

@@ -82,7 +82,8 @@ impl Listener {
         let mut pipeline = Pipeline::new(config, workers.count, recovered, Arc::new(SystemClock::default()));
         pipeline.outbox.set_queues(queues);
         apply_options(&mut pipeline, &options);
-        pipeline.ingest.has_copy_sink.store(sinks.iter().any(|sink| sink.role() == Role::Copy), Ordering::Relaxed);
+        let has_copy_sink = sinks.iter().any(|sink| sink.role() == Role::Copy && !sink.takes_compact_rows());
+        pipeline.ingest.has_copy_sink.store(has_copy_sink, Ordering::Relaxed);
         let pipeline = Arc::new(pipeline);
         // Install the checks and rules that input must pass before it is journaled.
         pipeline.ingest.admission.replace(&pipeline.config, &options.rules);

@@ -171,6 +171,11 @@ pub enum Destination<'s> {
 pub trait Sink: Send {
     /// The sink's name in the configuration, in metrics and in receipts.
     fn name(&self) -> &'static str;
+    /// True if the sink accepts [compact](metlog_model::streams) batches, whose rows share their common fields.
+    #[doc(hidden)]
+    fn takes_compact_rows(&self) -> bool {
+        false
+    }
     /// Which batches the sink is given.
     fn role(&self) -> Role {
         Role::Copy
@@ -213,6 +218,9 @@ pub trait Sink: Send {
 }
 
 impl<S: Sink + ?Sized> Sink for Box<S> {
+    fn takes_compact_rows(&self) -> bool {
+        (**self).takes_compact_rows()
+    }
     fn name(&self) -> &'static str {
         (**self).name()
     }

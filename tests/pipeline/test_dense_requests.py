@@ -4,11 +4,13 @@ import contextlib
 import gzip
 import hashlib
 import http.client
+import json
 import random
 import re
 import resource
 import socket
 import struct
+import subprocess
 from pathlib import Path
 
 import clock
@@ -17,11 +19,16 @@ from dense_requests import (
     LARGE,
     LOGS,
     LOKI,
+    MESSAGES,
     METRICS,
+    OTLP_IDS,
     SAMPLES,
     SHAPES,
     SINGLES,
     TRACES,
+    ZIPKIN,
+    ZIPKIN_JSON_IDS,
+    array,
     items,
     loki,
     otlp,
@@ -29,7 +36,7 @@ from dense_requests import (
     points,
     text,
 )
-from metlog_process import all_stored, free_port, running, until
+from metlog_process import Receiver, all_stored, free_port, running, until
 from remote_write import message, series, snappy, varint
 
 MIB = 1 << 20
@@ -37,10 +44,11 @@ PROMISED_MIB = 96
 # What the code of a release build takes of that. The code of the binary under test is left out of the measure.
 CODE_MIB = 16
 PRIVACY = '[[privacy.rules]]\nfields = "password"\naction = "drop"\n'
+RULES = '[[rules]]\nset = { role = "ci" }\n'
 
 
 @contextlib.contextmanager
-def small_agent(binary, extra=""):
+def small_agent(binary, extra="", **options):
     """An agent with the lowest `limits.memory`, which ends if it allocates four times as much."""
     ports = {key: free_port() for key in ("http", "otlp_http", "jaeger_http", "zipkin")}
     ports["jaeger_compact"] = free_port(socket.SOCK_DGRAM)
@@ -50,7 +58,9 @@ def small_agent(binary, extra=""):
         resource.setrlimit(resource.RLIMIT_DATA, (256 * MIB, 256 * MIB))
 
     extra = '[limits]\nmemory = "64MiB"\n' + extra
-    with running(binary, command="listen", listener=keys, extra=extra, before_exec=cap, roll="200ms") as agent:
+    with running(
+        binary, command="listen", listener=keys, extra=extra, before_exec=cap, roll="200ms", **options
+    ) as agent:
         agent.ports = ports
         yield agent
         all_stored(agent)
@@ -105,7 +115,7 @@ FEW = ["records of a large resource", "spans of a nested resource", "points of a
     [
         pytest.param(name, extra, id=name + rules, marks=[] if name in FEW and not extra else pytest.mark.full)
         for name in SHAPES
-        for extra, rules in [("", ""), (PRIVACY, " with privacy rules")]
+        for extra, rules in [("", ""), (PRIVACY, " with privacy rules"), (RULES, " with rules")]
     ],
 )
 def test_the_largest_request_that_fits_is_stored_whole(agent_binary, name, extra):
@@ -145,6 +155,81 @@ def test_default_batches_of_real_senders_are_stored_whole(agent_binary):
         ]:
             assert offer(agent, route, body, count) is None, name
             assert_within_promise(agent, name)
+
+
+def test_default_batches_with_larger_resources_are_stored_whole(agent_binary):
+    labels = pair(1, b"labels", message(6, pair(1, b"app", text(b"shop"))))
+    arguments = pair(1, b"process.command_args", array(text(b"x" * 90), 25))
+    with small_agent(agent_binary) as agent:
+        for name, route, body in [
+            ("logs with a map", LOGS, items(resource=labels + LARGE)),
+            ("spans with a list", TRACES, items(OTLP_IDS, resource=arguments)),
+            ("points", METRICS, points(resource=pair(1, b"k", text(b"x" * 2_000)))),
+        ]:
+            assert offer(agent, route, body(8_192), 8_192) is None, name
+            assert_within_promise(agent, name)
+        # A member of the map has the key of another attribute, so each row needs a copy of the resource.
+        clash = labels + pair(1, b"labels.app", text(b"")) + LARGE
+        assert offer(agent, LOGS, items(resource=clash)(8_192), 8_192)
+
+
+def test_an_http_sink_gets_a_default_batch_with_a_large_resource(agent_binary):
+    receiver = Receiver()
+
+    def received():
+        documents = [json.loads(body) for bodies in list(receiver.documents.values()) for body in bodies]
+        return [message["fields"] for document in documents for message in document]
+
+    with small_agent(agent_binary, receiver=receiver) as agent:
+        assert offer(agent, LOGS, items(pair(6, b"own", text(b"1")), resource=LARGE)(8_192), 8_192) is None
+        until("the sink has all messages", lambda: len(received()) >= 8_192, 60)
+        assert received() == [{"own": "1", "resource.k": "x" * 9_000}] * 8_192
+        assert_within_promise(agent, "the batch")
+
+
+@pytest.mark.parametrize(
+    ("rules", "is_stored"),
+    [
+        pytest.param(RULES, True, id="set"),
+        pytest.param('[listener.fields]\nrole = "web"\n' + RULES, False, id="set a constant's key"),
+        pytest.param('[[rules]]\npayload_from = "resource.k"\n', False, id="payload from a large field"),
+        pytest.param('[[rules]]\nrename = { "resource.pod" = "pod" }\n', True, id="rename a small field"),
+        pytest.param('[[rules]]\nremove = ["resource.pod"]\n', True, id="remove", marks=pytest.mark.full),
+        pytest.param('[[rules]]\nlogger = "shop"\n' + PRIVACY, True, id="covered logger", marks=pytest.mark.full),
+    ],
+)
+def test_rules_are_charged_only_for_what_they_copy(agent_binary, rules, is_stored):
+    body = items(resource=LARGE + pair(1, b"pod", text(b"web-1")))(8_192)
+    with small_agent(agent_binary, rules) as agent:
+        assert (offer(agent, LOGS, body, 8_192) is None) == is_stored
+        assert_within_promise(agent, rules)
+
+
+def test_copies_of_constant_fields_are_charged(agent_binary):
+    constants = "[listener.fields]\n" + "".join(f'k{at} = "{"v" * 100}"\n' for at in range(20))
+    spans = (b'{%s,"localEndpoint":{"serviceName":"s%d"}}' % (ZIPKIN_JSON_IDS, at) for at in range(30_000))
+    with small_agent(agent_binary, constants) as agent:
+        assert offer(agent, MESSAGES, b'{"type":"t","fields":{"k0":1}}\n' * 25_000, 25_000)
+        assert offer(agent, ZIPKIN, b"[" + b",".join(spans) + b"]", 30_000)
+        assert offer(agent, MESSAGES, b'{"type":"t","fields":{"x0":1}}\n' * 25_000, 25_000) is None
+        assert_within_promise(agent, "constant fields")
+
+
+def test_recovery_rejects_the_invalid_items_of_a_record_that_was_left_out(agent_binary, binary):
+    port = free_port()
+    settings = {"listener": f'otlp_http = "127.0.0.1:{port}"\n', "extra": '[limits]\nmemory = "16GiB"\n'}
+    with running(agent_binary, command="listen", roll="1h", **settings) as agent:
+        agent.ports = {"otlp_http": port}
+        assert post(agent, TRACES, otlp(message(2, OTLP_IDS) * 5 + message(2) * 200_000))[0] == 200
+        agent.kill()
+        agent.config.write_text(agent.config.read_text().replace("16GiB", "64MiB"))
+        agent.start()
+        until("the record is set aside", lambda: agent.ledger()["set_aside"] == 200_005, 60)
+        agent.stop()
+        subprocess.run([binary, "recover", "--config", agent.config], check=True)
+        agent.start()
+        ledger = agent.ledger()
+        assert (ledger["stored"], ledger["set_aside"], ledger["rejected"]) == (5, 0, 200_000)
 
 
 def test_a_datagram_that_repeats_a_long_service_name_is_rejected(agent_binary):

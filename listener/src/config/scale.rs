@@ -7,7 +7,7 @@ pub const MEMORY_BYTES_MIN: u64 = 64 << 20;
 pub const MEMORY_BYTES_FULL: u64 = 256 << 20;
 
 /// The most that one request may decode to with any budget. A column of a batch holds at most 2 GiB.
-const DECODED_BYTES_MAX: u64 = 256 << 20;
+pub(crate) const DECODED_BYTES_MAX: u64 = 256 << 20;
 
 /// The most memory that one request may take once it is decoded. The rest of the budget is for the request's bytes, and
 /// for the rows of earlier requests while they are stored.

@@ -24,6 +24,7 @@ pub use forward::pack;
 pub use reports::Reports;
 
 use crate::config::Config;
+use crate::config::scale::replayed_bytes_max;
 use crate::journal::set_aside::Note;
 use crate::pipeline::{ClosedWindows, Outbox, Queues, Syncer};
 use metlog_model::table::{Table, TableMap};
@@ -158,9 +159,7 @@ async fn deliver_segment(
     // A copy sink (HTTP or Kafka) identifies what it has already delivered by content or position, so each attempt must
     // give it the rows in the same order.
     let in_order = sink.role() == Role::Copy;
-    // Only the warehouse accepts compact batches, in which rows share the fields that they have in common.
-    let read =
-        if matches!(sink.destination(), Destination::Parquet(_)) { Outbox::compact_batch } else { Outbox::batch };
+    let read = if needs_copies(sink) { Outbox::batch } else { Outbox::compact_batch };
     let batch = match blocking(outbox, move |outbox| read(outbox, number, in_order)).await {
         Ok(batch) => batch,
         Err(error) => return handle_read_error(outbox, sink.name(), number, error).await,
@@ -191,6 +190,11 @@ async fn deliver_segment(
         wait_for_room(outbox, name, states).await?;
     }
     Ok(true)
+}
+
+/// True if a sink needs each row with its own copy of the fields that rows share.
+pub fn needs_copies(sink: &mut dyn Sink) -> bool {
+    !sink.takes_compact_rows() && matches!(sink.destination(), Destination::Other)
 }
 
 /// Pauses a sink until the directory `set_aside` has room.
@@ -372,7 +376,8 @@ fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str)
     };
     // Several sinks can fail on an unreadable segment at the same moment, and they all update the same note.
     let _note_lock = NOTE_LOCK.lock();
-    note.merge(Note::read(&folder, number), outbox.is_store(sink)).keep(&outbox.config().data, number)
+    let note = note.merge(Note::read(&folder, number), outbox.is_store(sink));
+    note.keep(&outbox.config().data, number, Some(replayed_bytes_max(&outbox.config().budget)))
 }
 
 /// Runs disk work on a blocking thread. A stop waits for the work, even if the calling task has been aborted.

@@ -3,13 +3,15 @@
 //!
 //! [`Cold`] holds the files of the segment and of its start state open, so they stay readable after being deleted.
 //! [`decode_segment`] turns their bytes into rows, possibly in another process.
-use crate::journal::replay::{self, Collected, Sealed};
+use crate::config::scale::replayed_bytes_max;
+use crate::journal::replay::{self, Collected, Limited, Sealed};
 use crate::journal::segment::Segment;
 use crate::journal::state_file;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_model::hot::ColdSegment;
 use metlog_model::table::TableMap;
+use metlog_runtime::budget::Budget;
 use metlog_sink::parquet::{History, Origin};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -35,6 +37,8 @@ pub struct Cold {
     pub(super) sealed: Option<Sealed>,
     /// The encoded start state, for a segment that has no state file.
     rebuilt_state: OnceLock<Vec<u8>>,
+    /// The most memory that decoding one record may take; `None` to decode every record.
+    record_bytes_max: Option<usize>,
 }
 
 /// What [`decode_segment`] needs to know besides the bytes.
@@ -43,6 +47,9 @@ struct Description {
     sealed: Option<Sealed>,
     /// The number of leading bytes that belong to the state file.
     state_bytes: u64,
+    /// Larger records are left out, as they are when the listener stores the segment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    record_bytes_max: Option<usize>,
 }
 
 impl Cold {
@@ -60,7 +67,13 @@ impl Cold {
             number,
             sealed,
             rebuilt_state: OnceLock::new(),
+            record_bytes_max: None,
         }
+    }
+
+    /// Leaves out the records that a listener with this budget cannot decode.
+    pub(crate) fn within(self, budget: &Budget) -> Cold {
+        Cold { record_bytes_max: Some(replayed_bytes_max(budget)), ..self }
     }
 
     /// Opens a file of records that is not part of the journal, and is decoded from an empty start state.
@@ -73,6 +86,7 @@ impl Cold {
             number,
             sealed: Some(sealed),
             rebuilt_state: state_file::encode(&state_file::StateAt::default())?.into(),
+            record_bytes_max: None,
         })
     }
 
@@ -112,7 +126,7 @@ impl Cold {
     fn rebuilt_state(&self) -> &[u8] {
         self.rebuilt_state.get_or_init(|| {
             // On failure the bytes are empty, so decoding fails with an error.
-            let state = replay::state_at(&self.folder, self.number).ok().flatten();
+            let state = replay::state_within(&self.folder, self.number, self.record_bytes_max).ok().flatten();
             state.and_then(|state| state_file::encode(&state).ok()).unwrap_or_default()
         })
     }
@@ -125,7 +139,11 @@ impl Cold {
 /// The interface through which queries read a segment: its bytes, and a description to pass to [`decode_segment`].
 impl ColdSegment for Cold {
     fn description(&self) -> String {
-        let description = Description { sealed: self.sealed, state_bytes: self.state_bytes().unwrap_or_default() };
+        let description = Description {
+            sealed: self.sealed,
+            state_bytes: self.state_bytes().unwrap_or_default(),
+            record_bytes_max: self.record_bytes_max,
+        };
         serde_json::to_string(&description).unwrap_or_default()
     }
 
@@ -167,16 +185,16 @@ pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<Re
 /// If the bytes are not a segment, or are too corrupt to read.
 pub fn decode_compact_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
     let to_arrow_error = |error: io::Error| ArrowError::IoError(error.to_string(), error);
-    let Description { sealed, state_bytes } =
+    let Description { sealed, state_bytes, record_bytes_max } =
         serde_json::from_str(description).map_err(|error| ArrowError::JsonError(error.to_string()))?;
     let Some((state, segment)) = bytes.split_at_checked(state_bytes as usize) else {
         return Err(to_arrow_error(io::ErrorKind::UnexpectedEof.into()));
     };
-    let mut collected = Collected::default();
+    let mut limited = Limited { collector: Collected::default(), record_bytes_max };
     // Version 0.1 kept the start state in the first record of the segment, and later versions in the state file.
     let state = replay::state_in(segment).or_else(|| state_file::decode(state)).ok_or_else(|| {
         to_arrow_error(io::Error::new(io::ErrorKind::InvalidData, "the state of a segment cannot be read"))
     })?;
-    replay::replay(io::Cursor::new(segment), state, sealed, &mut collected).map_err(to_arrow_error)?;
-    Ok(collected.rows)
+    replay::replay(io::Cursor::new(segment), state, sealed, &mut limited).map_err(to_arrow_error)?;
+    Ok(limited.collector.rows)
 }

@@ -89,7 +89,7 @@ pub trait Collector {
 #[derive(Debug)]
 pub struct Limited<C> {
     pub collector: C,
-    record_bytes_max: Option<usize>,
+    pub(super) record_bytes_max: Option<usize>,
 }
 
 impl<C> Limited<C> {
@@ -230,15 +230,10 @@ fn read_head<R: Read + Seek>(segment: R) -> io::Result<Option<(Head, Reader<R>)>
 }
 
 /// Finds a segment's start state in its first record, in its state file, or by replaying earlier segments. Returns
-/// `None` if all three fail.
+/// `None` if all three fail. `record_bytes_max` limits the memory for one record of the earlier segments.
 ///
 /// # Errors
 /// If a file cannot be read.
-pub fn state_at(folder: &Path, segment: u64) -> io::Result<Option<StateAt>> {
-    state_within(folder, segment, None)
-}
-
-/// Like [`state_at`], with a limit on the memory for one record of the earlier segments.
 pub fn state_within(folder: &Path, segment: u64, record_bytes_max: Option<usize>) -> io::Result<Option<StateAt>> {
     let Some(head) = head(&journal::path(folder, segment))? else { return Ok(None) };
     if let Some(state) = head.state {
@@ -305,7 +300,7 @@ pub fn segment_from(
 ) -> io::Result<Replayed> {
     let path = journal::path(folder, number);
     let file = File::open(&path)?;
-    // While `state_at` runs, another thread may write the state file and remove the previous segment, so look again.
+    // During the search, another thread may write the state file and remove the previous segment, so look again.
     let state = match state_within(folder, number, collector.record_bytes_max())? {
         None => state_file::read(folder, number),
         found => found,

@@ -62,16 +62,17 @@ impl Note {
     }
 
     /// Hard-links the segment's file and state into `set_aside`, and writes this note next to them.
+    /// `record_bytes_max` limits the memory for one record, in case the start state must be rebuilt.
     ///
     /// # Errors
     /// On a disk error.
-    pub fn keep(&self, data: &Path, number: u64) -> io::Result<()> {
+    pub fn keep(&self, data: &Path, number: u64, record_bytes_max: Option<usize>) -> io::Result<()> {
         let journal = data.join("journal");
         let folder = data.join("set_aside");
         // The state file may not be written yet, or may have been deleted to save space. Rebuild the state now, before
         // the earlier segments are deleted.
         if !state_file::path(&journal, number).exists()
-            && let Ok(Some(state)) = replay::state_at(&journal, number)
+            && let Ok(Some(state)) = replay::state_within(&journal, number, record_bytes_max)
         {
             let written = state_file::write(&folder, number, &state);
             if let Err(error) = written {

@@ -227,7 +227,7 @@ impl Outbox {
     }
 
     /// A sealed segment's content, in batches that may be [compact](metlog_model::streams): fields that many rows share
-    /// are held only once. Only the warehouse accepts compact batches. `in_order` asks for the rows in journal order.
+    /// are held only once. `in_order` asks for the rows in journal order.
     ///
     /// # Errors
     /// If the segment must be read back and cannot be.
@@ -264,7 +264,7 @@ impl Outbox {
     /// If the segment no longer exists.
     pub fn cold(&self, number: u64) -> io::Result<Cold> {
         let sealed = self.sealed(number).ok_or(io::ErrorKind::NotFound)?;
-        Ok(Cold::in_folder(&self.writer.folder, number, Some(sealed)))
+        Ok(Cold::in_folder(&self.writer.folder, number, Some(sealed)).within(&self.config.budget))
     }
 
     /// Replays a sealed segment to count the messages that can still be read from it.

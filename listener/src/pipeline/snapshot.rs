@@ -34,7 +34,8 @@ impl Pipeline {
                         batches[table].extend(rows.iter().cloned());
                     }
                 }
-                None => cold.push(Arc::new(Cold::open(&self.writer.folder, segment)) as Arc<dyn ColdSegment>),
+                None => cold.push(Arc::new(Cold::open(&self.writer.folder, segment).within(&self.config.budget))
+                    as Arc<dyn ColdSegment>),
             }
         }
         let first_segment = segments.first_without(segments.store);
@@ -59,16 +60,19 @@ impl Pipeline {
         let totals = self.counters.totals.lock();
         // Records from a newer version count as set aside until they have been recovered.
         let recovered_records = segments.receipts.recovered_records.min(totals.unknown_records);
+        let rejected_later = segments.receipts.rejected();
+        let reasons = totals.rejected.iter().map(|(reason, n)| (reason.to_string(), *n));
+        let later_reason = (rejected_later > 0).then(|| ("invalid_when_recovered".to_owned(), rejected_later));
         Ledger {
             received: totals.received + segments.receipts.recovered_more,
-            rejected: totals.rejected() - totals.filtered(),
+            rejected: totals.rejected() - totals.filtered() + rejected_later,
             dropped: totals.dropped,
             stored: segments.receipts.stored,
             set_aside: segments.receipts.set_aside + totals.corrupt_records + totals.unknown_records
                 - recovered_records,
             missing: segments.receipts.missing,
             held: segments.held() + rows as u64 + ordered.aggregator.open_values(),
-            rejected_by_reason: totals.rejected.iter().map(|(reason, n)| (reason.to_string(), *n)).collect(),
+            rejected_by_reason: reasons.chain(later_reason).collect(),
             lost: ordered.senders.lost(),
             dropped_by_clients: ordered.senders.dropped(),
             dropped_by_kernel: self.counters.kernel_drops(),

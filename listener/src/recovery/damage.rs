@@ -48,8 +48,8 @@ pub fn reconcile(totals: &mut Totals, open_values: u64, healed: u64, segments: &
     let receipts = &segments.receipts;
     let unknown = totals.unknown_records - receipts.recovered_records.min(totals.unknown_records);
     let set_aside = receipts.set_aside + totals.corrupt_records + unknown;
-    let accounted_for =
-        totals.rejected() + totals.dropped + receipts.stored + set_aside + segments.held() + open_values;
+    let rejected = totals.rejected() + receipts.rejected();
+    let accounted_for = rejected + totals.dropped + receipts.stored + set_aside + segments.held() + open_values;
     let received = totals.received + receipts.recovered_more;
     if received == accounted_for {
         return;

@@ -13,6 +13,7 @@
 //! stored part the compactor has since merged, and a segment whose number a copy of the data directory may have used.
 use super::lock;
 use crate::config::Config;
+use crate::delivery::needs_copies;
 use crate::journal::cold::Cold;
 use crate::journal::set_aside::Note;
 use crate::journal::{self, envelope, receipts, replay, state_file};
@@ -22,7 +23,7 @@ use metlog_runtime::boxed;
 use metlog_sink::forward::protocol::Kind;
 use metlog_sink::parquet::{History, Unstored};
 use metlog_sink::set_aside::Redelivery;
-use metlog_sink::{Batch, Destination, Sink, SinkError};
+use metlog_sink::{Batch, Destination, Role, Sink, SinkError};
 use std::collections::HashSet;
 use std::fs;
 use std::io;
@@ -165,12 +166,14 @@ async fn redeliver_segment(
     // Decode the segment into rows. `sealed` says which statsd windows closed within the segment, and `facts` is the
     // number of accepted messages.
     let mut collected = replay::Collected::default();
-    let readable = match replay::segment(&folder, number, note.as_ref().map(|note| note.sealed), &mut collected) {
-        Ok(replayed) => replayed.facts,
+    let replayed = match replay::segment(&folder, number, note.as_ref().map(|note| note.sealed), &mut collected) {
+        Ok(replayed) => replayed,
         Err(error) => return Ok(undelivered(error)),
     };
-    // Give each row its own copy of the fields that rows share, as sinks other than the warehouse require.
-    collected.expand()?;
+    let readable = replayed.facts;
+    if needs_copies(store) || others.iter_mut().any(|sink| sink.role() != Role::Windows && needs_copies(&mut **sink)) {
+        collected.expand()?;
+    }
     // Use the name that the listener had when the segment was set aside, so that any part that was already stored is
     // overwritten.
     let listener: &str = match &note {
@@ -191,13 +194,16 @@ async fn redeliver_segment(
         }
         stored = count_as_stored(config, receipts, number, recovered)?;
     }
+    let remainder = set_aside - recovered;
     // Other sinks get a segment only if all of it can be read, since they may not recognise a part that they already
     // have.
-    if recovered < set_aside {
-        return Ok(Redelivered {
-            stored,
-            ..undelivered(format!("{} of its messages cannot be read", set_aside - recovered))
-        });
+    if remainder > rejected_if_intact(&folder, number, &replayed)? {
+        return Ok(Redelivered { stored, ..undelivered(format!("{remainder} of its messages cannot be read")) });
+    }
+    // All items of a record that was left out have counted as accepted, including the invalid ones.
+    if remainder > 0 && is_for_store {
+        receipts.reject(&journal::file_name(number), remainder);
+        receipts::write_receipts(&config.data, receipts)?;
     }
     if let Some(mut note) = note {
         if let Some(failure) = offer_to_other_sinks(&batch, &mut note, &folder, others).await? {
@@ -212,6 +218,15 @@ async fn redeliver_segment(
     }
     remove_segment_files(&folder, number)?;
     Ok(Redelivered { file: PathBuf::new(), stored, left: None })
+}
+
+/// The number of messages that the replay of a segment has rejected; 0 if a record of the segment cannot be read.
+fn rejected_if_intact(folder: &Path, number: u64, replayed: &replay::Replayed) -> io::Result<u64> {
+    if replayed.torn.is_some() || !replayed.corrupt.is_empty() || !replayed.unknown.is_empty() {
+        return Ok(0);
+    }
+    let head = replay::head(&journal::path(folder, number))?;
+    Ok(head.map_or(0, |head| replayed.totals.rejected().saturating_sub(head.begin.totals.rejected())))
 }
 
 /// Gives the store a set-aside segment that has this many messages. If other rows in the store have taken the segment's

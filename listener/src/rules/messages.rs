@@ -17,7 +17,7 @@ use metlog_filter::row::{Pair, Row};
 use metlog_formats::edit::{self, Splice};
 use metlog_formats::metlog_json::as_json;
 use metlog_formats::streams::{self, Reader, Writer};
-use metlog_model::streams::FieldsColumn;
+use metlog_model::streams::{FieldsColumn, memory_bytes};
 use metlog_model::wire::Severity;
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 use metlog_model::wire::message::ENV_VERSION_WIRE;
@@ -105,9 +105,8 @@ impl<'r> Rewriter<'r> {
         Some(output.finish())
     }
 
-    /// Applies the rules to a batch of `messages` rows that has `bytes` of text. `None` if the batch is of another
-    /// table.
-    pub(super) fn rewrite_rows(&mut self, batch: &RecordBatch, bytes: usize) -> Option<Rewritten> {
+    /// Applies the rules to a batch of `messages` rows. `None` if the batch is of another table.
+    pub(super) fn rewrite_rows(&mut self, batch: &RecordBatch) -> Option<Rewritten> {
         let column = |name| batch.column_by_name(name);
         let texts = |name| column(name)?.as_string_opt::<i32>();
         let types = texts("type")?;
@@ -127,8 +126,8 @@ impl<'r> Rewriter<'r> {
             Some(shared) => (0..shared.streams.len()).map(|at| pairs(shared.streams, at).collect()).collect(),
             None => vec![Vec::new()],
         };
-        // A row's numbers are estimated at a quarter of their largest size.
-        let mut output = Output::new(bytes + batch.num_rows() * NUMBERS_BYTES_MAX / 4, "", streams.len());
+        // The output shares fields as the batch does, and so is about as large.
+        let mut output = Output::new(memory_bytes([batch]), "", streams.len());
         let mut row = self.row();
         for at in 0..batch.num_rows() {
             let stream = shared.map_or(0, |shared| shared.of_rows[at] as usize);
@@ -164,7 +163,15 @@ impl<'r> Rewriter<'r> {
                 let is_stream_unchanged = matches!(row.shared, Cow::Borrowed(_));
                 output.push(row, is_stream_unchanged.then_some(stream));
             }
-            Verdict::Covered(message) => output.push(&Row::from_message(&message), None),
+            Verdict::Covered(message) => {
+                // The message has all fields as its own. Those that privacy rules have left alone are shared again.
+                let mut covered = Row::from_message(&message);
+                if covered.own.ends_with(&row.shared) {
+                    let own_count = covered.own.len() - row.shared.len();
+                    covered.shared = Cow::Owned(covered.own.split_off(own_count));
+                }
+                output.push(&covered, None);
+            }
             Verdict::Dropped(rule) => self.count_dropped(rule),
             Verdict::Refused(reason) => output.rewritten.rejected.push((reason, 1)),
         }

@@ -172,6 +172,31 @@ impl Rules {
         self.privacy.is_empty() && self.message_rules.is_empty() && self.span_rules.is_empty()
     }
 
+    pub(crate) fn has_message_rules(&self) -> bool {
+        !self.message_rules.is_empty()
+    }
+
+    /// The keys of the fields whose values a rule may copy into a message's payload or its own fields.
+    pub(crate) fn copied_keys(&self) -> Vec<&str> {
+        let mut keys = Vec::new();
+        for (_, rule) in &self.message_rules {
+            keys.extend(rule.extract_from.as_deref());
+            keys.extend(rule.payload_from.as_deref());
+            keys.extend(rule.rename.iter().map(|(former, _)| former.as_str()));
+        }
+        keys
+    }
+
+    /// True if a rule may give a message a field with this key.
+    pub(crate) fn may_write(&self, key: &str) -> bool {
+        self.message_rules.iter().any(|(_, rule)| {
+            rule.set.iter().any(|(written, _)| written == key)
+                || rule.rename.iter().any(|(_, written)| written == key)
+                || rule.extract.iter().any(|pattern| pattern.capture_names().any(|name| name == Some(key)))
+                || (rule.service.is_some() && key == metlog_filter::service::FIELD)
+        })
+    }
+
     pub(crate) fn has_span_rules(&self) -> bool {
         !self.span_rules.is_empty()
     }

@@ -93,7 +93,7 @@ impl<'r> Rewriter<'r> {
         // The batch is missing only if Arrow refuses the columns, which would be a bug.
         let refused =
             || Rewritten { rejected: vec![(metlog_formats::UNREADABLE, count as u64)], ..Rewritten::default() };
-        batch.and_then(|batch| self.rewrite_rows(&batch, bytes)).unwrap_or_else(refused)
+        batch.and_then(|batch| self.rewrite_rows(&batch)).unwrap_or_else(refused)
     }
 
     /// Counts a row that a rule has dropped.

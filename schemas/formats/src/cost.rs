@@ -52,6 +52,8 @@ pub struct Terms<'a> {
     pub constants: &'a [(&'a str, &'a str)],
     /// How many copies of their shared text all rows get at once, from rules or from a sink.
     pub copies: usize,
+    /// The keys of the fields whose values rules copy into each message.
+    pub copied_keys: &'a [&'a str],
     /// The version of the decoding rules.
     pub revision: Revision,
     /// The limit, in bytes.
@@ -61,7 +63,7 @@ pub struct Terms<'a> {
 impl Terms<'_> {
     /// The terms for input without constant fields, whose shared text nothing copies.
     pub fn new(bytes_max: usize) -> Terms<'static> {
-        Terms { constants: &[], copies: 0, revision: Revision::default(), bytes_max }
+        Terms { constants: &[], copies: 0, copied_keys: &[], revision: Revision::default(), bytes_max }
     }
 }
 
@@ -81,7 +83,8 @@ impl Cost {
 /// Estimates the cost of decoding the datagrams of one journal record. `code` is the record's code.
 pub fn estimate<'d>(code: u8, datagrams: impl Iterator<Item = &'d [u8]> + Clone, terms: &Terms<'_>) -> Cost {
     let weigh_all = |is_exact| {
-        let mut scale = Scale { is_exact, constants: terms.constants, ..Scale::default() };
+        let mut scale =
+            Scale { is_exact, constants: terms.constants, copied_keys: terms.copied_keys, ..Scale::default() };
         datagrams.clone().for_each(|datagram| crate::weigh(code, datagram, &mut scale));
         scale
     };
@@ -99,6 +102,7 @@ pub struct Scale<'a> {
     /// True if formats must leave no doubt.
     pub(crate) is_exact: bool,
     pub(crate) constants: &'a [(&'a str, &'a str)],
+    pub(crate) copied_keys: &'a [&'a str],
     /// Scratch space for a format that weighs a message by decoding it.
     pub(crate) rows: MessageRows,
 }

@@ -4,8 +4,9 @@
 //! Invariant: the same batch and configuration always produce the same documents.
 use super::config::Config;
 use crate::Batch;
-use arrow::array::{Array, AsArray, Int32Array, Int64Array, ListArray, MapArray, RecordBatch, StringArray};
+use arrow::array::{AsArray, Int32Array, Int64Array, ListArray, MapArray, RecordBatch, StringArray};
 use arrow::datatypes::{Int32Type, Int64Type, TimestampMicrosecondType};
+use metlog_model::streams::FieldsColumn;
 use metlog_model::table::Table;
 use metlog_model::time::rfc3339;
 use std::collections::HashMap;
@@ -52,7 +53,19 @@ pub fn documents(batch: &Batch, columns: &[Columns], config: &Config) -> Vec<Doc
             documents[*index].rows.push((part, row));
         }
     }
-    documents
+    documents.into_iter().flat_map(|document| split_by_shared_bytes(document, columns, config.batch_bytes)).collect()
+}
+
+/// Halves a document for as long as its shared fields alone exceed `bytes_max`. The sink would halve such a document
+/// anyway, but only after encoding a copy of those fields for each message.
+fn split_by_shared_bytes(document: Document, columns: &[Columns], bytes_max: usize) -> Vec<Document> {
+    let bytes: usize = document.rows.iter().map(|(part, row)| columns[*part].shared_bytes(*row)).sum();
+    if bytes > bytes_max
+        && let Some(halves) = document.halves()
+    {
+        return halves.into_iter().flat_map(|half| split_by_shared_bytes(half, columns, bytes_max)).collect();
+    }
+    vec![document]
 }
 
 /// A document's UUID. It is derived from the listener, the segment, the first row's position and the body, so it is
@@ -77,6 +90,8 @@ pub struct Columns {
     tokens: ListArray,
     payload: StringArray,
     fields: MapArray,
+    /// The sets of fields that rows share, and each row's index among them.
+    shared: Option<(MapArray, Vec<u32>)>,
     env_version: StringArray,
 }
 
@@ -84,6 +99,7 @@ impl Columns {
     /// The columns of a `messages` batch; `None` if one is missing or has the wrong type, which would be a bug.
     pub fn from_rows(rows: &RecordBatch) -> Option<Columns> {
         let text = |name| Some(rows.column_by_name(name)?.as_string_opt::<i32>()?.clone());
+        let fields = FieldsColumn::of(rows.column_by_name("fields")?)?;
         Some(Columns {
             timestamp: rows.column_by_name("timestamp")?.as_primitive_opt::<TimestampMicrosecondType>()?.values()[..]
                 .into(),
@@ -94,10 +110,28 @@ impl Columns {
             pid: rows.column_by_name("pid")?.as_primitive_opt::<Int64Type>()?.clone(),
             tokens: rows.column_by_name("tokens")?.as_list_opt::<i32>()?.clone(),
             payload: text("payload")?,
-            fields: rows.column_by_name("fields")?.as_map_opt()?.clone(),
+            fields: fields.own.clone(),
+            shared: fields.shared.map(|shared| (shared.streams.clone(), shared.of_rows.to_vec())),
             env_version: text("env_version")?,
         })
     }
+
+    /// The keys and values that a row shares with other rows.
+    fn shared_fields(&self, row: usize) -> impl Iterator<Item = (&str, &str)> {
+        self.shared.iter().flat_map(move |(streams, of_rows)| pairs(streams, of_rows[row] as usize))
+    }
+
+    fn shared_bytes(&self, row: usize) -> usize {
+        self.shared_fields(row).map(|(key, value)| key.len() + value.len()).sum()
+    }
+}
+
+/// The keys and values of the map at index `at`.
+fn pairs(maps: &MapArray, at: usize) -> impl Iterator<Item = (&str, &str)> {
+    let keys = maps.keys().as_string::<i32>();
+    let values = maps.values().as_string::<i32>();
+    let offsets = maps.value_offsets();
+    (offsets[at] as usize..offsets[at + 1] as usize).map(move |entry| (keys.value(entry), values.value(entry)))
 }
 
 /// Encodes a document as a JSON array of Metlog 0.8 messages, with the extra key `tokens`.
@@ -118,12 +152,9 @@ fn message(json: &mut Vec<u8>, columns: &Columns, row: usize) -> serde_json::Res
     let _ = write!(json, ",\"severity\":{}", columns.severity.value(row));
     write_string(json, ",\"payload\":", columns.payload.value(row))?;
     json.extend_from_slice(b",\"fields\":{");
-    let entries = columns.fields.value(row);
-    let keys = entries.column(0).as_string::<i32>();
-    let values = entries.column(1).as_string::<i32>();
-    for index in 0..entries.len() {
-        write_string(json, if index == 0 { "" } else { "," }, keys.value(index))?;
-        write_string(json, ":", values.value(index))?;
+    for (index, (key, value)) in pairs(&columns.fields, row).chain(columns.shared_fields(row)).enumerate() {
+        write_string(json, if index == 0 { "" } else { "," }, key)?;
+        write_string(json, ":", value)?;
     }
     write_string(json, "},\"env_version\":", columns.env_version.value(row))?;
     let _ = write!(json, ",\"metlog_pid\":{}", columns.pid.value(row));

@@ -174,6 +174,10 @@ impl Http {
 }
 
 impl Sink for Http {
+    fn takes_compact_rows(&self) -> bool {
+        true
+    }
+
     fn name(&self) -> &'static str {
         "http"
     }

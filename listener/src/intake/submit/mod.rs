@@ -23,7 +23,7 @@ use super::cors::Origins;
 use super::failure::{Failure, Unavailable};
 use super::former::FormerFields;
 use crate::config::Options;
-use crate::config::scale::{decoded_bytes_max, is_small, scaled};
+use crate::config::scale::{DECODED_BYTES_MAX, decoded_bytes_max, is_small, scaled};
 use crate::journal::record::code;
 use crate::ledger::Totals;
 use crate::pipeline::{Contents, Ingest, IngestOutcome, Inlet, Pipeline, Source, Syncer, Trust};
@@ -136,9 +136,9 @@ impl Room {
         let bytes_max = decoded_bytes_max(ingest.budget());
         let decoded_bytes = ingest.decoded_bytes(*input, code, datagrams.clone(), bytes_max);
         if decoded_bytes > bytes_max {
+            let origin = if (bytes_max as u64) < DECODED_BYTES_MAX { ", a quarter of `limits.memory`" } else { "" };
             return Err(Failure::TooMany(format!(
-                "the request would take {} MiB once decoded, and the limit is {} MiB, which follows from \
-                 `limits.memory`: send less at a time",
+                "the request would take {} MiB once decoded, and the limit is {} MiB{origin}: send less at a time",
                 decoded_bytes.div_ceil(1 << 20),
                 bytes_max >> 20
             )));

@@ -26,16 +26,27 @@ impl Ingest {
         let checks = self.admission.current();
         let constants = checks.rules.constants(input, &[]);
         let constants = Vec::from_iter(constants.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-        // Privacy rules rewrite OTLP in place, and rules for messages keep its resources shared.
+        // Privacy rules rewrite OTLP in place, and rules for messages keep its resources shared, unless a rule
+        // writes a constant's key.
         let is_copied_by_rules = match code {
-            _ if code == Signal::Logs.code() => false,
+            _ if code == Signal::Logs.code() => constants.iter().any(|(key, _)| checks.rules.may_write(key)),
             _ if code == Signal::Traces.code() => checks.rules.has_span_rules(),
             _ => !checks.rules.is_empty(),
         };
         let copies_for_sinks = usize::from(self.has_copy_sink.load(Ordering::Relaxed));
         let copies = if is_copied_by_rules { COPIES_FOR_RULES } else { copies_for_sinks };
-        let terms = Terms { constants: &constants, copies, ..Terms::new(bytes_max) };
-        estimate(code, datagrams, &terms).bytes(&terms)
+        let copied_keys = checks.rules.copied_keys();
+        let terms = Terms { constants: &constants, copies, copied_keys: &copied_keys, ..Terms::new(bytes_max) };
+        let cost = estimate(code, datagrams, &terms);
+        let is_rewritten = match code {
+            _ if code == Signal::Logs.code() => checks.rules.has_message_rules(),
+            _ if code == Signal::Metrics.code() => false,
+            _ => is_copied_by_rules,
+        };
+        // Text that rows repeat is in neither the request nor its record, so twice as much of it fits, unless rules
+        // write it out. A replay counts that text in full, and allows twice the limit.
+        let discount = if is_rewritten { 0 } else { cost.repeated / 2 };
+        cost.bytes(&terms) - discount
     }
 
     /// Returns the datagrams of a socket whose rows fit, and counts the others as rejected. Each datagram has a share

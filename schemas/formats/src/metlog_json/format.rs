@@ -45,7 +45,7 @@ impl Format for MetlogJson {
         let separators = count_bytes(datagram, |byte| byte == b',' || byte == b'\n');
         scale.add_item(MESSAGE_BYTES + datagram.len() + separators * ATTRIBUTE_BYTES, 0);
         // A nested field repeats the keys above it, and a counter or timer becomes a sample with three texts.
-        scale.doubt += (separators + 1) * (super::PATH_BYTES_MAX + MESSAGE_BYTES);
+        scale.doubt += (separators + 1) * (super::PATH_BYTES_MAX + MESSAGE_BYTES + scale.constant_bytes());
     }
 
     /// Always fails, because Metlog JSON cannot carry a signature.
@@ -107,6 +107,10 @@ fn weigh_exactly(datagram: &[u8], scale: &mut Scale<'_>) {
         let mut fields = 0;
         if let Ok(row) = decoder.decode(object, &mut rows) {
             fields = row.field_count();
+            // A row that has a constant's key gets its own copy of the other constants.
+            if scale.constants.iter().any(|(key, _)| row.field_value(key).is_some()) {
+                scale.cost.own += scale.constant_bytes();
+            }
             bytes = bytes.max(row.field_bytes() + row.get(Text::Payload).len());
         }
         scale.add_item(MESSAGE_BYTES + bytes + fields * ATTRIBUTE_BYTES, fields);

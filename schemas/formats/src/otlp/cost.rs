@@ -22,7 +22,8 @@ use crate::cost::{
     ATTRIBUTE_BYTES, EVENT_BYTES, LINK_BYTES, MESSAGE_BYTES, POINT_BYTES, SPAN_BYTES, Scale, Terms, count_bytes,
     estimate,
 };
-use crate::otlp_logs::flattened_bytes_max;
+use crate::otlp_logs::{flatten, flattened_bytes_max};
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::hash::BuildHasher;
 
@@ -32,6 +33,8 @@ const NUMBER_BYTES: usize = 24;
 const BUCKET_BYTES: usize = 24;
 /// The length of the prefix that the key of a common attribute gets, such as `resource.`.
 const PREFIX_BYTES: usize = 10;
+const RESOURCE_PREFIX: &str = "resource.";
+const SCOPE_PREFIX: &str = "scope.";
 /// Up to this many keys of a resource or scope are compared. More are assumed to have a repeated one.
 const COMPARED_KEYS_MAX: usize = 1_024;
 /// The size of an item as a value of its own, such as a `Message`, without its text.
@@ -52,10 +55,16 @@ pub(crate) fn weigh(signal: Signal, request: &[u8], scale: &mut Scale<'_>) {
     // The hashes of the resources and scopes that the rows hold. A Collector's batch repeats them many times.
     let mut held = HashSet::new();
     for group in values(request, request_field::RESOURCES) {
-        let resource = Common::from_resource(signal, group);
+        let mut resource = Common::from_resource(signal, group);
+        if signal == Signal::Logs {
+            resource.repeated += copied_resource_bytes(group, scale.copied_keys);
+        }
         let resource_hash = held.hasher().hash_one(resource.encoded);
         for scope_group in values(group, resource_group_field::SCOPES) {
             let mut scope = Common::from_scope(signal, scope_group);
+            if signal == Signal::Logs && scale.copied_keys.iter().any(|key| key.starts_with(SCOPE_PREFIX)) {
+                scope.repeated += scope.bytes;
+            }
             scope.bytes += scale.constant_bytes();
             scale.work_on(resource.parts + scope.parts);
             let items_before = scale.cost.items;
@@ -81,6 +90,20 @@ pub(crate) fn weigh(signal: Signal, request: &[u8], scale: &mut Scale<'_>) {
         }
         scale.work_on(resource.parts);
     }
+}
+
+/// The size of the attributes of a group's resource that rules copy into each log record, whole or in part.
+fn copied_resource_bytes(group: &[u8], copied_keys: &[&str]) -> usize {
+    let mut bytes = 0;
+    for copied_key in copied_keys.iter().filter_map(|key| key.strip_prefix(RESOURCE_PREFIX)) {
+        let resources = values(group, resource_group_field::RESOURCE);
+        for pair in resources.flat_map(|resource| values(resource, resource_field::ATTRIBUTES)) {
+            if copied_key.as_bytes().starts_with(split_pair(pair).0) {
+                bytes += pair.len().max(attribute_bytes(pair));
+            }
+        }
+    }
+    bytes
 }
 
 /// The length-delimited fields of a message, up to the first error.
@@ -194,8 +217,8 @@ struct Common<'a> {
     /// The size of what each row holds even if rows share the rest.
     repeated: usize,
     parts: usize,
-    /// The keys of a log record's common attributes.
-    keys: Vec<&'a [u8]>,
+    /// The keys of a log record's common fields, without their prefix.
+    keys: Vec<Cow<'a, [u8]>>,
     /// True if two of a log record's common fields may have the same key.
     may_repeat_key: bool,
 }
@@ -204,7 +227,7 @@ impl<'a> Common<'a> {
     fn from_resource(signal: Signal, group: &'a [u8]) -> Common<'a> {
         Common::new(signal, group, |common, number, pair| {
             if number == resource_field::ATTRIBUTES {
-                common.add_attribute(signal, pair);
+                common.add_attribute(signal, RESOURCE_PREFIX, pair);
             }
         })
     }
@@ -213,7 +236,7 @@ impl<'a> Common<'a> {
         Common::new(signal, group, |common, number, bytes| match number {
             scope_field::NAME => common.add_field(signal, b"name", bytes.len() + PREFIX_BYTES),
             scope_field::VERSION => common.add_field(signal, b"version", bytes.len() + PREFIX_BYTES),
-            scope_field::ATTRIBUTES => common.add_attribute(signal, bytes),
+            scope_field::ATTRIBUTES => common.add_attribute(signal, SCOPE_PREFIX, bytes),
             _ => (),
         })
     }
@@ -235,7 +258,7 @@ impl<'a> Common<'a> {
         common
     }
 
-    fn add_attribute(&mut self, signal: Signal, pair: &'a [u8]) {
+    fn add_attribute(&mut self, signal: Signal, prefix: &str, pair: &'a [u8]) {
         let (key, nested) = split_pair(pair);
         let Some(any) = nested else {
             match (signal, key) {
@@ -257,8 +280,15 @@ impl<'a> Common<'a> {
         } else if signal == Signal::Logs && values(any, any_field::MAP).next().is_some() {
             self.bytes += nested.flattened + nested.scalars * (PREFIX_BYTES + ATTRIBUTE_BYTES);
             self.parts += nested.scalars;
-            self.may_repeat_key = true;
+            let path = format!("{prefix}{}", String::from_utf8_lossy(key));
+            let mut add = |member: &str, _: &str| self.add_key(Cow::Owned(member.as_bytes()[prefix.len()..].to_vec()));
+            // A decoder refuses all records of a malformed resource or scope.
+            let _ = flatten(&path, any, &mut add);
         }
+    }
+
+    fn add_key(&mut self, key: Cow<'a, [u8]>) {
+        if self.keys.len() < COMPARED_KEYS_MAX { self.keys.push(key) } else { self.may_repeat_key = true }
     }
 
     fn add_field(&mut self, signal: Signal, key: &'a [u8], bytes: usize) {
@@ -266,7 +296,7 @@ impl<'a> Common<'a> {
         self.parts += 1;
         if signal == Signal::Logs {
             self.bytes += PREFIX_BYTES;
-            if self.keys.len() < COMPARED_KEYS_MAX { self.keys.push(key) } else { self.may_repeat_key = true }
+            self.add_key(Cow::Borrowed(key));
         }
     }
 }
@@ -318,7 +348,9 @@ fn add_records<'a>(
 fn may_be_common(key: &[u8], is_nested: bool, constants: &[(&str, &str)]) -> bool {
     let is_taken = |other: &[u8]| if is_nested { other.starts_with(key) } else { other == key };
     let is_below = |prefix: &[u8]| key.starts_with(prefix) || (is_nested && prefix.starts_with(key));
-    is_below(b"resource.") || is_below(b"scope.") || constants.iter().any(|(other, _)| is_taken(other.as_bytes()))
+    is_below(RESOURCE_PREFIX.as_bytes())
+        || is_below(SCOPE_PREFIX.as_bytes())
+        || constants.iter().any(|(other, _)| is_taken(other.as_bytes()))
 }
 
 /// The size of an attribute of a span or a data point, beside its text on the wire.

@@ -16,7 +16,7 @@ mod nested;
 mod shared;
 
 pub use decode::for_each_message;
-pub(crate) use nested::flattened_bytes_max;
+pub(crate) use nested::{flatten, flattened_bytes_max};
 
 use super::cost::Scale;
 use super::otlp::{self, Signal, count};

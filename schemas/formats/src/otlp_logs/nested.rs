@@ -16,7 +16,7 @@ pub(crate) fn flattened_bytes_max(attribute_bytes: usize) -> usize {
 }
 
 /// Calls `add` with the key and text of each scalar nested in `any`, which is the `AnyValue` of the attribute `key`.
-pub(super) fn flatten(key: &str, any: &[u8], add: &mut dyn FnMut(&str, &str)) -> Result<(), Malformed> {
+pub(crate) fn flatten(key: &str, any: &[u8], add: &mut dyn FnMut(&str, &str)) -> Result<(), Malformed> {
     let bytes_left = flattened_bytes_max(key.len() + any.len());
     Flattener { path: key.to_owned(), bytes_left, add }.members(any)
 }

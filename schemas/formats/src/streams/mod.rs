@@ -74,7 +74,7 @@ fn weigh_streams(datagram: &[u8], scale: &mut Scale<'_>) {
         return wire::weigh_roughly(datagram.len(), scale);
     }
     // A stream is held twice: in its column, and in the index that finds it again.
-    scale.cost.own += datagram.len() + sizes.iter().sum::<usize>();
+    scale.cost.own += datagram.len() + sizes.iter().sum::<usize>() + sizes.len() * scale.constant_bytes();
     reader.streams.iter_mut().for_each(|fields| fields.sort_unstable());
     let has_repeats = |fields: &Pairs<'_>| fields.windows(2).any(|pair| pair[0].0 == pair[1].0);
     let have_repeats: Vec<bool> = reader.streams.iter().map(has_repeats).collect();

@@ -58,12 +58,16 @@ pub(crate) fn weigh_message(message: &MessageView<'_>, scale: &mut Scale<'_>) {
     let parts = message.tokens.count() + message.fields.count() / 2;
     scale.add_item(MESSAGE_BYTES + parts * ATTRIBUTE_BYTES, parts);
     scale.cost.repeated += message.logger.len() + message.hostname.len();
+    // A row that has a constant's key gets its own copy of the other constants. Keys and values alternate.
+    if scale.constants.iter().any(|(constant, _)| message.fields.step_by(2).any(|key| key == *constant)) {
+        scale.cost.own += scale.constant_bytes();
+    }
 }
 
 /// Adds the likely cost of this many bytes of frames, and the doubt about it.
 pub(crate) fn weigh_roughly(bytes: usize, scale: &mut Scale<'_>) {
     scale.cost.own += 2 * bytes;
-    scale.doubt += GROWTH_FACTOR_MAX * bytes;
+    scale.doubt += (GROWTH_FACTOR_MAX + scale.constant_bytes()) * bytes;
 }
 
 impl Format for Wire {

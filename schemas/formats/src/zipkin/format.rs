@@ -41,10 +41,17 @@ impl Format for Zipkin {
 
     fn weigh(datagram: &[u8], scale: &mut Scale<'_>) {
         scale.cost.own += datagram.len();
+        let items_before = scale.cost.items;
         match datagram.first() {
             Some(b'[') => json::weigh(datagram, scale),
             Some(&THRIFT) => _ = scale.add_thrift_spans(Binary::new(datagram)),
             _ => proto::weigh(datagram, scale),
+        }
+        // Each span may have a resource of its own, which holds the constants in a column and in an index.
+        let resource_bytes = 2 * scale.constant_bytes();
+        scale.cost.own += (scale.cost.items - items_before) * resource_bytes;
+        if !scale.is_exact {
+            scale.doubt += datagram.len() * resource_bytes;
         }
     }
 

@@ -68,6 +68,10 @@ impl Kafka {
 }
 
 impl Sink for Kafka {
+    fn takes_compact_rows(&self) -> bool {
+        true
+    }
+
     fn name(&self) -> &'static str {
         "kafka"
     }

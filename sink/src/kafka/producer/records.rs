@@ -15,6 +15,7 @@ use arrow::error::ArrowError;
 use arrow::ipc::writer::StreamWriter;
 use arrow::json::writer::{EncoderOptions, make_encoder};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
+use metlog_model::streams::{expand, shared_bytes};
 use metlog_model::time::rfc3339;
 use serde_json::Value;
 use std::collections::VecDeque;
@@ -80,9 +81,26 @@ impl<'a> Records<'a> {
         Records { topic, listener: &batch.listener, record_bytes, rows, encoded: Vec::new().into_iter() }
     }
 
-    /// Takes up to [`ROWS_MAX`] of the remaining rows, and encodes them as records.
+    /// Takes up to [`ROWS_MAX`] of the remaining rows, and gives each a copy of the fields that rows share. Takes fewer
+    /// rows if the copies would be large.
+    fn take_expanded(&mut self) -> Result<Vec<RecordBatch>, ArrowError> {
+        const COPIES_BYTES_MAX: usize = 4 << 20;
+        let mut count_max = ROWS_MAX;
+        loop {
+            let taken = take_front(&mut self.rows, count_max);
+            if count_max == 1 || taken.iter().map(shared_bytes).sum::<usize>() <= COPIES_BYTES_MAX {
+                return taken.iter().map(expand).collect();
+            }
+            for rows in taken.into_iter().rev() {
+                self.rows.push_front(rows);
+            }
+            count_max /= 2;
+        }
+    }
+
+    /// Takes some of the remaining rows, and encodes them as records.
     fn encode(&mut self) -> Result<Vec<Record>, ArrowError> {
-        let rows = concat_batches(&self.topic.table.schema(), &take_front(&mut self.rows, ROWS_MAX))?;
+        let rows = concat_batches(&self.topic.table.schema(), &self.take_expanded()?)?;
         let values = match self.topic.format {
             Format::Arrow => return self.arrow(&rows),
             Format::Json => json(&rows)?,
