@@ -18,6 +18,7 @@ pub mod aggregate;
 mod checkpoint;
 mod clock;
 pub mod config;
+mod copies;
 mod delivery;
 mod dry_run;
 mod files;

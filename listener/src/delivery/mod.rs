@@ -25,6 +25,7 @@ pub use reports::Reports;
 
 use crate::config::Config;
 use crate::config::scale::replayed_bytes_max;
+use crate::copies::needs_copies;
 use crate::journal::set_aside::Note;
 use crate::pipeline::{ClosedWindows, Outbox, Queues, Syncer};
 use metlog_model::table::{Table, TableMap};
@@ -190,11 +191,6 @@ async fn deliver_segment(
         wait_for_room(outbox, name, states).await?;
     }
     Ok(true)
-}
-
-/// True if a sink needs each row with its own copy of the fields that rows share.
-pub fn needs_copies(sink: &mut dyn Sink) -> bool {
-    !sink.takes_compact_rows() && matches!(sink.destination(), Destination::Other)
 }
 
 /// Pauses a sink until the directory `set_aside` has room.

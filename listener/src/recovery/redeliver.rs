@@ -13,7 +13,7 @@
 //! stored part the compactor has since merged, and a segment whose number a copy of the data directory may have used.
 use super::lock;
 use crate::config::Config;
-use crate::delivery::needs_copies;
+use crate::copies::needs_copies;
 use crate::journal::cold::Cold;
 use crate::journal::set_aside::Note;
 use crate::journal::{self, envelope, receipts, replay, state_file};

@@ -15,6 +15,7 @@ use super::fields::{
     metric_field, number_field, pair_field, request_field, resource_field, resource_group_field, scope_field,
     scope_group_field, span_field, summary_field,
 };
+use super::nested::{flatten, flattened_bytes_max};
 use super::proto::{Cursor, Value};
 use super::value::{KEY_TAG, STRING_TAG, VALUE_TAG};
 use super::{DEPTH_MAX, Signal, is_metric_data};
@@ -22,7 +23,6 @@ use crate::cost::{
     ATTRIBUTE_BYTES, EVENT_BYTES, LINK_BYTES, MESSAGE_BYTES, POINT_BYTES, SPAN_BYTES, Scale, Terms, count_bytes,
     estimate,
 };
-use crate::otlp_logs::{flatten, flattened_bytes_max};
 use std::borrow::Cow;
 use std::collections::HashSet;
 use std::hash::BuildHasher;

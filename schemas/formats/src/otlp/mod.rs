@@ -12,6 +12,7 @@ pub(crate) mod cost;
 pub(crate) mod fields;
 pub mod json;
 pub mod messages;
+pub(crate) mod nested;
 pub mod proto;
 mod redact;
 pub mod value;

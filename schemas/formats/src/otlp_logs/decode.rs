@@ -12,8 +12,8 @@ use super::super::otlp::fields::{log_field, request_field, resource_group_field,
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each, value};
 use super::super::{Decoded, Entry, Revision, decoded, describe as described};
-use super::nested::{flatten, text};
 use super::shared::{Resource, Shared};
+use crate::otlp::nested::{flatten, text};
 use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_model::span::{Value, hex};
 use metlog_model::streams::StreamId;

@@ -12,11 +12,9 @@
 //! `fields` also has `scope.name`, and the other attributes of the resource and scope, with the prefix `resource.` or
 //! `scope.`.
 mod decode;
-mod nested;
 mod shared;
 
 pub use decode::for_each_message;
-pub(crate) use nested::{flatten, flattened_bytes_max};
 
 use super::cost::Scale;
 use super::otlp::{self, Signal, count};

@@ -4,7 +4,7 @@
 use super::super::otlp::fields::{resource_field, resource_group_field, scope_field, scope_group_field};
 use super::super::otlp::proto::{Cursor, Malformed};
 use super::super::otlp::{each, value};
-use super::nested::{flatten, text};
+use crate::otlp::nested::{flatten, text};
 use metlog_model::rows::{Row, Text};
 use metlog_model::span::Value;
 

@@ -1,8 +1,8 @@
 //! Flattens an attribute's maps and lists into fields, with the same keys as for a JSON log line: `a.b`, `list[0]`.
-use super::super::metlog_json::PATH_BYTES_MAX;
-use super::super::otlp::fields::{any_field, list_field};
-use super::super::otlp::proto::Malformed;
-use super::super::otlp::{each, value};
+use super::fields::{any_field, list_field};
+use super::proto::Malformed;
+use super::{each, value};
+use crate::metlog_json::PATH_BYTES_MAX;
 use metlog_model::span::Value;
 
 /// The flattened keys and values of one attribute may total this many times the attribute's size, plus
@@ -76,7 +76,7 @@ impl Flattener<'_> {
 }
 
 /// A value as text, which for a map or a list is JSON.
-pub(super) fn text(value: Value<'_>) -> Result<String, Malformed> {
+pub(crate) fn text(value: Value<'_>) -> Result<String, Malformed> {
     let mut bytes = Vec::new();
     value.write(&mut bytes).ok_or(Malformed)?;
     String::from_utf8(bytes).map_err(|_| Malformed)
