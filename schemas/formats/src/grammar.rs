@@ -1,6 +1,7 @@
 //! The nom parsers that the text formats share: statsd, syslog and Prometheus's pages.
 //!
 //! Journals are replayed through these grammars, so a change to what a grammar accepts changes old data too.
+use memchr::{memchr, memchr2, memchr3};
 use metlog_wire::short::{find, is_byte};
 use nom::character::complete::{anychar, char};
 use nom::combinator::{cond, recognize, verify};
@@ -9,6 +10,9 @@ use nom::multi::many0_count;
 use nom::sequence::terminated;
 use nom::{AsBytes, IResult, Input, Parser};
 use std::borrow::Cow;
+
+/// The longest input that is searched eight bytes at a time. `memchr` is faster on long text, but slower to start.
+const SHORT_BYTES_MAX: usize = 512;
 
 /// The unread text and a parser's result. A mismatch has no details, which makes an alternative cheap to try.
 pub(crate) type Parsed<'a, T> = IResult<&'a str, T, ()>;
@@ -22,12 +26,18 @@ pub(crate) fn only_if<I: Clone, P: Parser<I>>(
 }
 
 /// Everything before the first of the ASCII characters `stops`, or all of the input. Like nom's `take_till`, but tests
-/// eight bytes at once.
+/// many bytes at once.
 pub(crate) fn until<I: Input + AsBytes, E, const N: usize>(stops: &[u8; N]) -> impl Fn(I) -> IResult<I, I, E> {
     #[inline(always)]
     move |input| {
-        let end = find(input.as_bytes(), |word| stops.iter().fold(0, |marks, stop| marks | is_byte(word, *stop)));
-        Ok(input.take_split(end.unwrap_or(input.input_len())))
+        let bytes = input.as_bytes();
+        let end = match (bytes.len() > SHORT_BYTES_MAX, stops.as_slice()) {
+            (true, &[only]) => memchr(only, bytes),
+            (true, &[first, second]) => memchr2(first, second, bytes),
+            (true, &[first, second, third]) => memchr3(first, second, third, bytes),
+            _ => find(bytes, |word| stops.iter().fold(0, |marks, stop| marks | is_byte(word, *stop))),
+        };
+        Ok(input.take_split(end.unwrap_or(bytes.len())))
     }
 }
 
@@ -83,4 +93,26 @@ fn decode_escapes(text: &str, escapable: &[char]) -> String {
         plain.push(if escaped == Some('n') { '\n' } else { escaped.unwrap_or(letter) });
     }
     plain
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn before<const N: usize>(stops: &[u8; N], text: &str) -> usize {
+        let parsed: Parsed<'_, &str> = until(stops)(text);
+        parsed.unwrap().1.len()
+    }
+
+    #[test]
+    fn short_and_long_text_ends_at_the_first_stop() {
+        for length in [0, 7, SHORT_BYTES_MAX - 4, SHORT_BYTES_MAX, 5_000] {
+            let text = format!("{}]:|[", "x".repeat(length));
+            assert_eq!(before(b"[", &text), length + 3);
+            assert_eq!(before(b"[|", &text), length + 2);
+            assert_eq!(before(b"[|:", &text), length + 1);
+            assert_eq!(before(b"[|:]", &text), length);
+            assert_eq!(before(b"#", &text), text.len());
+        }
+    }
 }
