@@ -1,4 +1,5 @@
-//! Everything that changes the warehouse: merging, replacing, expiring and erasing, and the Iceberg export.
+//! Everything that changes the warehouse after listeners have stored their rows: merging, replacing, expiring and
+//! erasing, and the Iceberg export.
 //!
 //! Listeners store many small objects, the *originals*, but queries are faster on a few large ones. An object store
 //! cannot swap many objects for one in a single step. So each table has a *manifest* for each day, which tells readers
@@ -11,15 +12,17 @@
 //! # Invariants
 //!
 //! - A reader either sees each row exactly once, or is told that the result is incomplete. That holds after every
-//!   single write, so a compactor may be killed or stalled anywhere, and several may run at once. Leases only save
-//!   work.
+//!   single write, so a compactor may be killed or stalled anywhere, and several may run at once. Leases, by which
+//!   compactors take turns, only save work.
 //! - A change to a table is committed before it is made, and can be repeated. So a pass keeps no journal: comparing the
-//!   manifest with a listing shows whatever an earlier pass has left undone.
-//! - An original is deleted only after the object that replaces it has been read back whole.
+//!   manifest with a listing shows whatever an earlier pass has left undone. The exception is a volume that is too full
+//!   for a commit, where objects are deleted first (see `compact::room`).
+//! - When an object replaces originals, the originals are deleted only after that object has been read back whole.
 //!
 //! # Example
 //!
-//! An hour has the originals `web-7` and `web-8`.
+//! An hour has the originals `web-7` and `web-8`, from the segments 7 and 8 of the listener `web`. The warehouse is set
+//! to replace originals, with the default delay.
 //!
 //! 1. A pass merges both into a *copy* in `merged/`. The pass commits a manifest that names the copy and its *cover*,
 //!    the set of originals whose rows the copy has. metlog now reads the copy, and other engines still read the
@@ -39,6 +42,9 @@
 //! |---|---|
 //! | pass | one run of the compactor over the warehouse |
 //! | round | the work on a day that leads to one commit |
+//! | waiting copy | a committed copy whose inputs are still in the table, and have not begun to be replaced |
+//! | replacement | a merged object that has been put into the table in the place of its inputs |
+//! | held-back copy | a copy without the expired rows of an original, while that original is not settled |
 //! | sealed hour | an hour whose manifest names all objects, so that readers need not list the hour |
 //! | marker | an empty object that announces a late object, so that a sealed hour is listed again |
 //! | settled original | an original that its listener will not store again, and that may therefore be replaced |

@@ -1,5 +1,5 @@
-//! Builds the daily side objects: combines the summaries or rollups of several merged objects into one object with the
-//! same rows.
+//! Builds the daily side objects: combines the summaries or rollups of a day's merged objects, the *parts*, into one
+//! object with the same rows.
 use super::decode::decode_as;
 use super::encode::{config, merged_properties};
 use crate::error::Result;

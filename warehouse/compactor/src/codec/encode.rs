@@ -28,11 +28,14 @@ use parquet::file::properties::WriterPropertiesBuilder;
 pub(super) const GROUP_BYTES_MAX: usize = 32 << 20;
 /// The memory that a batch takes besides its values. This overhead matters when the inputs are tiny.
 const BATCH_BYTES: usize = 4 << 10;
+/// The most rows in a row group of an object that is sorted by a key.
 const GROUP_ROWS_MAX: usize = 512 * 1024;
 /// Objects that are sorted by a key have about this many row groups, so that a query for one key reads a fixed share of
 /// the object, and the footer stays small.
 const KEYED_GROUPS: usize = 16;
+/// A small object that is sorted by a key has fewer row groups, so that all but the last can have this many rows.
 const KEYED_GROUP_ROWS_MIN: usize = 8 * 1024;
+/// The number of pages into which such a row group is divided, except in a table of samples.
 const KEYED_GROUP_PAGES: usize = 4;
 /// The rows in a page of samples. A query for one host's series then reads about one page, however many hosts the
 /// object has.
@@ -40,8 +43,8 @@ const SERIES_PAGE_ROWS: usize = 8 * 1024;
 /// The size limit of a dictionary, which leaves room for the labels of all series in a row group.
 const SERIES_DICTIONARY_BYTES: usize = 2 << 20;
 
-/// Returns the columns by which the rows for [`Encoder::merged`] must be sorted, unless the table
-/// [is joined](is_joined).
+/// Returns the columns by which the rows for [`Encoder::merged`] must be sorted, unless the table is one of [messages
+/// and spans](is_joined), whose rows need no overall order.
 pub(super) fn merged_order(table: Table) -> &'static [&'static str] {
     let definition = table.definition();
     if definition.owner == Some(Owner::Series) {

@@ -1,8 +1,8 @@
-//! Merges objects of messages or spans.
+//! Merges objects of messages or spans, which is called *joining* them.
 //!
 //! In these tables each row group is sorted and indexed on its own, so a merge needs no overall sort. A large row group
-//! is copied unchanged, together with its search index. Smaller row groups are decoded and encoded again together. The
-//! inputs are taken from the oldest on, so that each new row group spans little time.
+//! that has a search index and checksums is copied unchanged, together with its index. The other row groups are decoded
+//! and encoded again together. The inputs are taken from the oldest on, so that each new row group spans little time.
 //!
 //! ```text
 //! input row groups:   80,000 rows   2,000 rows   3,000 rows

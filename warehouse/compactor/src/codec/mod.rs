@@ -51,7 +51,8 @@ use series_runs::Packing;
 use side::Sides;
 use sort::Sorter;
 
-/// The most inputs of one merge that are read lazily. Each such input holds a page of every column, a few MiB in all.
+/// The most inputs of one merge that are read [lazily](Reading::Lazy). Each such input keeps in memory a page of every
+/// column, a few MiB in all.
 const LAZY_INPUTS_MAX: usize = 12;
 /// An input is read lazily only if its batches have at least this many rows. Longer rows would make the open pages take
 /// too much memory.
@@ -74,8 +75,8 @@ pub(crate) trait Codec: Send + Sync {
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64>;
     /// Rewrites an object without the rows that match `filter`.
     fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<Rewritten>;
-    /// Splits the rows of `objects` into one piece for each hour of the sorted `days`, and one piece for all other
-    /// rows.
+    /// Splits the rows of `objects` into new objects, called *pieces*: one for each hour of the sorted `days` that has
+    /// rows, and one for all other rows.
     fn split(&self, table: Table, objects: Vec<Bytes>, days: Vec<i64>) -> Result<Pieces>;
     /// Builds the given side objects from a merged object.
     fn sides(&self, table: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>>;
@@ -114,6 +115,7 @@ pub(crate) enum Reading {
 pub(crate) trait Merger {
     /// Adds all rows of an object. After an error, [`Merger::is_spoiled`] tells whether some were added.
     fn add(&mut self, object: Bytes) -> Result<()>;
+    /// True if a failed [`Merger::add`] has added only some rows of its object, so that the result must not be used.
     fn is_spoiled(&self) -> bool;
     /// True if no more objects should be added.
     fn is_full(&self) -> bool;
@@ -133,6 +135,7 @@ pub(crate) trait Merger {
     }
 }
 
+/// The result of [`Merger::finish_within`]: the merged object, or a forecast of its size in bytes if it is too large.
 #[derive(Debug)]
 pub(crate) enum Fit {
     Within(Output),
@@ -168,7 +171,8 @@ impl Parquet {
         }
     }
 
-    /// Writes some row groups of an object again, without the rows that `filter` matches.
+    /// Writes some row groups of an object again, without the rows that `filter` matches. metlog's own entries in the
+    /// footer are kept, apart from the one for the search index.
     fn rewrite(
         &self,
         path: &ObjectPath,
@@ -263,11 +267,11 @@ impl Codec for Parquet {
     }
 }
 
-/// The merger for the tables that are not joined, which sorts the rows of all inputs together.
+/// The merger for all tables but messages and spans. It sorts the rows of all inputs together.
 struct ParquetMerger {
     codec: Parquet,
     table: Table,
-    /// Set if the sorter holds runs of samples instead of rows.
+    /// Set if the sorter holds packed runs of samples (see `series_runs`) instead of rows.
     packing: Option<Packing>,
     sorter: Sorter,
     /// How many more inputs may be read lazily.

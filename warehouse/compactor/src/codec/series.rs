@@ -1,9 +1,10 @@
 //! Writes the summary of merged metrics: a side object with a few of the merged object's own rows, among which every
 //! series occurs.
 //!
-//! A row is kept if its series has not occurred with the same percentiles before, or only with shorter windows. These
-//! rows are all that listing Graphite's names needs. They are real rows, so the table's columns and permissions apply
-//! to the summary unchanged.
+//! A row is kept if its series has not occurred with the same percentile names before, or only with shorter windows.
+//! For example, of three rows of a series with windows of 10, 10 and 60 seconds, the first and the third are kept.
+//! These rows are all that listing Graphite's names needs. They are real rows, so the table's columns and permissions
+//! apply to the summary unchanged.
 //!
 //! A row that comes from an OTLP point keeps further data in its `percentiles`. Of that data, only the point's
 //! description tells series apart, because PromQL's names are derived from the description.

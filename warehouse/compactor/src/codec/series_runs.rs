@@ -12,6 +12,8 @@
 //!
 //! A [`Sorter`] sorts the packed rows by series. Unpacking then sorts each series' samples by time. Both sorts are
 //! stable, so the result equals a stable sort of the rows.
+//!
+//! The type [`Run`] is something else: the sorter's name for a sorted sequence of batches, which are called *blocks*.
 use super::sort::{Run, Sorter};
 use crate::error::Result;
 use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, ListArray, RecordBatch, UInt32Array};
@@ -36,8 +38,9 @@ pub(super) struct Packing {
     packed: SchemaRef,
     /// The table's columns, with dictionary arrays for the texts.
     compact: SchemaRef,
-    /// The indexes of all text columns. `series` has the indexes of the text columns that the table is sorted by.
+    /// The indexes of all text columns.
     texts: Vec<usize>,
+    /// The indexes of the text columns that the table is sorted by.
     series: Vec<usize>,
     time: usize,
 }

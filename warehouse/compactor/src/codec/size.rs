@@ -4,10 +4,11 @@
 use metlog_store::parquet::unpacked_bytes;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 
-/// The target for the unpacked size of a batch. Where rows are longer than average, a batch may reach
-/// `BATCH_BYTES_MAX`.
+/// The target for the unpacked size of a batch. Where rows are longer than average, a batch is larger.
 const BATCH_BYTES: u64 = 1 << 20;
+/// The number of rows in a batch is reduced until the texts of each batch are estimated to fit in this many bytes.
 const BATCH_BYTES_MAX: u64 = 4 << 20;
+/// The most rows in a batch, however short they are.
 const BATCH_ROWS_MAX: usize = 2 * 1024;
 /// The fixed bytes that each value takes: either a number, or the offset and the levels of a text.
 const VALUE_BYTES: u64 = 8;

@@ -24,8 +24,9 @@ const BLOCK_BYTES: usize = 512 << 10;
 /// Runs are merged into one early when their largest blocks add up to this many bytes, which bounds the memory of the
 /// final merge.
 const OPEN_BYTES_MAX: usize = 48 << 20;
-/// A sorter counts as full at `CHUNKS_MAX` chunks, or at `RUN_BYTES_MAX` compressed bytes.
+/// A sorter counts as full once it has sorted this many chunks.
 const CHUNKS_MAX: usize = 96;
+/// A sorter also counts as full once its runs take this many compressed bytes.
 const RUN_BYTES_MAX: usize = 64 << 20;
 
 /// A sequence of blocks whose rows are sorted.
@@ -201,8 +202,9 @@ impl Sorter {
 /// Merges several runs into one, with a heap of cursors.
 struct Merge {
     order: Rc<Order>,
-    /// The current block of each run. `runs` has the remaining blocks.
+    /// The current block of each run.
     blocks: Vec<RecordBatch>,
+    /// The remaining blocks of each run.
     runs: Vec<Run>,
     cursors: BinaryHeap<Cursor>,
 }

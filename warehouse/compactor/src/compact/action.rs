@@ -33,7 +33,8 @@ pub(super) enum HourOutcome {
     Finished,
     /// These merges must run before the commit. The listing contains their inputs.
     Merge(Merges, Vec<Listed>),
-    /// Another round is needed, because inputs are still unmerged or merged objects may lack side objects.
+    /// The hour must be planned again after the commit, because inputs are still unmerged or merged objects may lack
+    /// side objects.
     MoreToMerge,
     /// This action must run after the commit.
     Act(Action),

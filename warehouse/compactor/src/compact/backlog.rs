@@ -1,6 +1,7 @@
 //! Measures whether merging keeps up with the listeners, and publishes the result in `catalog/merging.json`.
 //!
-//! The backlog is published after each round, because a pass that falls behind may not end for hours.
+//! The backlog is published after each round (the work on a day that leads to one commit) that has left merge jobs
+//! undone, because a pass that falls behind may not end for hours.
 use super::context::Context;
 use super::outlines::Outlines;
 use super::report::Report;
@@ -24,7 +25,8 @@ const WINDOW_MICROS: i64 = 10 * 60 * SECOND;
 /// The status names at most this many lost objects.
 const LOSSES_MAX: usize = 10;
 
-/// A pass postpones renewing seals once it has listed this many objects in sealed hours.
+/// Readers trust a sealed hour's manifest only for a day, so passes list such hours again to renew their seals. A pass
+/// postpones renewals once it has listed this many objects in a table's sealed hours.
 const RELISTED_MAX: u64 = 400_000;
 
 /// The content of the object at [`KEY`].
@@ -44,7 +46,7 @@ pub(super) struct Pace {
     started_at: i64,
     /// The total size of the originals that have been merged.
     pub(super) merged_bytes: u64,
-    /// The number of footers that were read to describe busy hours.
+    /// The number of footers that were read to record row counts and times in the manifests (see `day::describe`).
     pub(super) described: usize,
     /// The number of objects that were listed in sealed hours.
     pub(super) relisted: u64,
@@ -132,7 +134,7 @@ impl BacklogPublisher<'_> {
         refused_elsewhere
     }
 
-    /// Publishes the lost objects. The outlines of all tables must be up to date.
+    /// Publishes the lost objects. The [`Outlines`] of all tables must be up to date.
     pub(super) async fn publish_losses(&self) {
         self.publish(|it| self.describe_losses(&mut it.status)).await;
     }

@@ -1,7 +1,8 @@
 //! Checks the compactor's clock against a second source of time.
 //!
 //! A clock that is ahead is dangerous: the compactor would expire rows early, seal hours that still get rows, and
-//! replace segments that a listener may store again. A clock that is behind only delays this work.
+//! replace segments that a listener may store again. A clock that is behind only delays this work. A *leap* is the
+//! amount by which the clock has advanced more than the machine's uptime accounts for.
 //!
 //! | warehouse | second source | if the clock is ahead |
 //! |---|---|---|
@@ -17,7 +18,8 @@ use metlog_store::checksum::{decode_json, encode_json};
 use metlog_store::clock::{self, Record, SLACK_MICROS, Uptime};
 use metlog_store::late::COMPACTOR_KEY;
 
-/// A forward leap of the clock is logged if it is at least this many µs. Every restart causes a smaller leap.
+/// A forward leap of the clock is logged if it is at least this many µs. A restart of the machine also looks like a
+/// leap, but usually a smaller one.
 const LOGGED_MICROS: i64 = HOUR;
 /// A leap appears in the warehouse's status if it is at least this many µs.
 const REPORTED_MICROS: i64 = 24 * HOUR;
@@ -43,8 +45,9 @@ pub(crate) struct Clock {
     merges_ahead: bool,
     /// A time that the store's clock is known to have reached.
     pub(super) reached: i64,
-    /// For a directory only: how far the clock has leapt. `proven` is the time without that leap.
+    /// For a directory only: how far the clock has leapt.
     leap: i64,
+    /// For a directory only: the time at the last check, without the leap.
     proven: Option<i64>,
     recorded_at: i64,
     /// The name that this process has given to an [`UNRECORDED`] object. The name is also kept in memory, because the
@@ -84,7 +87,7 @@ impl Clock {
         self.unchecked() - self.lead
     }
 
-    /// Returns the time from which retention counts back. A leap that is not proven yet is excluded.
+    /// Returns the time from which retention counts back. A leap that is still in doubt is not counted.
     pub(super) fn retention_time(&self) -> i64 {
         self.store_time().min(self.proven.unwrap_or(i64::MAX))
     }
@@ -133,8 +136,8 @@ impl Clock {
         Ok(())
     }
 
-    /// Returns how far the clock may be ahead of the store's, or 0 if the difference is within the slack. A stall of
-    /// this process overstates the lead, which only delays work.
+    /// Returns how far the clock may be ahead of the store's, or 0 if the difference is at most `SLACK_MICROS`. A stall
+    /// of this process overstates the lead, which only delays work.
     fn possible_lead(&self) -> i64 {
         let lead = self.unchecked() - self.reached;
         if self.is_skipped || lead <= SLACK_MICROS { 0 } else { lead }

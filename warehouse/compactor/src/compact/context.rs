@@ -37,8 +37,8 @@ const PREFETCH_BYTES: u64 = 32 << 20;
 const FREE_BYTES_MIN: u64 = 512 << 20;
 /// Below this much free space, superseded objects are deleted at once instead of being kept for running queries.
 const FULL_BYTES: u64 = 64 << 20;
-/// Manifests are split from this size on, so that readers can fetch single hours. Reading a smaller manifest whole is
-/// faster than making a second request.
+/// A manifest of this size or more is stored a second time as a *split*, from which readers can fetch single hours.
+/// Reading a smaller manifest whole is faster than making a second request.
 const SPLIT_BYTES_MIN: u64 = 256 << 10;
 /// The key of an object that never exists. Deleting this key tests the permission to delete originals.
 const PROBE_KEY: &str = "messages/delete-check";
@@ -73,12 +73,12 @@ pub(crate) struct Limits {
     pub(crate) original_bytes_max: u64,
     /// An original of this size or more is not even copied, provided that it has a search index.
     pub(crate) staying_bytes_min: u64,
-    /// A manifest of this size or more also gets a *split*, from which readers can fetch single hours.
+    /// A manifest of this size or more also gets a split (see `SPLIT_BYTES_MIN`).
     pub(crate) split_bytes_min: u64,
     /// An hour in which a query reads this many objects is *busy*. The manifest then records each object's row count
     /// and time range.
     pub(crate) busy_objects_min: u64,
-    /// An hour of messages gets a tally if a query would read this many objects.
+    /// An hour of messages gets a tally, an object with precomputed counts, if a query would read this many objects.
     pub(crate) tallied_objects_min: u64,
     /// A job merges about this many bytes at most.
     pub(crate) job_bytes: u64,
@@ -179,7 +179,8 @@ impl Context {
             && object.meta.size >= self.limits.staying_bytes_min / policy::STAYING_FRACTION
     }
 
-    /// True for an original that [may stay](Context::may_stay), has a search index, and is not `covered`.
+    /// True for an original that [is large enough](Context::may_stay) to stay unmerged, has a search index, and is not
+    /// among the `covered` objects, whose rows a merged object has already.
     pub(super) fn can_stay(&self, state: &HourState, covered: &Cover, object: &Listed) -> bool {
         self.may_stay(object)
             && state.checked.get(&object.path.key()).map_or(!self.reads_footers, |checked| checked.is_indexed)
@@ -214,7 +215,8 @@ impl Context {
         Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()))
     }
 
-    /// Returns the table as a query would see it if no seal were trusted, so that every hour is listed.
+    /// Returns the table as a query would see it, except that even sealed hours are listed instead of taken from their
+    /// manifests.
     pub(super) async fn verified_view(&self, table: Table) -> Result<TableView> {
         let catalog = self.new_catalog();
         catalog.invalidate();
@@ -243,8 +245,8 @@ impl Context {
         self.storage.delete(vec![self.storage.path(PROBE_KEY)]).await
     }
 
-    /// Lists the unknown partition without its guards. The result includes objects that readers ignore because of a
-    /// move.
+    /// Lists the unknown partition without its guards. The result includes objects that readers ignore because their
+    /// rows are being moved to their hours (see `moves`).
     pub(super) async fn list_unpartitioned(&self, table: Table) -> Result<Vec<Listed>> {
         let mut objects = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
         objects.retain(|object| !is_guard(object));

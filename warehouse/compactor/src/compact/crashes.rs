@@ -111,7 +111,8 @@ impl Crashes {
         hours.into_iter().map(|(_, key)| key).collect()
     }
 
-    /// Tells the supervisor what the compactor is about to do. `None` means that the last step of a round has ended.
+    /// Tells the supervisor what the compactor is about to do. `None` means that the last step has ended, so that a
+    /// crash from now on is not blamed on that step.
     pub(super) fn step(&self, step: Option<Step>) {
         (self.on_step.borrow_mut())(step);
     }

@@ -9,9 +9,10 @@
 //! 2. [Release](Exporter::release) the object's partition: export a snapshot without the object.
 //! 3. Delete the object.
 //!
-//! There is one exception. While one compactor is deleting an hour, another with a longer retention may decide to keep
-//! the hour and export it again. A stalled compactor cannot be told from a dead one, and keeping the rows matters more
-//! than the invariant.
+//! There are two exceptions. While one compactor is deleting an hour, another with a longer retention may decide to
+//! keep the hour and export it again. A stalled compactor cannot be told from a dead one, and keeping the rows matters
+//! more than the invariant. On a full volume, `room` deletes objects in another order, which can also break the
+//! invariant for a while.
 use super::context::Context;
 use super::garbage::GRACE_MICROS;
 use super::lease::Lease;
@@ -84,8 +85,8 @@ impl Exporter<'_> {
         }
     }
 
-    /// Deletes the links to objects that have left the unknown partition, without waiting for running queries. If the
-    /// export is turned off, all links are deleted.
+    /// Deletes the links (see `iceberg::links`) to objects that have left the unknown partition, without waiting for
+    /// running queries. If the export is turned off, all links are deleted.
     pub(super) async fn delete_unused_links(&self, table: Table) -> Result<()> {
         let storage = &self.context.storage;
         let links = storage.list(&link_directory(table)).await?;

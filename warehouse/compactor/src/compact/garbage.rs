@@ -1,5 +1,5 @@
-//! Finds and deletes garbage: old manifests with their splits, and the copies and side objects that no remaining
-//! manifest names.
+//! Finds and deletes garbage: old manifests with their splits (the form from which readers fetch single hours), and the
+//! copies and side objects that no remaining manifest names.
 //!
 //! A running query may still use a manifest that has been superseded, so garbage has a grace period of one hour. For
 //! example, at 12:00:
@@ -42,7 +42,7 @@ pub(super) enum Collect<'h> {
 /// The objects of a day that no reader needs any more.
 #[derive(Debug, Default)]
 pub(super) struct Garbage {
-    /// Copies, side objects and daily objects.
+    /// Copies, side objects, and the daily objects that combine a day's small objects.
     pub(super) copies: Vec<Path>,
     /// Old manifests and their splits.
     manifests: Vec<Path>,
@@ -68,7 +68,7 @@ pub(super) struct GarbageCollector<'a> {
     pub(super) context: &'a Context,
     pub(super) table: Table,
     pub(super) day: Day,
-    /// The day's copies and side objects at the start of this round, with their sizes.
+    /// The day's copies and side objects, with their sizes, as listed before the latest commit was prepared.
     pub(super) copies: &'a BTreeMap<Path, u64>,
 }
 
@@ -84,8 +84,8 @@ impl GarbageCollector<'_> {
         }
         let mut garbage = storage.list_copies(self.table, self.day).await?;
         // A copy that is named for a future version may still be committed, so it is not garbage. The exception is such
-        // a copy that existed before this round: it is left from a deleted catalog, after which version numbers start
-        // again.
+        // a copy that was in `self.copies` already: it is left from a deleted catalog, after which version numbers
+        // start again.
         let is_decided = |path: &Path, id: MergedId| id.version() <= *newest || self.copies.contains_key(path);
         garbage.retain(|path, _| path.filename().and_then(MergedId::parse).is_some_and(|id| is_decided(path, id)));
         let first_used = if collect == Collect::WithoutGrace { all.len() - 1 } else { first_kept };

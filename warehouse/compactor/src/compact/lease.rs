@@ -7,6 +7,7 @@
 //! | `catalog/leases/<end>` | servers and hosts | runs the pass, applies the size cap and writes the status |
 //! | `catalog/leases/<table>/<end>` | servers | works on that table |
 //!
+//! A *server* is a compactor on a dedicated machine, and a *host* is one on an application's machine (see [`Role`]).
 //! With a lease for each table, a server that is held up by a busy table leaves the remaining tables to other servers.
 //! A host takes no lease while a server is alive, unless the host is set to delete data and the server's settings for
 //! that differ.
@@ -21,21 +22,25 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const DIRECTORY: &str = "catalog/leases";
-/// A pass that is still running this many µs before the end of an interval claims the next interval.
+/// A pass that is still running this many µs before the end of an interval claims the next interval. With short
+/// intervals, a quarter of the interval is used instead.
 const RENEW_AHEAD_MICROS: i64 = 60 * SECOND;
 /// In a remote store, where each listing costs money, expired leases are deleted only once in this many passes.
 const PASSES_A_CLEANUP: u64 = 12;
-/// The object that says until when a server counts as alive. A server announces itself for three of its intervals, but
-/// for no less than `ALIVE_MICROS_MIN` and no more than `ALIVE_MICROS_MAX`.
+/// The object that says until when a server counts as alive. A server announces itself for three of its intervals,
+/// within the two limits below.
 const SERVER_KEY: &str = "catalog/server.json";
+/// The shortest time for which a server announces itself, in µs.
 const ALIVE_MICROS_MIN: i64 = 5 * SECOND;
+/// The longest time for which a server announces itself, in µs.
 const ALIVE_MICROS_MAX: i64 = 3 * HOUR;
 
 /// Where a compactor runs, which decides how it shares the work with other compactors.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Role {
-    /// On an application's host. Such a compactor merges only while no server does.
+    /// On an application's host. Such a compactor merges only while no server does, or if the server lacks its settings
+    /// for deleting data.
     #[default]
     Host,
     /// On a machine that is dedicated to metlog. Servers divide the tables among themselves, and share the merge jobs
@@ -139,8 +144,8 @@ impl Lease {
         Ok(self.table.is_some())
     }
 
-    /// Passes over a table that needs no work, without taking its lease. The last holder is forgotten, so that it no
-    /// longer counts as a busy peer.
+    /// Passes over a table that needs no work, without taking its lease. The lease's last holder is forgotten, so that
+    /// [`Lease::may_have_busy_peers`] no longer expects jobs for this table.
     pub(super) fn skip_table(&mut self, table: Table) {
         self.last.remove(&Some(table));
     }
@@ -157,8 +162,8 @@ impl Lease {
         !has_lost
     }
 
-    /// True if another server may have merge jobs to share. That is never so for a host, nor for a server that won
-    /// every lease at its last attempt.
+    /// True if it is worth looking for merge jobs that another server has offered. The result is false on a host, and
+    /// on a server that won every lease at its last attempt.
     pub(super) fn may_have_busy_peers(&self) -> bool {
         let has_lost = self.last.values().any(|(_, holder)| *holder != Holder::This);
         self.role == Role::Server && (self.last.is_empty() || has_lost)

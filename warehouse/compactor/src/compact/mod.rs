@@ -96,7 +96,8 @@ pub struct Compactor {
     replacement: Replacement,
     workers: usize,
     pub(crate) patience: Patience,
-    /// False if this compactor only finishes the moves that other compactors have begun.
+    /// False if this compactor only finishes the moves out of the unknown partition (see `moves`) that other compactors
+    /// have begun.
     pub(crate) begins_moves: bool,
     /// The least number of merged objects that are worth combining into a daily object.
     pub(crate) daily_parts_min: usize,
@@ -115,7 +116,8 @@ pub struct Compactor {
     unfinished_tally: Option<daily::tallies::UnfinishedTally>,
     /// The keys and versions of damaged objects that could not be healed.
     incurable: BTreeSet<(String, u32)>,
-    /// The merged objects that failed their check after being copied into the table. The next round merges them again.
+    /// The merged objects that failed their check after being copied into the table. They are merged again when their
+    /// hour is next planned.
     unsound: BTreeSet<MergedId>,
     /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects
     /// must not be reported as lost.
@@ -220,7 +222,7 @@ impl Compactor {
     /// Runs under a supervisor that restarts the process after a crash.
     ///
     /// `crashes` are the steps at which earlier processes died, and which this compactor approaches with more care.
-    /// `on_step` is called before each step, and with `None` after the last step of a round.
+    /// `on_step` is called before each step, and with `None` when a series of steps has ended.
     #[must_use]
     pub fn supervised(mut self, crashes: &[Step], on_step: impl FnMut(Option<Step>) + 'static) -> Compactor {
         self.crashes.learn(crashes, Box::new(on_step), &mut self.skipped);

@@ -26,8 +26,9 @@ pub(super) struct Outlines {
     pub(super) finished_tables: BTreeSet<Table>,
     /// Each listener's highest segment seen so far.
     pub(super) last_segments: HashMap<String, u64>,
-    /// The covers of the copies that are held back (see `replace::filter`), in the manifests that this compactor has
-    /// committed.
+    /// The covers of the *held-back* copies in the manifests that this compactor has committed. Such a copy lacks the
+    /// expired rows of an original, but cannot replace the original while its listener could store it again (see
+    /// `replace::filter`).
     held_back: BTreeMap<(Table, Hour), Vec<Cover>>,
 }
 
@@ -166,7 +167,7 @@ impl Outlines {
         }
     }
 
-    /// Returns the hours of a table in which a held-back copy may now replace its inputs, because the inputs' listeners
+    /// Returns the hours of a table in which a held-back copy can now replace its inputs, because the inputs' listeners
     /// have since stored later segments.
     pub(super) fn ended_holds(&self, table: Table) -> impl Iterator<Item = Hour> {
         let has_moved_on = |(listener, segment): (&str, u64)| {

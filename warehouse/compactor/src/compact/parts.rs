@@ -1,5 +1,5 @@
-//! Constructs the parts that work on whole tables, each from the fields of the [`Compactor`] that it needs.
-//! `day::parts` constructs the parts that work on one day.
+//! Constructs the *parts*, the short-lived helpers such as [`Exporter`], that work on whole tables. Each is made from
+//! the fields of the [`Compactor`] that it needs. `day::parts` constructs the parts that work on one day.
 use super::Compactor;
 use super::backlog::BacklogPublisher;
 use super::daily::DailyBuilder;

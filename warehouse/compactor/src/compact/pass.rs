@@ -11,7 +11,7 @@
 //! 1. checks that the objects which listeners have reported exist, and merges the trace index;
 //! 2. applies the size cap;
 //! 3. *sweeps*: expires the data that belongs to no hour, in the unknown partition and the trace index;
-//! 4. builds tallies and daily objects, and writes the status.
+//! 4. builds tallies and daily objects (see `daily`), and writes the status.
 //!
 //! If one table fails, the error is reported and the pass goes on with the other tables.
 use super::Compactor;
@@ -281,8 +281,10 @@ impl Compactor {
             report.errors.push((table, Hour::of(self.context.now()).into(), error));
         }
         self.run_table(task, table, report).await?;
-        // Listing the older hours may have revealed later segments, which let held-back copies replace their inputs. A
-        // command has no next pass, so go through the table once more.
+        // Listing the older hours may have revealed later segments, which prove that earlier segments will not be
+        // stored again. Copies that were held back for that reason (see `replace::filter`) can now replace their
+        // inputs. A pass in `Mode::Complete` is run by a command and has no next pass, so go through the table once
+        // more.
         if task.mode == Mode::Complete && self.outlines.ended_holds(table).next().is_some() {
             let again = Task { mode: Mode::Background, cutoffs: task.cutoffs.clone(), ..*task };
             Box::pin(self.run_table(&again, table, report)).await?;

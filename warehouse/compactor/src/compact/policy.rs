@@ -1,15 +1,16 @@
 //! Decides which of an hour's objects are merged next. This module does no I/O.
 //!
-//! While an hour is open, only originals are merged. Once the hour is over, small copies are merged too, but only if
-//! that at least doubles their size. So a row in a busy table is written twice: by its listener, and while the hour is
-//! open. A row in a quiet table is written a third time, after the hour.
+//! While an hour is *open*, so that more originals are expected, only originals are merged. Once the hour is over,
+//! small copies are merged too, but only if that at least doubles their size or the result is tiny. So a row in a busy
+//! table is usually written twice: by its listener, and by a merge while the hour is open. A row in a quiet table is
+//! written a third time, after the hour.
 //!
 //! Large originals that have a search index stay as they are, and are not among the candidates. Two other kinds of
 //! original get a copy of their own, which adds the index, if memory allows: an original that is too large to be merged
 //! with others, and the only original of an hour that is over.
 //!
-//! Replacements are joined by the same doubling rule as copies, so a trickle of late rows never rewrites a large
-//! object.
+//! Replacements, the merged objects that are in the table already, are merged with each other (*joined*) by the same
+//! doubling rule as copies, so a trickle of late rows never rewrites a large object.
 //!
 //! # Example
 //!
@@ -22,14 +23,15 @@
 //! | none | 2 MiB, 3 MiB | none, because the larger copy would not double |
 use metlog_model::time::SECOND;
 
-/// Originals and copies of at least these sizes gain nothing from being merged with others.
+/// An original of at least this size gains nothing from being merged with others.
 pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
+/// A copy of at least this size is not merged again.
 const COPY_BYTES_MAX: u64 = 16 << 20;
-/// An indexed original of at least `STAYING_BYTES_MIN` divided by this number stays unmerged if it has nothing to be
-/// merged with, or while it could not be replaced. Smaller originals are merged, so that daily objects can include
-/// their rows.
+/// An indexed original of at least `STAYING_BYTES_MIN` divided by this number stays unmerged in two cases: if it has
+/// nothing to be merged with, and while a copy could not replace it because its listener might store it again. Smaller
+/// originals are merged, so that daily objects can include their rows.
 pub(super) const STAYING_FRACTION: u64 = 8;
-/// A move takes no further source once its sources have this many bytes.
+/// A move out of the unknown partition (see `moves`) takes no further object once its objects have this many bytes.
 pub(super) const MOVE_BYTES: u64 = 8 << 20;
 /// Inputs are divided evenly among the fewest jobs that keep each job below about this size.
 pub(super) const JOB_BYTES: u64 = 2 * COPY_BYTES_MAX;
@@ -41,9 +43,10 @@ pub(super) const MEMORY_FACTOR: u64 = 4;
 /// Copies up to this total size are always merged, because an extra request in each query costs more than rewriting the
 /// copies.
 const TINY_BYTES: u64 = 1 << 20;
-/// An open hour is merged when `PENDING_OBJECTS_MAX` originals are waiting, when one has waited `PENDING_MICROS_MAX`,
-/// or when the originals add up to a copy that will never be merged again.
+/// An open hour is merged when this many originals are waiting, or when the waiting originals add up to
+/// `COPY_BYTES_MAX`.
 const PENDING_OBJECTS_MAX: usize = 50;
+/// An open hour is also merged when an original has waited this many µs.
 const PENDING_MICROS_MAX: i64 = 10 * 60 * SECOND;
 
 /// An original or a copy that could be merged.
@@ -89,8 +92,9 @@ pub(super) struct Plan {
     /// The jobs to run. No two jobs have an input in common.
     pub(super) work: Vec<Work>,
     /// When the oldest original that still needs merging was stored, whether that original is in `work` or waits for a
-    /// later merge. `waiting_since` considers only the originals that wait.
+    /// later merge.
     pub(super) pending_since: Option<i64>,
+    /// Like `pending_since`, but only for the originals that wait for a later merge.
     pub(super) waiting_since: Option<i64>,
     /// The originals that need a copy, but do not fit in memory.
     pub(super) too_large: Vec<usize>,
@@ -143,7 +147,8 @@ fn divide(hour: &Situation, copies: &[usize], mut originals: Vec<usize>) -> Vec<
     ends.windows(2).map(job).collect()
 }
 
-/// Returns where to cut inputs of these sizes into jobs: 0, followed by the position at which each job ends.
+/// Returns where to cut inputs of these sizes into jobs: 0, followed by the position at which each job ends. For
+/// example, six inputs of 10 MiB and jobs of 32 MiB give `[0, 3, 6]`.
 fn cuts(sizes: &[u64], job_bytes: u64) -> Vec<usize> {
     let mut ends = vec![0];
     let mut bytes = 0;
@@ -170,6 +175,8 @@ pub(super) fn joins(replacements: &[Candidate], job_bytes: u64) -> Vec<Vec<usize
 
 /// Returns how many bytes of originals the next job should take, given that the last job turned `original_bytes` into
 /// `copy_bytes`. Returns `None` if that copy was too small to draw a conclusion from.
+///
+/// For example, if 8 MiB of originals have grown into a copy of 32 MiB, the next job takes only 8 MiB.
 pub(super) fn job_bytes_after(original_bytes: u64, copy_bytes: u64) -> Option<u64> {
     let has_grown = copy_bytes > original_bytes + original_bytes / 2;
     (copy_bytes >= COPY_BYTES_MAX / 2)

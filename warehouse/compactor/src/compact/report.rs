@@ -33,7 +33,8 @@ pub struct Report {
     pub is_low_on_memory: bool,
     /// The days that could not be finished, each with its error.
     pub errors: Vec<(Table, Day, Error)>,
-    /// The state of the warehouse after the pass. The status is empty after a dry run or an erasure.
+    /// The state of the warehouse after the pass. The status is empty after a dry run, after an erasure, and after a
+    /// pass that only worked on single tables while another server ran the whole pass.
     pub status: WarehouseStatus,
 }
 

@@ -55,7 +55,8 @@ pub(super) struct Task<'t> {
     pub(super) cutoffs: Cutoffs,
     /// Selects the rows to erase. A pass that erases starts no other work.
     pub(super) erase: Option<&'t dyn RowFilter>,
-    /// True if hidden objects are kept for running queries before they are deleted. Only a command may skip the wait.
+    /// True if objects that a commit has hidden are kept for running queries before they are deleted. Background passes
+    /// wait, but commands such as `metlog compact` do not.
     pub(super) waits: bool,
     /// True if `cutoffs` do not yet include the hours that the size cap deletes. The pass determines these hours later.
     pub(super) awaits_cap: bool,
@@ -126,8 +127,9 @@ impl Cutoffs {
         self.all().all(|cutoff| layout::end(hour) <= cutoff)
     }
 
-    /// Returns a checksum of the set of rules whose cutoff an hour has passed, or `None` if there is no such rule. The
-    /// manifest keeps the checksum, so that an hour is read again only when the set changes.
+    /// Returns a checksum of the set of retention rules (the default, and one for each logger or service) whose cutoff
+    /// an hour has passed, or `None` if there is no such rule. The manifest keeps the checksum, so that an hour is read
+    /// again only when the set changes.
     pub(super) fn rules(&self, hour: Hour) -> Option<u32> {
         let due: Vec<bool> = self.all().map(|cutoff| layout::end(hour) <= cutoff).collect();
         due.contains(&true).then(|| crc32c::crc32c(format!("{:?}{due:?}", self.owners.keys()).as_bytes()))

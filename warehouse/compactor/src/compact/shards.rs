@@ -1,9 +1,10 @@
 //! Merges the listeners' objects of the trace index into shards (see `catalog::Shard`), so that a lookup reads few
 //! objects.
 //!
-//! The shards form a tree in which each shard has four children. A merge reads either some listeners' objects, which
-//! count as part of the root, or four objects of one shard. If there are few entries, the output is one object of the
-//! same shard. Otherwise the entries are divided among the shard's children. So memory does not grow with the index.
+//! A hash of the trace ID decides which shards can have the entries of a trace. The shards form a tree in which each
+//! shard but the leaves has four children. A merge reads either some listeners' objects, which count as part of the
+//! root, or four objects of one shard. If there are few entries, the output is one object of the same shard. Otherwise
+//! the entries are divided among the shard's children. So memory does not grow with the index.
 //!
 //! # Invariants
 //!
@@ -29,8 +30,8 @@ use metlog_model::trace_index::{FOLDER, IndexPath};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// A shard is merged once it has this many objects. A shard also has four children, so dividing the entries gives the
-/// children objects as large as the inputs.
+/// A shard that is not a leaf is merged once it has this many objects. Such a shard also has four children, so dividing
+/// the entries gives the children objects as large as the inputs.
 const SHARD_OBJECTS_DUE: usize = 4;
 /// A merge takes no further object of a listener once its inputs have this many bytes.
 const INPUT_BYTES: u64 = 16 << 20;
@@ -135,9 +136,10 @@ impl ShardMerger<'_> {
             tracing::warn!("warehouse: cannot merge the trace index, so lookups by trace ID will be slow: {error}");
             return Ok(false);
         }
-        // Retiring a segment also retires the lower segments that the catalog does not expect, which would hide the
-        // loss of their objects. So first make the catalog expect every stored segment. The listeners' notes name all
-        // of these segments, because the notes are read after the listing.
+        // The catalog records which segments the index must cover, and a merge *retires* its inputs' segments from that
+        // record. Retiring a segment also retires the lower segments that the catalog does not expect, which would hide
+        // the loss of their objects. So first make the catalog expect every stored segment. The listeners' notes name
+        // all of these segments, because the notes are read after the listing.
         let noted = read_notes(storage).await?.of_table(Table::Spans);
         let noted = noted.values().fold(Cover::default(), |all, some| all.union(some));
         self.index.survey(&noted, true).await?;

@@ -1,7 +1,7 @@
 //! Checks whether a merged object is undamaged, and whether it could be made again from its inputs.
 //!
-//! A waiting copy and its inputs hold the same rows. Merging, replacing and expiring all make these checks before they
-//! discard either the copy or the inputs.
+//! A *waiting copy* is a merged object that has not begun to replace its inputs, so the copy and the inputs hold the
+//! same rows. Merging, replacing and expiring all make these checks before they discard either the copy or the inputs.
 use super::context::{Context, SkippedObjects};
 use super::report::Report;
 use super::settings::Cutoffs;
@@ -24,7 +24,7 @@ pub(super) struct CopyChecker<'a> {
 }
 
 impl CopyChecker<'_> {
-    /// Reads a merged object back, and returns true if the object may replace its inputs.
+    /// Reads a merged object back, and returns true if the object is *sound*: fit to replace its inputs.
     ///
     /// An earlier release wrote objects without checksums, and decoding does not reveal all damage. So an object
     /// without checksums is accepted only if it decodes and cannot be merged again from its inputs.

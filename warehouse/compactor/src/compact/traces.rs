@@ -67,8 +67,9 @@ pub(super) async fn last_pruning(context: &Context) -> Result<Option<Bytes>> {
     context.storage.get(&context.storage.path(PRUNING_KEY)).await
 }
 
-/// True for an object with entries that were added in the last minute. Such an object must not be merged yet: retiring
-/// its number could also retire the number of an object that is about to be added.
+/// True for an object with entries that were added in the last minute. Such an object must not be merged yet: a merge
+/// *retires* the numbers of its inputs, so that the catalog no longer expects them. That could also retire the lower
+/// number of an object that is about to be added.
 pub(super) fn is_newly_added(context: &Context, path: &IndexPath) -> bool {
     path.listener == REBUILT && (path.first >> RANDOM_BITS) + 60 > (context.now() / SECOND).unsigned_abs()
 }
@@ -206,7 +207,8 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
     let all: BTreeSet<String> = gone.values().flatten().cloned().collect();
     gone.insert(UNKNOWN_HOUR, all);
     let view = context.verified_view(Table::Spans).await?;
-    // During a move, the index may already have entries for pieces that this view leaves out.
+    // While spans are being moved out of the unknown partition, the index may already have entries for the objects that
+    // the move is adding, which this view leaves out.
     if view.is_moving() {
         return Err(Error::Moved(Table::Spans));
     }

@@ -1,9 +1,10 @@
 //! The *links* through which a snapshot names the objects of the unknown partition. A link is a hard link in a
 //! directory, and a copy in a bucket.
 //!
-//! A move deletes its sources at once, because engines that read the table's directory fail while a row is there twice.
-//! That would break running queries on the export if the snapshot named the sources directly. A link stays for as long
-//! as any kept version names the link, so these queries can finish.
+//! A move of rows from the unknown partition to their hours deletes the old objects, its *sources*, at once, because
+//! engines that read the table's directory fail while a row is there twice. That would break running queries on the
+//! export if the snapshot named the sources directly. A link normally stays for as long as any kept version names the
+//! link, so these queries can finish. Only commands and a full disk delete links sooner.
 use super::{DataFile, Transaction, Version};
 use crate::catalog::version_of;
 use crate::error::{Error, Result};
@@ -22,8 +23,8 @@ pub(crate) fn directory(table: Table) -> String {
     format!("{ICEBERG_DIRECTORY}/{}/{DIRECTORY}", table.name())
 }
 
-/// Parses a link's name, and returns the only version that may introduce the link. Returns `None` for the name of any
-/// other file.
+/// Parses a link's name, and returns the version number with which the name begins. No other version can introduce the
+/// link. Returns `None` for the name of any other file.
 pub(super) fn version_in(name: &str) -> Option<u64> {
     name.strip_suffix(".parquet")?.split_once('-')?.0.parse().ok()
 }

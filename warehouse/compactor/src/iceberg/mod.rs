@@ -11,8 +11,8 @@
 //! A commit creates `v<N+1>.metadata.json`, and fails if that file exists. The objects in the commit were listed after
 //! version N was read, so a later version never shows an older state.
 //!
-//! A commit reuses manifests only from version N, and the name of an Avro file starts with the only version that may
-//! introduce the file. So once a version does not use an older file, no later version needs that file.
+//! A commit reuses manifests only from version N, and the name of an Avro file starts with the number of the only
+//! version that can introduce the file. So once a version does not use an older file, no later version needs that file.
 mod avro;
 mod data_file;
 mod links;
@@ -46,8 +46,8 @@ const VERSION_HINT: &str = "version-hint.text";
 /// A file that exists while the first version is being made. The name sorts before the versions, so a concurrent
 /// listing sees this file or the first version.
 const FIRST_EXPORT: &str = "first-export.text";
-/// If there are more versions than this, the oldest are kept only half as long as usual. That is still as long as
-/// running queries are promised.
+/// If there are more versions than this, the oldest are kept only half as long as usual. That is half an hour, which is
+/// still as long as running queries are promised to work.
 const VERSIONS_MAX: usize = 100;
 /// New manifests stay in memory until the commit, so that a failed export leaves none behind. Beyond this many bytes,
 /// they are written early.

@@ -19,8 +19,8 @@ const IDS_PER_COLUMN: usize = 100;
 /// The ID of the first partition field, as in `manifest_entry.avsc`.
 const FIRST_PARTITION_ID: usize = 1000;
 pub(super) const LAST_PARTITION_ID: usize = FIRST_PARTITION_ID + PARTITION_COLUMNS.len() - 1;
-/// The first ID of the column whose block would begin at `FIRST_PARTITION_ID`. That column uses the second half of its
-/// block.
+/// The first ID of the column whose block would begin at `FIRST_PARTITION_ID`. That column, the tenth, uses only the
+/// second half of its block: the IDs from 1050 on.
 ///
 /// Java readers put partition fields and columns into one struct, as for `select _partition, fields`, and older readers
 /// fail if a partition field and a column have the same ID.

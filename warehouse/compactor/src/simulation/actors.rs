@@ -46,8 +46,9 @@ pub(super) struct Model {
     pub(super) repeated_strays: BTreeSet<Row>,
     /// Rows that were sent at least once in the same object as a secret row.
     beside_secrets: BTreeSet<Row>,
-    /// Rows that were sent again in an object with a secret row. An erasure cannot wait until an object is settled, so
-    /// it may have replaced the first object. Other engines may then count these rows twice until the next pass.
+    /// Rows that were sent again in an object with a secret row. An erasure cannot wait until the listener will no
+    /// longer store an object again, so it may have replaced the first object. Other engines may then count these rows
+    /// twice until the next pass.
     pub(super) repeated_secret: BTreeSet<Row>,
     has_started_erasing: bool,
     /// True once faults have stopped.
@@ -86,7 +87,7 @@ pub(super) struct Run {
     /// True if, at the end, a listener is restored from a backup without noticing, and stores other rows under an old
     /// name.
     pub(super) reuses_segment: bool,
-    /// True if most compactors split every manifest.
+    /// True if most compactors also store every manifest as a split, from which readers can fetch single hours.
     pub(super) splits: bool,
     /// True if most compactors tally every hour, and most queries use the tallies.
     pub(super) tallies: bool,
@@ -220,8 +221,8 @@ impl Run {
         Ok(())
     }
 
-    /// Stores one more segment, which settles the listener's earlier segments. The new row is neither secret nor sent
-    /// to the unknown partition.
+    /// Stores one more segment, which proves that the listener will not store its earlier segments again. The new row
+    /// is neither secret nor sent to the unknown partition.
     pub(super) async fn store_last_segment(&self, listener: usize) -> Result<()> {
         let row = Row { id: 250 + 4 * listener as u8, age: (Hour::of(self.now()).0 - FIRST_HOUR.0) as u8 };
         self.model.borrow_mut().journals[listener].segments.push(vec![row]);

@@ -4,7 +4,8 @@
 //! kill the process at any step, while the clock jumps by minutes or hours. `METLOG_SIMULATION_SEEDS` sets the number
 //! of seeds.
 //!
-//! A second test plants each [`Bug`] in turn, to prove that the simulation would notice a broken protocol.
+//! A second test here, and the tests in `stall`, plant each [`Bug`] in turn, to prove that the simulation would notice
+//! a broken protocol.
 mod actors;
 mod rows;
 mod stall;
@@ -34,9 +35,10 @@ const SEEDS: u64 = 210;
 const SEARCHED_SEEDS: u64 = 5_000;
 const TURNS: usize = 70;
 /// The slot of the server that helps to merge. Unlike the other processes, the helper is not scheduled at random, but
-/// runs whenever there is an offer.
+/// runs whenever another server has offered jobs.
 const HELPER: usize = 7;
-/// The latest time in a run. It is less than a week after the start, so no segment becomes settled through age alone.
+/// The latest time in a run. It is less than a week after the start, so a listener's last segment never becomes old
+/// enough to be replaced for its age alone.
 const END: i64 = FIRST_HOUR.start() + 100 * HOUR;
 
 /// Faults that the simulation must find. Each breaks one rule of the protocol from outside the code under test.
@@ -44,8 +46,8 @@ const END: i64 = FIRST_HOUR.start() + 100 * HOUR;
 enum Bug {
     /// Listeners do not announce late objects.
     NoMarkers,
-    /// Readers skip the originals whose rows a listener has supplied as hot rows, but not the copies that hold the same
-    /// rows.
+    /// Readers skip the originals whose rows a listener has supplied directly, as *hot* rows, but not the copies that
+    /// hold the same rows.
     HotRowsInCopies,
     /// Readers do not list the catalog again after listing the objects.
     NoSecondLook,
@@ -59,7 +61,7 @@ enum Bug {
     ErasesTooMuch,
     /// Superseded copies are never deleted.
     KeepsCopies,
-    /// Readers use all rows of a daily object that stands in for only some of its parts.
+    /// Readers use all rows of a daily object that stands in for only some of the objects that it combines.
     WholeDailyObjects,
     /// Daily objects are never deleted.
     KeepsDailyObjects,

@@ -27,8 +27,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 const NOW: Hour = Hour(480_010);
-/// Each listener, with the number of segments that it stores in one round. The first two store enough segments to merge
-/// their own index objects.
+/// Each listener, with the number of segments that it stores in one [round](Fleet::run_round). The first two store
+/// enough segments to merge their own index objects.
 const LISTENERS: [(&str, u64); 5] = [("api", 20), ("old", 20), ("db", 10), ("web", 10), ("zoo", 10)];
 const REBUILT: &str = "metlog.rebuilt";
 /// The traces with this ID or a higher one consist only of spans that are erased.

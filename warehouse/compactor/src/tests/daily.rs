@@ -1,5 +1,7 @@
 //! Tests that daily objects stay consistent with their parts through late rows, replacement, erasure, expiry, loss, and
 //! commits by other releases.
+//!
+//! A *daily object* combines the small merged objects of a day, which are called its *parts*.
 use super::*;
 use crate::Retention;
 use metlog_catalog::substitute_daily;
@@ -16,8 +18,8 @@ impl Warehouse {
         Hour::of(self.started).of_day() + 48 - hour
     }
 
-    /// Stores two rows in each of the first eight hours of the day before yesterday. One more row today settles these
-    /// originals.
+    /// Stores two rows in each of the first eight hours of the day before yesterday. One more row today proves that
+    /// these originals will not be stored again, so that they can be replaced.
     async fn fill_day(&self) {
         for hour in 0..8 {
             self.store(self.age(hour), "app", &[&format!("a{hour}")]).await;

@@ -1,5 +1,4 @@
-//! Tests that every row ends up in an object with a search index, and that large originals with an index are left
-//! alone.
+//! Tests that objects with enough rows get a search index, and that large originals with an index are left alone.
 use super::losses::replacing;
 use super::*;
 use crate::{FindingOutcome, Retention};
@@ -52,8 +51,8 @@ impl Warehouse {
         (report.merged, report.written)
     }
 
-    /// Stores two large and two small originals, all settled, and compacts them. Returns the keys of the large
-    /// originals.
+    /// Stores two large and two small originals, and a later segment that lets them be replaced. Then compacts the
+    /// warehouse. Returns the keys of the large originals.
     async fn with_large_originals(&self) -> Vec<String> {
         for _ in 0..2 {
             self.store_rows(Table::Messages, self.long_rows(ROWS + 1)).await;

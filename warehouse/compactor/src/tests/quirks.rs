@@ -131,8 +131,8 @@ async fn status_names_what_the_store_has_refused_another_server() {
     for (turn, part) in [(1, "web-000000000001.parquet"), (2, "nothing")] {
         let start = Hour::of(warehouse.started).start() + turn * 300 * SECOND;
         let server = |quirk| compactor(&warehouse, quirk).with_role(Role::Server).with_clock(move || start);
-        // The server that holds the pass works on no table here, as if busy elsewhere, so the other server gets the
-        // table of messages.
+        // The server that holds the pass's lease works on no table here, as if busy elsewhere, so the other server gets
+        // the table of messages.
         let mut holder = server(Quirk::ForbidsReading("nothing"));
         holder.run_tables_in_turn(interval, &[]).await.unwrap().unwrap();
         let mut guest = server(Quirk::ForbidsReading(part));

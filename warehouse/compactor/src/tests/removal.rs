@@ -317,7 +317,7 @@ async fn erasure_reaches_a_waiting_copy_from_a_clock_that_is_ahead() {
 }
 
 /// Stores two segments, two days ago, each with one row of each logger. The second segment is the listener's last, and
-/// so is not settled.
+/// so is not *settled*: the listener could store it again.
 async fn store_two_mixed_segments(warehouse: &Warehouse) {
     for segment in [1, 2] {
         let rows = ["app", "debug", "trace"].map(|it| (warehouse.hours_ago(50), it, format!("{it} {segment}")));
@@ -338,7 +338,8 @@ async fn retention_hides_rows_of_a_listeners_last_segment_but_deletes_it_only_af
     warehouse.compact(Mode::Background, &settings).await;
     assert_eq!(warehouse.keys("catalog/messages").await, manifests, "a waiting hour costs no commits");
 
-    // Queries must see no expired rows after a further rule is added, nor after the held-back copy is lost.
+    // Queries must see no expired rows after a further rule is added, nor after the loss of the copy that hides these
+    // rows.
     let settings = keeping(Table::Messages, None, &[("debug", 5), ("trace", 5)]);
     for _ in 0..2 {
         warehouse.compact(Mode::Complete, &settings).await;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 const SUMMARIES: &str = "merged/trace_summaries";
 
-/// Stores and merges three segments, each with one span of the same trace. The last segment is not settled, and so
-/// cannot be replaced.
+/// Stores and merges three segments, each with one span of the same trace. The last segment cannot be replaced, because
+/// the listener could store it again.
 async fn merge_spans(warehouse: &Warehouse, settings: &Settings) {
     for name in ["a", "secret", "c"] {
         warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(3), &[(7, name)])).await;

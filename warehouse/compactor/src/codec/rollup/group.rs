@@ -12,11 +12,13 @@ use sketches_ddsketch::DDSketch;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// `SEPARATOR` divides the texts of a series' key, and `NULL` stands for a null text. UTF-8 contains neither byte.
+/// Divides the texts of a series' key. UTF-8 never contains this byte.
 const SEPARATOR: u8 = 0xff;
+/// Stands for a null text in a series' key. UTF-8 never contains this byte either.
 const NULL: &[u8] = &[0xfe];
-/// The estimated memory of one bin of a sketch. `PERCENTILE_BYTES` is the same for one percentile.
+/// The estimated memory of one bin of a sketch.
 const BIN_BYTES: usize = 8;
+/// The estimated memory of one percentile.
 const PERCENTILE_BYTES: usize = 64;
 
 fn get<A: Array, T>(array: &A, row: usize, value: impl FnOnce(usize) -> T) -> Option<T> {

@@ -1,7 +1,8 @@
 //! Writes a *rollup*: a side object in which the rows of each metric series are combined by minute or by hour.
 //!
-//! The input must be sorted by name and time. So only the groups of one name and one interval are open at a time, and
-//! memory stays bounded. A rollup that would be too large, or would save too few rows, is not stored.
+//! The input must be sorted by name and time. A *group* combines the rows of one series in one interval. Only the
+//! groups of one name and one interval are open at a time, and memory stays bounded. A rollup that would be too large,
+//! or would save too few rows, is not stored.
 mod group;
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,12 @@
 //! Builds the [tallies](metlog_catalog::tally) of busy hours of messages, and combines the hourly tallies of a day that
 //! is over.
 //!
-//! A tally holds precomputed message counts. Like a daily object, a tally only duplicates stored data, so this stage
-//! makes its own commits and gives way after any conflict.
+//! A tally holds precomputed message counts, and an hour is *busy* if a query would read many objects for it. Like a
+//! daily object (see the parent module), a tally only duplicates stored data, so this stage makes its own commits and
+//! gives way after any conflict.
 //!
-//! An hour may change while it is being counted. The hour's digest then differs from the one that the tally was built
-//! for, and the commit leaves the tally out.
+//! An hour may change while it is being counted. The hour's *digest*, a hash of the hour's objects, then differs from
+//! the one that the tally was built for, and the commit leaves the tally out.
 use crate::catalog::{self, Manifest, StoredDaily, StoredTally, TalliedHour, Versions};
 use crate::codec::{Counter, EncodedTally};
 use crate::compact::context::{Context, SkippedObjects, download};

@@ -1,8 +1,9 @@
 //! *Describes* busy hours: records the row count and time range of each object in the manifest, so that queries can
-//! skip or count an object without opening it.
+//! skip or count an object without opening it. An hour is *busy* if a query would read many objects for it.
 //!
-//! The survey of an hour already reads the footers of new objects in the table. This module reads the remaining
-//! footers: of copies, and of objects that an earlier release has checked without recording their times.
+//! The survey of an hour (see `integrity::losses`) already reads the footers of new merged objects and large originals
+//! in the table. This module reads the remaining footers: of copies, and of objects that an earlier release has checked
+//! without recording their times.
 use super::DayJob;
 use crate::catalog::{Checked, HourState, Outline, State};
 use crate::error::Result;
@@ -26,7 +27,7 @@ impl DayJob<'_> {
         self.may_describe && is_busy && !outline.head.hour(hour).is_described
     }
 
-    /// Describes an hour's merged objects, and the `staying` originals, which are never merged.
+    /// Describes an hour's merged objects, and the `staying` originals, which are large enough to stay unmerged.
     pub(super) async fn describe(
         &mut self,
         state: &mut HourState,

@@ -1,11 +1,13 @@
-//! The order of the steps for one hour. Each step is the work of one part. The first step that has something to commit
-//! ends the hour's turn in this round:
+//! The order of the steps for one hour. The steps run within a *round*, the work on a day that leads to one commit. A
+//! step that needs that commit before work can go on ends the hour's turn in the round:
 //!
 //! 1. Compare the listing with the manifest, and heal damaged objects where possible.
-//! 2. Finish the replacements that are due, delete leftovers, or remove rows that have expired or are being erased.
+//! 2. Finish the replacements that are due, delete leftovers that no reader uses, or remove rows that have expired or
+//!    are being erased.
 //! 3. Merge originals into copies, and then build the side objects that are missing.
 //! 4. Start the replacements that are due, or join small replacements.
-//! 5. Write the hour's inventory, describe the objects of a busy hour, and seal the hour.
+//! 5. Write the hour's inventory (see `integrity::history`), describe the objects of a busy hour (see `describe`), and
+//!    seal the hour.
 use super::DayJob;
 use crate::catalog::{HourState, Manifest, Versions};
 use crate::compact::action::{Action, HourOutcome};
@@ -63,7 +65,8 @@ impl DayJob<'_> {
         let known = state.known();
         let has_new_piece = listing.objects.iter().any(|it| it.path.listener == MOVED && !known.contains(&it.path));
         if has_new_piece && has_unfinished_piece(&self.compactor.context.storage, self.table, &listing.objects).await? {
-            // Keep the hour's markers, because they must still announce the piece when its move is finished.
+            // An unfinished move out of the unknown partition has added an object, a *piece*, to this hour. Leave the
+            // hour's markers in the store, because they must still announce the piece when the move is finished.
             self.markers.remove(&hour);
             return Ok(HourOutcome::Finished);
         }
@@ -177,8 +180,8 @@ impl DayJob<'_> {
         Err(if is_outdated { Error::Conflict } else { Error::UnknownGuard(guard.path.key()) })
     }
 
-    /// True if the disk is low, and a copy in this table is already waiting beside its inputs. Further copies would
-    /// take the room that the listener's journal needs.
+    /// True if the disk is low, and this table already has a copy whose inputs are kept only for running queries.
+    /// Further copies would take the room that the listener's journal needs.
     fn lacks_room_for_waiting_copy(&self) -> bool {
         self.compactor.context.is_low_on_disk()
             && self.planner().wait() > 0

@@ -11,8 +11,8 @@
 //! appears after an hour's first listing is a *newcomer*, and is left to the next pass: listeners that store late rows
 //! would otherwise keep the hour from ever being finished.
 //!
-//! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `parts` lends each
-//! step the state that it needs.
+//! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `parts` constructs
+//! the helpers that carry out the steps, each with the state that it needs.
 mod describe;
 mod hour;
 mod parts;
@@ -36,16 +36,18 @@ use metlog_model::time::{Hour, SECOND};
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A round ends after this many µs, which bounds the work that a kill or a conflict wastes.
+/// A round starts no further work after this many µs, which bounds the work that a kill or a conflict wastes.
 const ROUND_MICROS: i64 = 30 * SECOND;
 /// A round also ends when its actions name this many objects, which bounds memory.
 const ROUND_OBJECTS_MAX: usize = 50_000;
 /// A round plans no further hour once it has this many jobs.
 const ROUND_JOBS: usize = 64;
-/// The pass abandons a day after more than `CONFLICTS_MAX` conflicts, or more than `ACTIONS_MAX` actions on one hour.
+/// The pass abandons a day after more than this many conflicts.
 const CONFLICTS_MAX: usize = 8;
+/// The pass also abandons a day after more than this many actions on one hour.
 const ACTIONS_MAX: usize = 12;
-/// How long background passes keep away from a day in which rows are being erased, in µs.
+/// The length of a *hold*, in µs: the time for which background passes keep away from a day in which rows are being
+/// erased.
 const HOLD_MICROS: i64 = 15 * 60 * SECOND;
 
 /// Directs the parts of a compactor through one day, and commits their decisions.
@@ -68,7 +70,8 @@ pub(super) struct DayJob<'j> {
     copies: BTreeMap<Path, u64>,
     /// The hour that is being planned or acted on.
     current_hour: Option<Hour>,
-    /// False if this pass has read too many footers already, and leaves describing busy hours to a later pass.
+    /// False if this pass has read too many footers already, and leaves describing busy hours (see `describe`) to a
+    /// later pass.
     may_describe: bool,
     /// When this job started, in µs.
     started_at: i64,
@@ -128,8 +131,9 @@ impl<'j> DayJob<'j> {
 
     async fn run_rounds(&mut self, versions: &Versions, exists: bool) -> Result<()> {
         let key = (self.table, self.day);
-        // A large manifest lacks its split if an earlier release committed it, if the compactor was killed after the
-        // commit, or if it comes from a backup. Other modes commit the day again anyway, which writes the split.
+        // A large manifest should also be stored as a *split*, from which readers can fetch single hours. The split is
+        // missing if an earlier release committed the manifest, if the compactor was killed after the commit, or if the
+        // manifest comes from a backup. Other modes commit the day again anyway, which writes the split.
         if self.task.mode == Mode::Background && self.compactor.context.lacks_split(versions, self.day) {
             Box::pin(self.add_split(versions)).await?;
         }
@@ -375,8 +379,8 @@ impl<'j> DayJob<'j> {
     ) -> Result<(Vec<Hour>, Vec<(Hour, Action)>)> {
         let storage = self.compactor.context.storage.clone();
         let existing = if queue.len() > 2 { Some(storage.hours(self.table.name(), self.day).await?) } else { None };
-        // Save the listing if possible. A day without merged objects has copies only if its manifests were deleted, or
-        // if copies are kept for lost objects.
+        // Avoid listing the copies if possible. A day without merged objects has copies only if its manifests were
+        // deleted, or if copies are kept for lost objects.
         let lists_copies = manifest.version == 0
             || manifest.merged().next().is_some()
             || manifest.has_losses()

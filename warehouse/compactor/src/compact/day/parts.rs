@@ -1,4 +1,5 @@
-//! Constructs the parts that work on one day. Each part borrows only the state that it needs, for one step.
+//! Constructs the *parts*, the short-lived helpers such as [`Planner`], that work on one day. Each part borrows only
+//! the state that it needs, for one step.
 use super::DayJob;
 use crate::compact::Compactor;
 use crate::compact::expire::Expirer;

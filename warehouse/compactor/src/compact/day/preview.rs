@@ -1,6 +1,6 @@
 //! A dry run's work on one hour.
 //!
-//! A real pass needs several rounds for an hour, and changes the table between rounds. A dry run takes the same steps
+//! A real pass can need several commits for an hour, and changes the table between them. A dry run takes the same steps
 //! in one go, and changes only the hour's state in memory.
 use super::DayJob;
 use crate::catalog::{HourState, Manifest, State};

@@ -1,6 +1,6 @@
 //! Erases the rows that match a condition from every place where a table stores them, or only counts the matching rows.
 //!
-//! An erasure is a pass over one table whose task has a filter, so it uses the same parts that expire rows. This module
+//! An erasure is a pass over one table whose task has a filter, so it uses the same code that expires rows. This module
 //! puts the steps in order:
 //!
 //! 1. Remove the rows from the unknown partition, and then from the hours.
@@ -54,8 +54,9 @@ impl Compactor {
         Ok(report)
     }
 
-    /// Replaces each held-back copy among a day's `objects` with the copy's inputs. The inputs also have the expired
-    /// rows, which other engines can still read, and which an erasure would therefore remove.
+    /// Replaces each held-back copy among a day's `objects` with the copy's inputs. A *held-back* copy lacks the
+    /// expired rows of its inputs, but cannot replace the inputs yet (see `replace::filter`). The inputs still have the
+    /// expired rows, which other engines can still read, and which an erasure would therefore remove.
     async fn prefer_held_inputs(
         &self,
         table: Table,

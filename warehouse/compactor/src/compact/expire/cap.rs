@@ -95,8 +95,9 @@ struct HourTotals {
 #[derive(Default)]
 struct Inventory {
     hours: BTreeMap<Hour, HourTotals>,
-    /// The objects of the unknown partitions, each with the hours of its rows. `index` is the same for the trace index.
+    /// The objects of the unknown partitions, each with the hours of its rows.
     unpartitioned: Vec<(Listed, BTreeSet<Hour>)>,
+    /// The objects of the trace index, each with the hours of its entries.
     index: Vec<(ObjectMeta, BTreeSet<Hour>)>,
     /// The sizes of the objects that cannot be decoded, by key.
     unreadable: BTreeMap<String, u64>,
@@ -112,7 +113,8 @@ pub(in crate::compact) struct CapPlanner<'a> {
 }
 
 impl CapPlanner<'_> {
-    /// Finds what must be deleted for `tables` to fit `max_bytes`. The outlines must come from a finished pass.
+    /// Finds what must be deleted for `tables` to fit `max_bytes`. The [`Outlines`] must be up to date, as they are
+    /// once a pass has worked on all tables.
     pub(in crate::compact) async fn plan(
         &self,
         tables: &[Table],

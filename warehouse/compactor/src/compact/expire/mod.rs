@@ -69,7 +69,8 @@ impl Expirer<'_> {
         }
     }
 
-    /// In an erasure, lets each held-back copy replace its inputs at once if the inputs have rows to erase.
+    /// In an erasure, lets each *held-back* copy replace its inputs at once if the inputs have rows to erase. Such a
+    /// copy otherwise waits until no listener can store the inputs again (see `replace::filter`).
     ///
     /// A held-back copy lacks the expired rows of its inputs, and the search for matching rows reads only the copy.
     /// Without this step, an expired row that should be erased would survive in an input.
@@ -119,8 +120,8 @@ impl Expirer<'_> {
     /// Returns the objects to rewrite in order to remove `rows` matching rows from the object `meta`, which queries
     /// read.
     ///
-    /// Usually that is the object itself. For a waiting copy, it is the inputs that have matching rows, so that a
-    /// warehouse which keeps its originals keeps the unaffected ones.
+    /// Usually that is the object itself. For a copy that has not begun to replace its inputs, it is the inputs that
+    /// have matching rows, so that a warehouse which keeps its originals keeps the unaffected ones.
     async fn inputs_for(
         &mut self,
         state: &HourState,
@@ -147,7 +148,7 @@ impl Expirer<'_> {
                 let own = Cover::from_iter([&merged.id.path(self.table, hour)]);
                 return Ok(vec![input(meta, Some(merged.cover.union(&own)), rows)]);
             }
-            // The object is filtered in a later round, once it has replaced its inputs.
+            // The object is filtered later, once it has replaced its inputs.
             State::Replacing => return Ok(Vec::new()),
             State::Copy => (),
         }
@@ -171,7 +172,8 @@ impl Expirer<'_> {
     /// Deletes an hour that has expired.
     pub(super) async fn delete_hour(&mut self, hour: Hour, listing: &[Listed]) -> Result<()> {
         let storage = &self.context.storage;
-        // Delete the hour's inventory first. If the inventory outlived the objects, they would be reported as lost.
+        // First delete the hour's inventory, the list of its objects in `history/`. If the inventory outlived the
+        // objects, they would be reported as lost.
         storage.delete(history_of(storage, self.table, hour).await?).await?;
         storage.delete(listing.iter().map(|it| it.meta.location.clone()).collect()).await?;
         self.report.expired += listing.len() as u64;

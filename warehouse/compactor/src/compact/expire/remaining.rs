@@ -33,13 +33,15 @@ pub(in crate::compact) fn remaining_rows(
 
 /// Predicts the size of the unknown partition after rows have been removed from it.
 ///
-/// Rows are removed by moves. Each move puts the remaining rows of all its sources into one piece, which is smaller
-/// than the sources would be if each were rewritten alone.
+/// Rows are removed by *moves* (see `moves`). A move takes several objects, its *sources*, and puts the rows that stay
+/// in the unknown partition into one new object, a *piece*. The piece is smaller than the sources would be if each were
+/// rewritten alone.
 pub(super) struct PieceSizes<'a> {
     context: &'a Context,
     table: Table,
-    /// The total size of the current move's sources. `remains` has their remaining rows.
+    /// The total size of the current move's sources.
     source_bytes: u64,
+    /// The remaining rows of the current move's sources.
     remains: Vec<Bytes>,
     /// The total size of the pieces of earlier moves.
     piece_bytes: u64,

@@ -26,8 +26,9 @@ use std::collections::BTreeSet;
 /// The prefix of the listener names under which the compactor stores its own objects. Such objects are not segments of
 /// a real listener.
 pub(in crate::compact) const OWN_PREFIX: &str = "metlog.";
-/// A backup of the catalog's record of the index. The names of shards do not tell which segments they cover. So without
-/// this backup, all merged segments would have to be indexed again after the loss of the catalog.
+/// A backup of the catalog's record of the index. The names of shards, the objects into which `shards` merges the
+/// index, do not tell which segments they cover. So without this backup, all merged segments would have to be indexed
+/// again after the loss of the catalog.
 const HISTORY_KEY: &str = "history/trace_index.json";
 
 /// Returns the segments that may have spans in a partition. The empty object that gives a new warehouse its columns is
@@ -36,7 +37,7 @@ fn segments_of(state: &HourState) -> Cover {
     state.covered().union(&state.unmerged).without(&state.rowless())
 }
 
-/// What the last survey of the trace index found.
+/// What the last [survey](IndexKeeper::survey) of the trace index found.
 #[derive(Default)]
 pub(in crate::compact) struct IndexHealth {
     /// True if the index lacks an object that the catalog expects.

@@ -1,4 +1,5 @@
-//! Rescues rows from *leftovers*: objects that lie beside a replacement, under the name of one of its inputs.
+//! Rescues rows from *leftovers*: objects that lie beside a replacement (a merged object in the table), under the name
+//! of one of its inputs.
 //!
 //! A leftover usually repeats rows that the replacement has, and is simply deleted. But the name proves nothing,
 //! because a listener whose disk was restored can store other rows under the same name. So the rows are compared first.
@@ -88,11 +89,11 @@ impl RowRescuer<'_> {
             merged.replacement_in(listing).map_or_else(|| resolver.copy(hour, merged).meta, |it| it.meta.clone());
         let is_doubled = |input: &Listed| manifest.hour(hour).losses.doubled.contains(&input.path);
         let rows = match rows_of(self.context, self.table, vec![holder.clone()]).await {
-            // The merged object is damaged. The swap notices that itself, and then deletes no input.
+            // The merged object is damaged. `replace::swap` notices that itself, and then deletes no input.
             Err(Error::Parquet(_)) if merged.state == State::Replacing => return Ok(()),
             Err(error @ Error::Refused { .. }) => return Err(error),
-            // If the replacement cannot be decoded, the inputs are the last good source of its rows. Fail this round,
-            // so that the next one records the damage.
+            // If the replacement cannot be decoded, the inputs are the last good source of its rows. Report a conflict,
+            // so that the hour is planned again and the damage is recorded.
             rows => self.context.skip_unreadable(&holder, rows, self.report)?.ok_or(Error::Conflict)?,
         };
         let mut rows = with_erased(&self.context.storage, rows, self.table, hour).await?;
@@ -101,8 +102,8 @@ impl RowRescuer<'_> {
         if (merged.is_filtered || holder.size != merged.size) && merged.is_intact(listing) {
             return Ok(());
         }
-        // Only originals and doubled objects can have unexpected rows, because the name of a replacement is never used
-        // twice.
+        // Only originals and *doubled* objects can have unexpected rows, because the name of a replacement is never
+        // used twice. A doubled object is a replacement that shares only some of its originals with another.
         let doubtful = inputs.into_iter().filter(|it| Kind::from(&it.path) == Kind::Original || is_doubled(it));
         let doubtful: Vec<&Listed> = doubtful.collect();
         let mut downloads = std::pin::pin!(download(&storage, doubtful.iter().map(|it| it.meta.clone()).collect()));

@@ -25,17 +25,18 @@
 //!
 //! # Invariants
 //!
-//! - An object with rows that should exist and does not is a *loss*. A loss is never just forgotten: it is reported
-//!   until the object is back, the hour expires, or the operator accepts the loss.
-//! - An object is deleted only if its rows have expired, or are known to be in another object.
-//! - A clock that is ahead expires nothing early.
+//! - An object with rows that is missing or damaged is a *loss*. A loss is never just forgotten: it is reported until
+//!   the object is back, the hour expires, or the operator accepts the loss.
+//! - An object is deleted only if its rows have expired, are being erased, or are known to be in another object.
+//! - Retention does not follow a clock that is more than a few minutes ahead of the store's. In a directory, retention
+//!   ignores a leap of the clock for a week.
 //!
 //! # Example
 //!
 //! `web-7` and `web-8` were merged and replaced. Then the listener's disk is restored, and `web-8` is stored again,
-//! with the old rows and two new ones. By its name, `web-8` is a leftover that the pass would delete. But `leftovers`
-//! first hashes the rows of the replacement, finds that two rows are not among them, and stores these two as
-//! `metlog.kept_…-8`. Only then is `web-8` deleted.
+//! with the old rows and two new ones. By its name, `web-8` is a leftover, a mere repeat of a replaced input, which the
+//! pass would delete. But `leftovers` first hashes the rows of the replacement, finds that two rows are not among them,
+//! and stores these two as `metlog.kept_…-8`. Only then is `web-8` deleted.
 pub(super) mod heal;
 pub(super) mod history;
 pub(super) mod indexed;

@@ -1,5 +1,6 @@
-//! Keeps the names of moved sources in `history/`. Even if the catalog is lost or restored from an old backup, no
-//! source is then moved twice or reported as missing.
+//! Keeps the names of moved *sources* in `history/`. A source is an object of the unknown partition whose rows are
+//! moved to their hours (see `moves`). Even if the catalog is lost or restored from an old backup, no source is then
+//! moved twice or reported as missing.
 //!
 //! Each addition writes a new object with all names, and deletes only the objects that were read for it. So compactors
 //! that add names at the same time lose none of each other's additions.
@@ -18,7 +19,7 @@ use object_store::ObjectMeta;
 /// One of the two lists of sources that a table has.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::compact) enum MoveRecord {
-    /// The sources whose move has begun, so that some of their rows may be in pieces already.
+    /// The sources whose move has begun, so that some of their rows may be in their hours already.
     Begun,
     /// The sources whose rows have all been moved.
     Finished,

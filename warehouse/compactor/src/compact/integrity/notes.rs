@@ -91,7 +91,7 @@ impl NoteChecker<'_> {
     /// Records the noted objects that are missing as losses, and deletes the notes that have been dealt with.
     ///
     /// A noted object may exist although no pass has listed it yet. Unless `thorough` is set, such a note is left for
-    /// the next pass, because a commit now would make the round of the server that works on the table fail.
+    /// the next pass, because a commit now would conflict with the next commit of the server that works on the table.
     pub(in crate::compact) async fn enter_notes(&mut self, notes: Notes, thorough: bool, report: &mut Report) {
         let mut days = BTreeMap::<(Table, Day), Vec<&ObjectPath>>::new();
         for path in notes.objects() {

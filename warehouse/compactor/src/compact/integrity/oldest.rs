@@ -15,9 +15,9 @@ use futures::{StreamExt, TryStreamExt};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 
-/// For an hour with more objects than this, the check only requests the first `PAGE_OBJECTS` of the listing, and tests
-/// that there are still so many.
+/// For an hour with more objects than this, the check requests only the start of the listing.
 const LISTED_OBJECTS_MAX: u64 = 10_000;
+/// The number of objects in the start of a listing. A large hour counts as unchanged if it still has this many.
 const PAGE_OBJECTS: usize = 1_000;
 
 /// Returns the hours whose objects no longer match their manifests. Only the oldest hours are listed. The hours of a

@@ -13,6 +13,7 @@ use metlog_model::table::Table;
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
+/// A change is given up after this many attempts have met a conflict or a damaged manifest.
 const ATTEMPTS_MAX: usize = 8;
 /// How many versions of the manifest are kept. A reader whose version is gone lists the versions again.
 const VERSIONS_KEPT: usize = 3;
@@ -40,7 +41,8 @@ pub(in crate::compact) async fn commit_unpartitioned(
     Ok(())
 }
 
-/// Commits changes to the manifests of unknown partitions, each after a fresh survey.
+/// Commits changes to the manifests of unknown partitions, each after a fresh *survey*: a comparison of the manifest
+/// with a listing (see `losses`).
 pub(in crate::compact) struct UnpartitionedKeeper<'a> {
     pub(in crate::compact) context: &'a Context,
     /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects

@@ -1,7 +1,8 @@
 //! Turns the merges that `policy` chooses for an hour into jobs, and records the resulting copies in the hour's state.
 //!
-//! A round calls the [`HourMerger`] three times: `plan_merges` for each hour, `run_jobs` for the jobs of all hours
-//! together, and `enter` for each hour again. Readers see a copy only once the round has committed.
+//! A *round*, the work on a day that leads to one commit, uses the [`HourMerger`] in three steps: `plan_merges` for
+//! each hour, `run_jobs` for the jobs of all hours together, and `enter` for each hour again. Readers see a copy only
+//! once the round has committed.
 pub(super) mod sides;
 
 use super::backlog::Pace;
@@ -88,8 +89,9 @@ impl HourMerger<'_> {
         version: u64,
     ) -> Result<Merges> {
         let is_replace_due = self.planner.is_replace_due(hour);
-        // An original is *settled* once its listener will not store it again, and only then may it be replaced. So
-        // unsettled originals are merged separately, or they would delay the replacement of the settled ones.
+        // An original is *settled* once its listener will not store it again, and only then may it be replaced. So once
+        // the hour is due to be replaced, the unsettled originals, called *held* here, are merged separately. Otherwise
+        // they would delay the replacement of the settled ones.
         let is_held = |original: &Listed| is_replace_due && !self.planner.is_settled(original);
         let has_held = |merged: &Merged| merged.inputs_in(listing).any(is_held);
         let mut split = Vec::new();

@@ -58,8 +58,8 @@ impl SideBuilder<'_> {
                 (State::Copy, _) => {
                     Resolver { storage: &storage, table: self.table, hot: None }.copy(hour, merged).meta
                 }
-                // A replacement with another size has been rewritten in place. That object is skipped until `join` has
-                // given it a new name.
+                // A replacement with another size has been rewritten in place. That object is skipped until
+                // `replace::join` has given it a new name.
                 (State::Replaced, Some(listed)) if listed.meta.size == merged.size => listed.meta.clone(),
                 _ => continue,
             };
@@ -68,7 +68,7 @@ impl SideBuilder<'_> {
                 continue;
             }
             // The search index is embedded in the object, so it cannot be added later. A copy without an index is
-            // dropped and merged again. A replacement without an index is left to `join`.
+            // dropped and merged again. A replacement without an index is left to `replace::join`.
             if missing.contains(&Side::Search)
                 && self.context.reads_footers
                 && let Some(footer) = self.context.skip_refused(storage.footer(&meta).await)?.flatten()

@@ -2,7 +2,7 @@
 //! broken clock can create.
 //!
 //! Real history is either recent or dense, whereas times from a broken clock are scattered over decades. So the older a
-//! day is, the more rows are needed to create its partitions:
+//! day is, the more rows are needed to create its partitions. The first line that fits a day applies:
 //!
 //! | day | rows needed |
 //! |---|---|
@@ -62,10 +62,11 @@ pub(super) async fn choose_days(context: &Context, table: Table, sources: &[Sour
     Ok(moving_days(days, &existing, today, &cutoffs))
 }
 
-/// Returns the days whose rows move, in order. Rows that have expired stay, to be deleted where they are.
+/// Returns the days whose rows move, in order. The rows of a day that has expired stay, to be deleted where they are.
 ///
-/// A day that the table already has is always included. A repeated move relies on this rule: it looks for the rows of
-/// an earlier move only in the hours to which it would move rows itself.
+/// But the rows of a day that the table already has always move. A repeated move, one whose objects have been moved
+/// before, relies on this rule: it looks for the rows of an earlier move only in the hours to which it would move rows
+/// itself.
 fn moving_days(mut days: RowsByDay, existing: &[Day], today: i64, cutoffs: &Cutoffs) -> Vec<i64> {
     days.retain(|day, rows| {
         let has_expired = Day(*day).hours().all(|hour| cutoffs.expires_all(hour));

@@ -1,8 +1,8 @@
 //! Removes rows from the unknown partition, for retention or an erasure, by a move that leaves these rows out.
 //!
-//! A move stores the remaining rows under new names, so no object is overwritten. If the compactor is killed, another
-//! one takes the move over without knowing the filter, and keeps the matching rows. So the partition is read again
-//! after each move, until no object has a matching row.
+//! A move (see the parent module) reads some objects, its *sources*, and stores their remaining rows under new names,
+//! so no object is overwritten. If the compactor is killed, another one takes the move over without knowing the filter,
+//! and keeps the matching rows. So the partition is read again after each move, until no object has a matching row.
 use super::days::{choose_days, count_by_day};
 use super::{CONFLICTS_MAX, Extent, Mover, Source};
 use crate::catalog::{Manifest, Move};
@@ -39,8 +39,8 @@ struct Batch {
 impl Mover<'_> {
     /// Removes the rows that `task` expires or erases from the `wanted` objects.
     ///
-    /// Returns the table's move epoch at the time when no matching row was left. A later change of the epoch tells the
-    /// caller that rows have been moved since.
+    /// Returns the table's move *epoch* at the time when no matching row was left. The epoch is a counter that goes up
+    /// when a move begins or finishes. A later change of the epoch tells the caller that rows have been moved since.
     pub(in crate::compact) async fn remove_rows(
         &mut self,
         table: Table,
@@ -144,8 +144,8 @@ impl Mover<'_> {
         // Test deleting first. A move that cannot delete its sources leaves its guards behind, and other engines would
         // fail on the guards for good.
         self.context.try_deleting().await?;
-        // A source that does not count has been moved before and stored again, so most of its rows are in the table
-        // already. An ordinary repeated move must deal with that source first.
+        // A source whose rows readers ignore has been moved before and stored again, so most of its rows are in the
+        // table already. An ordinary repeated move must deal with that source first.
         if sources.iter().any(|source| !manifest.moves.counts(&source.listed.path)) {
             return Err(Error::Moved(table));
         }

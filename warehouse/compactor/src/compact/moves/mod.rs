@@ -13,8 +13,8 @@
 //! 3. Guards go into the unknown partition. The pieces are copied into the table, read back, and announced by markers.
 //! 4. The staged pieces are deleted, and a second commit finishes the move. Readers now use the pieces, not `web-7`.
 //! 5. The pieces are exported. Then `web-7` is deleted, and finally the guards, which have made other engines fail.
-//!    Queries on an earlier Iceberg snapshot keep working, because a snapshot names a link to `web-7`, and the link
-//!    stays.
+//!    Queries on an earlier Iceberg snapshot keep working, because a snapshot names a link to `web-7` (see
+//!    `iceberg::links`), and the link stays.
 //!
 //! # Invariants
 //!
@@ -53,8 +53,9 @@ use metlog_store::MOVED;
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
-/// A background pass leaves a new source alone for this many µs. By then the listener has most likely got its receipt
-/// and will not store the source again, and the next segments of an import can go into the same pieces.
+/// A background pass leaves a new source alone for this many µs. By then the listener has most likely learnt that the
+/// source is stored, and will not store it again. The wait also lets the next segments of an import go into the same
+/// pieces.
 const REST_MICROS: i64 = 5 * 60 * SECOND;
 /// A background pass begins no further move after this many µs, so that a long import does not hold up merging.
 const STAGE_MICROS: i64 = 60 * SECOND;

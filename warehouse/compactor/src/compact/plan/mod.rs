@@ -57,8 +57,9 @@ impl Planner<'_> {
         let now = self.context.now();
         let cutoffs = &self.task.cutoffs;
         let sums = outline.hour(hour);
-        // The size cap decides about a withheld hour later in the pass. The cap either deletes the hour, or has the
-        // hour planned and so exported again.
+        // A *withheld* hour has been taken out of the export, so that the size cap can delete it. The cap decides about
+        // such an hour later in the pass. The cap either deletes the hour, or has the hour planned and so exported
+        // again.
         let is_up_to_cap = self.context.is_withheld(state) && !cutoffs.expires_all(hour);
         if is_up_to_cap && self.task.awaits_cap {
             return false;
@@ -120,13 +121,19 @@ impl Planner<'_> {
             // and an erasure must not skip the object for that reason.
             let has_waited = !self.task.waits || merged.created_at + self.wait() <= self.context.now();
             (!merged.is_held && (has_waited || self.task.cutoffs.expires_all(hour)))
-                // A swap that has begun is always due, because other engines fail until the swap is finished.
+                // A swap (see `replace::swap`) that has begun is always due, because other engines fail until the swap
+                // is finished.
                 || listing.iter().map(|it| Kind::from(&it.path)).any(|kind| is_own(kind) || is_earlier_attempt(kind))
         };
         state.merged.iter().filter(|it| it.state == State::Replacing).filter(is_due).map(|merged| merged.id).collect()
     }
 
-    /// Records a surveyed listing in the hour's state, and drops the copies that no longer exist.
+    /// Records a listing in the hour's state, and unseals the hour. The listing must have been checked for losses
+    /// already.
+    ///
+    /// The merged objects are brought up to date too. Copies and side objects that no longer exist are dropped,
+    /// finished swaps become `Replaced`, and a copy stops being held back (see `replace::filter`) once no listener will
+    /// store its inputs again.
     pub(super) fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeMap<Path, u64>) {
         let objects = &listing.objects;
         state.merged.retain_mut(|merged| {
@@ -198,6 +205,8 @@ impl Planner<'_> {
 
     /// Sets the copies that are ready to replace their inputs to `Replacing`, and returns their IDs. Once committed,
     /// this change cannot be undone.
+    ///
+    /// A copy that has to wait for unsettled inputs, and is not worth splitting, is marked with `is_held` instead.
     pub(super) fn start_replacing(&self, state: &mut HourState, hour: Hour, objects: &[Listed]) -> Vec<MergedId> {
         let created_before = self.context.now() - self.wait();
         let is_due = self.is_replace_due(hour);
@@ -206,8 +215,8 @@ impl Planner<'_> {
             if !is_due || merged.state != State::Copy {
                 continue;
             }
-            // The hour may have become due during this round, so a copy can still have both settled and unsettled
-            // inputs.
+            // The hour may have become due since its merges were planned, so a copy can still have both settled and
+            // unsettled inputs.
             let is_settled = self.has_settled(merged, objects);
             merged.is_held = !is_settled && !self.is_worth_splitting(merged, objects);
             if !is_settled || merged.created_at > created_before {

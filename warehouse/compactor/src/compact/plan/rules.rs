@@ -1,5 +1,5 @@
 //! The rules that decide which objects and rows survive. Each rule is a pure function of a listing, a manifest and the
-//! time, so the tests below can cover every case without a store.
+//! time, so the tests below need no store.
 use super::Listing;
 use crate::catalog::{HourState, Merged, State};
 use crate::compact::context::is_guard;
@@ -11,8 +11,8 @@ use metlog_store::MOVED;
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
-/// A listener's last segment counts as settled after this many µs, because the listener is assumed to have got its
-/// receipt by then.
+/// A listener's last segment counts as [settled](is_settled) after this many µs. By then the listener is assumed to
+/// have learnt that the segment is stored.
 const SETTLED_AFTER_MICROS: i64 = 7 * 24 * HOUR;
 
 /// Which of an hour's rows a pass must remove.

@@ -3,9 +3,10 @@
 //! No object is overwritten, because other engines cache objects by path. Instead, the remaining rows get a new name,
 //! and replace their inputs as any merged object does.
 //!
-//! Other engines would count the remaining rows twice if a listener then stored an input again. So for retention, the
-//! copy of an original that is not settled is *held back*: queries and the export use the copy, but the original stays
-//! in the table until it is settled. An erasure cannot wait so long, and replaces the original at once.
+//! Other engines would count the remaining rows twice if a listener then stored an input again. An original is
+//! *settled* once that can no longer happen. So for retention, the copy of an original that is not settled is *held
+//! back*: queries and the export use the copy, but the original stays in the table until it is settled. An erasure
+//! cannot wait so long, and replaces the original at once.
 use super::Replacer;
 use crate::catalog::{Cover, HourState, Merged};
 use crate::codec::RowFilter;
@@ -29,6 +30,7 @@ pub(in crate::compact) struct Matching {
 
 impl Replacer<'_> {
     /// Writes the remaining rows of `inputs` as copies for the manifest `version`, and records the copies in `state`.
+    /// If the disk is nearly full, some inputs are left for a later call.
     pub(in crate::compact) async fn remove_rows(
         &mut self,
         state: &mut HourState,

@@ -1,4 +1,5 @@
-//! Writes merged objects that replace other merged objects. That is needed for:
+//! Writes merged objects that replace other merged objects. A *replacement* is a merged object that is in the table
+//! already. A new object is needed for:
 //!
 //! - the small replacements that late rows leave in an hour, which are *joined* into one;
 //! - a replacement that is damaged;
@@ -17,7 +18,8 @@ use crate::storage::Listed;
 use metlog_model::time::Hour;
 
 impl Replacer<'_> {
-    /// Joins the hour's small replacements, and rewrites the outdated ones, for the manifest `version`.
+    /// Joins the hour's small replacements, and rewrites those that have changed their size or lack a search index. The
+    /// new objects are for the manifest `version`.
     pub(in crate::compact) async fn join(
         &mut self,
         state: &mut HourState,

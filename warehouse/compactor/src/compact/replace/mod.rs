@@ -43,7 +43,8 @@ pub(super) struct Replacer<'a> {
     pub(super) planner: Planner<'a>,
     pub(super) runner: JobRunner<'a>,
     pub(super) skipped: &'a mut SkippedObjects,
-    /// The merged objects that failed their check after being copied into the table. The next round merges them again.
+    /// The merged objects that failed their check after being copied into the table. They are merged again when their
+    /// hour is next planned.
     pub(super) unsound: &'a mut BTreeSet<MergedId>,
     pub(super) report: &'a mut Report,
 }

@@ -188,7 +188,8 @@ impl RoomMaker<'_> {
 
     async fn delete_hour(&mut self, table: Table, hour: Hour, room: &mut Room) -> Result<()> {
         let storage = &self.context.storage;
-        // Delete the hour's inventory first. If the inventory outlived the objects, they would be reported as lost.
+        // First delete the hour's inventory, the list of its objects in `history/`. If the inventory outlived the
+        // objects, they would be reported as lost.
         storage.delete(history_of(storage, table, hour).await?).await?;
         let mut doomed = Doomed::new();
         for root in layout::roots(table).flat_map(|root| [format!("{COPIES}/{root}"), root.to_owned()]) {
@@ -245,8 +246,8 @@ impl RoomMaker<'_> {
         write_trace_note(self.context, partition, traces).await
     }
 
-    /// Deletes garbage without waiting for the grace period. If there is still too little room to remove rows, this
-    /// also deletes objects that can be built again.
+    /// Deletes garbage (see `garbage`) without waiting for running queries. If there is still too little room to remove
+    /// rows, this also deletes objects that can be built again.
     async fn delete_spare(&self, room: &Room) -> Result<()> {
         self.context.storage.remove_temporary_files(WRITE_TIME);
         let needed = room.rewritten_bytes.map_or(0, |bytes| bytes + COMMIT_BYTES);

@@ -46,8 +46,8 @@ impl FreedNote {
     }
 }
 
-/// Adds the objects that other compactors have deleted to `freed`, and returns the notes. A remote store is never full,
-/// so only a directory has notes.
+/// Adds the objects that other compactors have deleted to `freed`, and returns the notes. A remote store is assumed
+/// never to run full, so only a directory has notes.
 pub(super) async fn read_freed(storage: &Storage, freed: &mut BTreeSet<Path>) -> Result<Vec<ObjectMeta>> {
     let notes = if storage.directory.is_some() { storage.list(DIRECTORY).await? } else { Vec::new() };
     for note in &notes {

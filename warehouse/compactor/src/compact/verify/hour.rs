@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A replacement whose guards are older than this many µs has been interrupted.
+/// A replacement or a move whose guards are older than this many µs is taken to have been interrupted.
 const REPLACING_MICROS_MAX: i64 = 10 * 60 * SECOND;
 
 const NOT_DELETED: &str = "metlog did not delete it";
@@ -163,8 +163,8 @@ impl Inspector<'_> {
         Ok(Inspection { problems, manifest: Some(manifest), listing, damaged: Vec::new() })
     }
 
-    /// Updates the marks of damage in `state`, so that exactly the objects that have lost rows are marked. Returns the
-    /// problems that cost no rows: damage outside the rows, and outdated marks.
+    /// Updates which objects `state` marks as damaged, so that of the objects that were read, exactly those that have
+    /// lost rows are marked. Returns the problems that cost no rows: damage outside the rows, and outdated marks.
     fn update_marks(&self, state: &mut HourState, listing: &[Listed]) -> Vec<Problem> {
         let mut problems = Vec::new();
         for object in listing {
@@ -187,7 +187,8 @@ impl Inspector<'_> {
         problems
     }
 
-    /// Finds the guards and sources that remain of moves that were interrupted, or that a restore has partly undone.
+    /// Finds what remains of moves out of the unknown partition (see `moves`) that were interrupted, or that a restore
+    /// has partly undone: their guards, and the objects whose rows have been moved.
     async fn look_at_moves(&self, manifest: &Manifest, listing: &[Listed]) -> Result<Vec<Problem>> {
         if listing.is_empty() {
             return Ok(Vec::new());

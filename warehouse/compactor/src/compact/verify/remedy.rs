@@ -53,8 +53,8 @@ pub(super) enum Source {
     Daily(String),
 }
 
-/// Matches the rows of a daily object that are not in the part to be restored: the rows of other hours, and of the
-/// hour's other objects.
+/// A daily object combines several merged objects, its *parts*. This filter matches the rows that are not in the part
+/// to be restored: the rows of other hours, and of the hour's other objects.
 struct OtherParts<'o, F> {
     time: &'o str,
     hour: Hour,
@@ -70,8 +70,9 @@ impl<F: RowFilter> RowFilter for OtherParts<'_, F> {
     }
 }
 
-/// True if carrying out moves may mend a problem. That includes a lost piece, which a move makes again if its sources
-/// have been restored.
+/// True if carrying out moves may mend a problem. A move (see `moves`) cuts objects of the unknown partition into one
+/// *piece* for each hour. So a missing piece counts too: a move makes it again if the objects that it was cut from have
+/// been restored.
 fn may_need_move(Problem { finding, fix }: &Problem) -> bool {
     let is_piece = || ObjectPath::parse(&finding.key).is_some_and(|path| path.listener == metlog_store::MOVED);
     matches!(fix, Fix::Move) || (matches!((fix, finding.defect), (Fix::None, Defect::Missing)) && is_piece())
@@ -85,7 +86,8 @@ pub(super) async fn move_aside(storage: &Storage, key: &str) -> Result<()> {
 }
 
 impl Verifier<'_> {
-    /// In a repair, applies the fixes that need no manifest. Otherwise this does nothing.
+    /// In a repair, applies the fixes `Delete`, `Index` and `Rewrite`, and finishes moves if that can help. Outside a
+    /// repair, this does nothing.
     pub(super) async fn mend(&mut self, problems: &[Problem]) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
         for Problem { finding, fix } in problems.iter().filter(|_| self.scope.repairs) {
@@ -146,8 +148,8 @@ impl Verifier<'_> {
         Ok(has_rewritten || !done.is_empty())
     }
 
-    /// Stores the rows of a merged object in the table. If the object is a waiting copy and some of its originals are
-    /// intact, only the rows of the lost originals are stored.
+    /// Stores the rows of a merged object in the table. If the object is a copy that has not begun to replace its
+    /// originals, and some of its originals are intact, only the rows of the lost originals are stored.
     async fn put_back(
         &self,
         object: Bytes,

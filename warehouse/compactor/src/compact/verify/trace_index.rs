@@ -22,12 +22,13 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::time::Duration;
 
-/// The most entries that are held at a time, each as a hash of eight bytes. A single hour with more entries is still
-/// loaded whole.
+/// The most entries that are kept in memory at a time, each as a hash of eight bytes. A single hour with more entries
+/// is still loaded whole.
 const LOADED_ENTRIES_MAX: u64 = 8 << 20;
 /// A listener stores index entries after their spans. If unindexed spans are younger than this many µs, the check waits
 /// for `PATIENCE` and looks again.
 const FRESH_MICROS: i64 = 60 * SECOND;
+/// How long the check waits for the index entries of fresh spans.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
@@ -179,7 +180,8 @@ impl Inspector<'_> {
 }
 
 impl Verifier<'_> {
-    /// Indexes the traces that are spread over several objects, in the partitions that `gaps` may affect.
+    /// Indexes the traces that are spread over several objects, in the partitions that `gaps` may affect. The gaps are
+    /// the segments whose index objects are lost.
     ///
     /// Such a trace needs an entry for each object. If only one entry has survived, the trace passes the ordinary
     /// check, but a lookup finds only some of its spans.

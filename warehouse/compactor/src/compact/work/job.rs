@@ -190,8 +190,8 @@ impl Worker {
         random: u32,
         on_step: &dyn Fn(Step),
     ) -> Result<JobResult> {
-        // Lazy reading needs less memory, but only an eager merger can tell which input caused an error or a crash. So
-        // read eagerly after either.
+        // Lazy reading (see `Reading`) needs less memory, but only an eager merger can tell which input caused an error
+        // or a crash. So read eagerly after either.
         let mut reading = if job.piece_bytes.is_some() { Reading::Eager } else { Reading::Lazy };
         let mut taken = job.inputs.len();
         let (mut done, output, _share) = loop {
@@ -254,7 +254,8 @@ impl Worker {
         let mut input_bytes = 0;
         for (at, (input, bytes)) in job.inputs.iter().zip(objects).enumerate() {
             let is_full = merger.is_full() || job.piece_bytes.is_some_and(|bytes| input_bytes >= bytes);
-            // Take at least two inputs, so that every merge reduces the number of objects.
+            // A full merger still takes a second input, so that the merge reduces the number of objects. A *spoiled*
+            // merger has part of the rows of an unreadable input, so its result is useless.
             if merger.is_spoiled() || (added >= 2 && is_full && !job.takes_all) {
                 break;
             }

@@ -12,6 +12,7 @@ const BASE_BYTES: u64 = 64 * MIB;
 /// A job's working memory is its unpacked size divided by this number, up to `WORKING_BYTES_MAX`. The sort buffers, the
 /// open row group and the index all grow with the unpacked rows, until each reaches a limit of its own.
 const UNPACKED_BYTES_PER_BYTE: u64 = 2;
+/// The most working memory that a job reserves.
 const WORKING_BYTES_MAX: u64 = 160 * MIB;
 
 /// The memory that concurrent jobs share. The default has no limit, and is for jobs that run one at a time.
@@ -23,7 +24,7 @@ pub(super) type Share = Option<OwnedSemaphorePermit>;
 
 impl Memory {
     /// Creates a budget of `memory_bytes` for jobs whose inputs take up to `input_bytes` together. The inputs' bytes
-    /// are set aside in advance, because a job downloads its inputs before it waits for a share.
+    /// are set aside in advance, because a job downloads its inputs before it waits for its [`Share`].
     pub(super) fn shared(memory_bytes: u64, input_bytes: u64) -> Memory {
         let mebibytes = memory_bytes.saturating_sub(BASE_BYTES).saturating_sub(input_bytes) / MIB;
         let mebibytes = mebibytes.clamp(1, 1 << 24) as u32;

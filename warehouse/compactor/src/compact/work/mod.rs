@@ -1,4 +1,4 @@
-//! Runs a round's merge jobs, several at a time, and shares the jobs with other servers.
+//! Runs the merge jobs that were planned for one commit, several at a time, and shares the jobs with other servers.
 //!
 //! `job` carries out one merge, `threads` and `memory` let several jobs run side by side, and `offer` is the protocol
 //! between the server that has planned the jobs and the servers that help.
@@ -153,7 +153,7 @@ impl JobRunner<'_> {
         };
         let attempt = async |at| (at, attempt(at).await.inspect_err(|_| has_failed.set(true)));
         // Wait for all jobs even after an error. Otherwise their threads would keep running, and hold memory that the
-        // next round needs.
+        // next jobs need.
         let mut results: Vec<_> = stream::iter(0..jobs.len()).map(&attempt).buffer_unordered(width).collect().await;
         *self.lease = lease.into_inner();
         results.sort_by_key(|(at, _)| *at);

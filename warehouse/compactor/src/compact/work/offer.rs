@@ -1,5 +1,5 @@
-//! How the server that has planned a round, the *planner*, shares the round's jobs with other servers. The servers
-//! communicate only through files in the store:
+//! How the server that has planned a round, the *planner*, shares the round's jobs with other servers. A *round* is the
+//! work on a day that leads to one commit. The servers communicate only through files in the store:
 //!
 //! | file in `catalog/jobs` | written by | meaning |
 //! |---|---|---|

@@ -1,7 +1,7 @@
-//! The pool of threads on which a round's jobs run.
+//! The pool of threads on which merge jobs run.
 //!
-//! Threads are reused until the round ends. Every thread that ends leaves several KiB behind in the allocator, so a
-//! thread for each job would exhaust the memory in a pass over a year of small jobs.
+//! Threads are reused until all jobs that were started together have ended. Every thread that ends leaves several KiB
+//! behind in the allocator, so a thread for each job would exhaust the memory in a pass over a year of small jobs.
 use crate::error::{Error, Result};
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

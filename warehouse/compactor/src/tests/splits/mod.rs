@@ -1,4 +1,6 @@
 //! Tests that the splits of manifests, and the row counts and times in the catalog, agree with what the objects hold.
+//!
+//! A *split* is a second form of a large manifest, from which readers can fetch single hours.
 mod counts;
 
 use super::{Logger, Warehouse, messages, strings};
@@ -21,7 +23,8 @@ use std::time::Duration;
 /// The age in hours of the hour that the tests use. They also use the hour before, which is on the same day.
 const AGE: i64 = 96;
 
-/// A warehouse in which every manifest counts as large, and every hour as busy.
+/// A warehouse in which every manifest counts as large, and every hour as busy enough to have its objects' row counts
+/// and times recorded.
 struct Fleet {
     warehouse: Warehouse,
     settings: Settings,
@@ -40,7 +43,7 @@ impl Fleet {
         for offset in 0..8 {
             fleet.store(AGE + offset % 2, offset, "app").await;
         }
-        // A later segment settles the originals above.
+        // A later segment proves that the originals above will not be stored again, so that they can be replaced.
         fleet.warehouse.store(0, "app", &["today"]).await;
         fleet
     }
