@@ -1,6 +1,8 @@
 //! Plans a scan in which daily objects replace the objects of many hours.
 //!
-//! A daily object that replaces only some of a day's hours is filtered to these hours, so that no row is read twice.
+//! A *daily object* duplicates the small objects of a quiet day, so that one object can be read instead of many. A
+//! `Substitute` is a daily object that a scan reads in this way. A daily object that replaces only some of a day's
+//! hours is filtered to these hours, so that no row is read twice.
 use crate::scan::objects::{Object, Reading, TimeBounds};
 use crate::scan::time_range::Times;
 use crate::scan::unpartitioned;

@@ -10,7 +10,8 @@
 //! # Invariants
 //!
 //! - **Each row is read once.** A query takes a [`snapshot`] of the hot rows first, and lists the store second. A
-//!   segment that is stored in between appears in both, so the query ignores that segment's objects.
+//!   *segment*, which is one file of a listener's journal, may be stored in between. Its rows then appear in both, so
+//!   the query ignores that segment's objects.
 //! - **Skipping never changes a result.** A source may return rows that fail a filter, because DataFusion applies the
 //!   filter again. A source must never drop a row that passes. So an unknown operator, an unknown encoding or a damaged
 //!   index rules out nothing. Only a plain [`time_range`] is applied by the scan alone, and exactly.
@@ -26,7 +27,8 @@
 //! 1. The three filters become three predicates: two comparisons and a `like`.
 //! 2. The time filter chooses the [`partition`]s to list. All rows from 11:00 on pass that filter, so the time column
 //!    of these rows is not even read.
-//! 3. Listeners are sent all three predicates as a pushdown, and reply with only the hot rows that may match.
+//! 3. Listeners are sent all three predicates as a *pushdown*, a filter in a form that can be sent to another process,
+//!    and reply with only the hot rows that may match.
 //! 4. In each row group of an object, the search index names the blocks of rows that have the entry `app=shop`.
 //! 5. For these blocks, the other conditions are tested on dictionaries. `refused` is looked for in the few distinct
 //!    *shapes* of the lines, such as `payment 0 refused`, instead of in every line.

@@ -81,8 +81,9 @@ impl Hours {
     }
 }
 
-/// A session extension that restricts scans to a range of stored hours. `None` is an open end. Hot rows and
-/// unpartitioned rows belong to no stored hour, and are read with the newest window, where `before` is `None`.
+/// A session extension that restricts scans to a range of stored hours. `None` is an open end. Rows that are not stored
+/// yet, and rows in the *unknown partition*, whose objects mix many hours, belong to no stored hour. They are read with
+/// the newest window, where `before` is `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct HourWindow {
     pub(crate) from: Option<Hour>,

@@ -4,9 +4,9 @@
 //! of other users' rows and the bounds of the values. Limits do not pass, and neither do the user's conditions, which
 //! could reveal a hidden row by failing or by taking long.
 //!
-//! The exceptions are comparisons of times, trace ids and series columns with constants. These cannot fail, and may
-//! choose what is read below the barrier. The listener is also told which loggers are visible, which does not depend on
-//! the query.
+//! The exceptions are comparisons of times, trace ids and series columns with constants. These cannot fail, and so are
+//! applied below the barrier, where they reduce what is read. The listener is also told which loggers are visible,
+//! which does not depend on the query.
 use crate::permissions::{Permissions, columns_of};
 use crate::scan::forward::forward_scan;
 use crate::scan::pass_through::PassThrough;

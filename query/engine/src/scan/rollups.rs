@@ -1,6 +1,9 @@
 //! Presents `metrics` with the columns of a rollup. Stored rollups are read where they exist, and every other row of
 //! `metrics` is converted into a rollup of one row.
 //!
+//! A *rollup* has the totals of each series by minute or by hour, and is stored beside the merged object that it
+//! summarises.
+//!
 //! **Invariant.** The table covers exactly the rows that the same query sees in `metrics`. A rollup is read only in
 //! place of the merged object that it summarises, and only if the time range includes that object's whole hour.
 use crate::scan::forward::forward_scan;

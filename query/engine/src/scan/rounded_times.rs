@@ -1,4 +1,5 @@
-//! Rewrites a comparison of a rounded time as a range of the time itself, by which scans can prune.
+//! Rewrites a comparison of a rounded time as a range of the time itself, by which scans can prune. For example, the
+//! first of these conditions becomes the second:
 //!
 //! ```text
 //! date_trunc('day', timestamp) = '2026-01-02'

@@ -36,7 +36,8 @@ pub struct SeriesScan {
     pub times: (i64, i64),
     /// The conditions that every row must meet.
     pub conditions: Vec<TextCondition>,
-    /// False if one row per series and hour is enough, which allows reading summaries instead of whole objects.
+    /// False if one row per series and hour is enough, which allows reading an object's *summary*, a small list of the
+    /// object's series, instead of the object.
     pub needs_all_rows: bool,
 }
 

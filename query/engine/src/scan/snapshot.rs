@@ -1,7 +1,7 @@
 //! Resolves a query's table names against one snapshot, so that a table has the same rows wherever the query uses it.
 //!
-//! The snapshot is taken lazily, when the first table is scanned: first the hot rows of this listener and of the peers,
-//! and then the listings of the warehouse.
+//! The snapshot is taken lazily, when the first table is scanned: first the *hot* (not yet stored) rows of this
+//! listener and of its *peers*, the other listeners, and then the listings of the warehouse.
 use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::hot::plan::HotView;
@@ -48,7 +48,8 @@ pub(crate) struct Sources {
     listener: Option<Arc<dyn Source>>,
     peers: Option<Arc<dyn Peers>>,
     permissions: Arc<Permissions>,
-    /// Identifies the view that the query shares with other queries of a round; see [`Progress::new`].
+    /// Set if the query belongs to a [`crate::Round`], a group of queries that share listings and a snapshot of the
+    /// peers. The number identifies what they share; see [`Progress::new`].
     view_number: Option<u64>,
     /// The latest time, in µs, for which any scan wants rows.
     latest: OnceLock<i64>,

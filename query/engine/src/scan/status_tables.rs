@@ -1,5 +1,5 @@
-//! Provides `senders` and `listeners`, two small tables that describe running listeners. Peers are contacted only when
-//! one of the tables is scanned, not when a table's columns are looked up.
+//! Provides `senders` and `listeners`, two small tables that describe running listeners. Other listeners, called
+//! *peers*, are contacted only when one of the tables is scanned, not when a table's columns are looked up.
 use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::forward::forward_scan;

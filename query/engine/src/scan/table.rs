@@ -1,8 +1,10 @@
-//! Plans the scan of a table as the union of hot and stored rows, in which each row appears once.
+//! Plans the scan of a table as the union of stored rows and *hot* rows, which listeners have not stored yet. Each row
+//! appears once.
 //!
-//! This relies on taking the hot rows first and listing the store second. A segment that is stored between the two
-//! steps appears in both, so that segment's objects are hidden. A segment that was stored earlier is in the listing,
-//! whatever the listener releases afterwards.
+//! This relies on taking the hot rows first and listing the store second. Listeners store one *segment*, or file of the
+//! journal, at a time. A segment that is stored between the two steps appears in both, so that segment's objects are
+//! hidden. A segment that was stored earlier is in the listing, so it does not matter if the listener has dropped that
+//! segment's rows.
 use crate::scan::forward::forward_scan;
 use crate::scan::hot;
 use crate::scan::hot::external::External;
@@ -50,7 +52,8 @@ pub(crate) struct FactTable {
     left_out: BTreeSet<ObjectPath>,
     /// Hours whose objects are not even listed.
     left_out_hours: BTreeSet<Hour>,
-    /// Whether an object's summary may be read in place of the object.
+    /// Whether an object's *summary*, a small list of the object's series, is read in place of the object where
+    /// possible.
     takes_summaries: bool,
 }
 

@@ -124,7 +124,8 @@ impl Times {
         self.range
     }
 
-    /// Returns true if the conditions hold for every row in `partition`. Always false for the unknown partition.
+    /// Returns true if the conditions hold for every row in `partition`. Always false for the unknown partition, whose
+    /// objects mix many hours.
     pub(crate) fn hold_throughout(&self, partition: Partition) -> bool {
         let Some(start) = partition.hour().map(Hour::start) else { return false };
         self.filter.is_none() || self.range.is_some_and(|(first, last)| first <= start && start + HOUR - 1 <= last)

@@ -1,9 +1,10 @@
-//! Provides the table `trace_summaries`. Stored summaries are read where they exist, and all other spans are summarised
-//! during the query.
+//! Provides the table `trace_summaries`, in which each row has the totals of some or all spans of one trace. Stored
+//! summaries are read where they exist, and all other spans are summarised during the query.
 //!
 //! **Invariant.** The table covers exactly the spans that the same query sees in `spans`. A stored summary is read only
-//! in place of the object that it summarises, and only if the query wants that whole object. The query summarises hot
-//! rows, objects without a summary, objects that are only partly in the time range, and all spans of a restricted user.
+//! in place of the object that it summarises, and only if the query wants that whole object. The query summarises spans
+//! that are not stored yet, objects without a summary, objects that are only partly in the time range, and all spans of
+//! a restricted user.
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;

@@ -4,8 +4,8 @@
 //! A listing comes from the first source that has one: this query's earlier scans, a fresh listing of an earlier query,
 //! a listing that the server shares, or the store.
 //!
-//! **Invariant.** A query lists each hour once, after taking the hot rows. All scans of the query therefore agree, even
-//! while objects are being merged or replaced.
+//! **Invariant.** A query lists each hour once, after taking its snapshot of the *hot* rows, which listeners have not
+//! stored yet. All scans of the query therefore agree, even while objects are being merged or replaced.
 use crate::scan::daily;
 use crate::scan::objects::reader::OpenObject;
 use crate::scan::objects::{Object, ObjectScan, Reading};
@@ -56,7 +56,8 @@ impl Warehouse {
         Warehouse { store, progress, tables: TableMap::default(), seen: Mutex::default() }
     }
 
-    /// Returns the record of what the query could not read.
+    /// Returns the record of what the query could not read. Such a gap fails a *strict* query, and makes any other
+    /// query's result partial.
     pub(crate) fn gaps(&self) -> &Gaps {
         &self.store.gaps
     }
@@ -84,8 +85,8 @@ impl Warehouse {
             self.resolve_or_skip(table, &missing).await?;
         }
         let seen = self.seen.lock();
-        // A reused listing may date from before rows were moved to their hours. Mixing epochs could lose or repeat
-        // rows.
+        // A table's epoch changes when rows are moved to their hours, and a reused listing may date from before that.
+        // Mixing epochs could lose or repeat rows.
         let mut epochs = seen.values().filter_map(|listing| listing.epoch.filter(|epoch| epoch.table == table));
         if epochs.next().is_some_and(|first| epochs.any(|other| other != first)) {
             return Err(store_error(metlog_catalog::Error::Moved(table)).into());
@@ -96,7 +97,7 @@ impl Warehouse {
     }
 
     /// Returns the hours that may hold matching rows, in order. `None` means that no row can match, not even in the
-    /// unknown partition.
+    /// *unknown partition*, whose objects mix many hours.
     pub(crate) async fn hours_to_read(&self, table: Table, pruning: &Pruning) -> Result<Option<Vec<Hour>>> {
         let mut hours = match pruning.few_hours(FEW_HOURS)? {
             Some(hours) if hours.is_empty() && !pruning.has_window() => return Ok(None),
@@ -110,8 +111,8 @@ impl Warehouse {
         Ok(Some(hours))
     }
 
-    /// Returns the totals and tallies of the busy hours among the sorted `hours`. This makes only requests that listing
-    /// the hours would make anyway.
+    /// Returns the precomputed counts of the *busy* hours, those with many objects, among the sorted `hours`. This
+    /// makes only requests that listing the hours would make anyway.
     pub(crate) async fn busy_hours(&self, table: Table, hours: &[Hour]) -> Result<BusyHours> {
         let may_be_busy = |hour: &&Hour| {
             let listing = self.known(&Of::Partition(table, Partition::Hour(**hour)));
@@ -161,7 +162,8 @@ impl Warehouse {
             .copied()
     }
 
-    /// Reports a lost object, which fails a strict query and makes any other query partial.
+    /// Reports an object that the catalog names but that is missing or damaged, which fails a strict query and makes
+    /// any other query partial.
     fn report(&self, loss: Option<&Loss>) -> Result<()> {
         let Some(error) = loss.cloned().map(metlog_catalog::Error::Lost) else { return Ok(()) };
         if self.gaps().is_strict() {
@@ -240,8 +242,9 @@ impl Warehouse {
         }
         let (recent, made) = self.store.recent_listing(table, self.progress.digest?).await?;
         let store: Arc<dyn ObjectStore> = Arc::new(Bounded::with_recent_listing(Arc::clone(&self.store), recent));
-        // A recent listing lacks the markers of late objects. Passing `i64::MAX` as the current time makes the view
-        // trust no seal, so that no markers are needed.
+        // A recent listing lacks the markers that say which hours have got late objects. Passing `i64::MAX` as the
+        // current time makes the view list every hour instead of trusting the catalog's seal of that hour, so that no
+        // markers are needed.
         let view = self.store.shared.catalog.table(store, table, Some(self.progress.hot.clone()), i64::MAX).await;
         let found = Partitions::find(&view.ok()?, made, partitions).await.ok()?;
         self.keep_partitions(table, found);
@@ -434,8 +437,8 @@ impl Warehouse {
         UnionExec::try_new(plans)
     }
 
-    /// Returns the plan that reads `objects` with `schema`. Daily objects are read in place of the objects that they
-    /// duplicate.
+    /// Returns the plan that reads `objects` with `schema`. A *daily object* duplicates a day's small objects, and is
+    /// read in place of these objects where possible.
     pub(crate) fn read(
         &self,
         state: &dyn Session,

@@ -44,7 +44,8 @@ async fn number(context: &SessionContext, sql: &str) -> i64 {
     column.as_any().downcast_ref::<Int64Array>().unwrap_or_else(|| panic!("{sql}: {column:?}")).value(0)
 }
 
-/// Scenario: a folder holds two hours of each table, and the statements are run in order, as printed.
+/// Scenario: a folder holds two hours of messages, metrics and spans, and an empty object of each other table, and the
+/// statements are run in order, as printed.
 /// Guarantees: the statements succeed, and the resulting tables return every row, by event, partition, field and time.
 #[tokio::test]
 async fn datafusion_runs_the_statements_and_counts_the_rows() {

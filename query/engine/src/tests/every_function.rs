@@ -52,7 +52,8 @@ fn names() -> BTreeSet<String> {
     names.filter(|name| *name != "struct").cloned().collect()
 }
 
-/// Scenario: each function is called with one to three arguments, both as constants and alongside rows.
+/// Scenario: each function is called with up to three random arguments, in a query that either has no table or has
+/// three rows.
 /// Guarantees: each call gives a result or an error about the query, and never a panic or the engine's internals.
 #[test]
 fn no_arguments_get_through_to_the_engine() {

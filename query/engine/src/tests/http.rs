@@ -8,7 +8,7 @@ use object_store::local::LocalFileSystem;
 use serde_json::json;
 use tower::ServiceExt;
 
-/// Starts a server with one stored and one hot message.
+/// Starts a server with one stored message, and one that is still in the listener.
 async fn server() -> Server {
     let folder = tempfile::tempdir().unwrap();
     let store = LocalFileSystem::new_with_prefix(folder.path()).unwrap();

@@ -90,8 +90,8 @@ async fn a_query_ends_when_its_time_is_up() {
     }
 }
 
-/// Scenario: every form of nesting in the grammar except chains of calls, from harmless depths up to the maximum query
-/// length.
+/// Scenario: queries are nested in many different ways, from harmless depths up to the maximum query length. Chains of
+/// calls have a separate test.
 /// Guarantees: each query gives a result or an error, and never crashes.
 #[test]
 fn depth_is_bounded() {
@@ -175,8 +175,8 @@ async fn long_lists_are_not_deep() {
     check(outcome(Config::default(), &sql).await, json!([{"n": 5_000}]));
 }
 
-/// Hot rows travel to a worker in slices of limited size. If a slice were measured by the whole underlying batch, rows
-/// would travel one at a time.
+/// The listener's rows travel to a worker in slices of limited size. If a slice were measured by the whole underlying
+/// batch, rows would travel one at a time.
 #[test]
 fn a_slice_of_lists_and_maps_is_measured_by_its_own_rows() {
     let [all, few] = [1_000, 10].map(|rows| messages(HOUR, &vec!["payload"; rows]));

@@ -41,7 +41,8 @@ pub(super) fn series(names: &[(&str, &[(&str, &str)])]) -> RecordBatch {
         .unwrap()
 }
 
-/// Returns an engine with rows of several loggers in each place: stored, hot, and in a cold segment.
+/// Returns an engine with rows of several loggers in three places: in the store, in the listener's memory, and only in
+/// the listener's journal.
 async fn two_services() -> Engine {
     let store = Arc::new(InMemory::new());
     let stored = of_loggers(&[("sync", "stored"), ("browserid", SECRET), ("sync", "0"), ("", SECRET)]);
@@ -74,7 +75,7 @@ pub(super) async fn ask_as(permissions: &Permissions, engine: &Engine, sql: &str
     Ok(serde_json::from_slice(&writer.finish().unwrap()).unwrap())
 }
 
-/// Scenario: every way in which SQL can name, count, join, compute with or inspect rows.
+/// Scenario: queries name, count, join, compute with and inspect rows in many ways.
 /// Guarantees: results are as if the warehouse held only the reader's rows.
 #[tokio::test]
 async fn a_reader_of_a_logger_sees_its_rows_only() {

@@ -47,11 +47,11 @@ fn random_conditions_on_rounded_times_read_only_matching_objects() {
             put(&*store, &key(Table::Messages, hour, "b", 1), &messages(hour, &["a"])).await;
         }
         let engine = engine_with(Config { cache_bytes: 0, ..Config::default() }, &store, None);
-        // The lengths of the two lists have no common divisor, so the full tier has every pair.
+        // The lengths of the two lists have no common divisor, so a long enough run has every pair.
         let pairs = ROUNDED.iter().cycle().zip(TESTS.iter().cycle());
         let conditions = pairs.take(count).map(|(rounded, test)| format!("{rounded} {test}"));
         for condition in conditions.chain(OTHER_CONDITIONS.map(str::to_owned)).collect::<Vec<String>>() {
-            // A condition in a result is never rewritten.
+            // A condition in the select list is not rewritten, and so gives the expected count.
             let counted = format!("select sum(case when {condition} then 1 else 0 end) as n from messages");
             let expected = ask(&engine, &counted).await.unwrap()[0]["n"].as_u64().unwrap();
             let sql = format!("select count(payload) as n from messages where {condition}");

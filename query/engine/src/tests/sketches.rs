@@ -1,4 +1,5 @@
-//! Compares percentiles over many sketches with percentiles of the raw values.
+//! Compares percentiles over many sketches with percentiles of the raw values. A *sketch* is a compact summary of a
+//! timer's values, which can be merged with others.
 use super::*;
 use crate::ErrorKind;
 use arrow::array::{BinaryArray, Float64Array, new_null_array};
@@ -36,7 +37,7 @@ fn sketch(values: impl IntoIterator<Item = f64>) -> Vec<u8> {
     sketch.to_java_bytes()
 }
 
-/// Scenario: two hours, one stored and one hot, with very different sizes and values.
+/// Scenario: two hours, one stored and one still in the listener, with very different sizes and values.
 /// Guarantees: a percentile over both is within 1% of the exact one, however the values were split.
 #[tokio::test]
 async fn percentiles_over_hours_are_those_of_all_values() {

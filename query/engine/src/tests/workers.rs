@@ -194,7 +194,7 @@ async fn memory_beyond_its_limit_ends_only_the_query() {
     }
 }
 
-/// Waits until this many queries have asked for hot rows, which shows that workers are running the queries.
+/// Waits until this many queries have asked for the listener's rows, which shows that workers are running the queries.
 async fn running(hot: &FakeHot, queries: usize) {
     let started = std::time::Instant::now();
     while *hot.calls.lock() < queries {

@@ -14,8 +14,8 @@ use std::ops::Range;
 /// The most rows that are joined into one span. Each join copies everything joined so far, so the cost is quadratic.
 const PIECES_MAX: usize = 16;
 
-/// Joins the spans for which `is_half` holds and that have the same id and parent. The spans must be one client and one
-/// server, or have neither kind.
+/// Joins the spans for which `is_half` holds and that have the same id and parent. A client span is not joined to
+/// another client span, nor a server span to another server span.
 ///
 /// The joined span takes the client's times if there are any, the service of the server, which did the work, and
 /// everything that either half reported. A span without a kind or a duration, such as a root from Milo, is stretched to
@@ -67,8 +67,9 @@ fn is_untimed(span: &Span) -> bool {
     is_open(span) && span.duration() == 0
 }
 
-/// Returns the times of the more reliable piece: one with a duration first, then the client, then the server. The times
-/// of client and server are never mixed, because the hosts' clocks differ.
+/// Returns the times of the more reliable of two halves. A half with a duration is preferred, then the client, and then
+/// the server. Two equally reliable halves give the range that covers both. The times of client and server are never
+/// mixed, because the hosts' clocks differ.
 ///
 /// Searches rank traces without loading them, so `joined_summaries` in `find/sql.rs` has this rule in SQL.
 fn times(one: &Span, other: &Span) -> Range<u64> {

@@ -1,7 +1,8 @@
 //! Traces and spans as Rust values, between the rows of `spans` and the interfaces that show traces.
 //!
-//! A trace is assembled from spans, adjusted on request ([`adjust`]), and viewed as a tree ([`tree`]) or by its
-//! critical path ([`critical_path`]). Only `find` queries rows. Everything else here is pure computation.
+//! A trace is assembled from spans, corrected on request for faults such as clock skew ([`adjust`]), and viewed as a
+//! tree ([`tree`]) or by its critical path ([`critical_path`]). Only `find` queries rows. Everything else here is pure
+//! computation.
 pub mod adjust;
 pub mod critical_path;
 pub mod find;

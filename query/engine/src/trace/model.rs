@@ -235,7 +235,7 @@ pub struct Span {
     pub source: String,
     /// Format-specific data, as in the `extras` column.
     pub extras: Vec<(String, String)>,
-    /// Warnings for the user about what was and was not adjusted.
+    /// Warnings for the user about faults in the span, such as clock skew, and whether they were corrected.
     pub warnings: Vec<String>,
 }
 

@@ -1,4 +1,5 @@
-//! Arranges a trace's spans as a tree in waterfall order, and computes each span's self time.
+//! Arranges a trace's spans as a tree in the order in which a waterfall chart shows them. Also computes each span's
+//! *self time*, during which none of the span's children was running.
 use super::{Span, SpanId, Trace};
 use std::collections::HashMap;
 

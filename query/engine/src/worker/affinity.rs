@@ -1,7 +1,8 @@
 //! Chooses the worker for a query.
 //!
 //! Each worker has separate caches, so a repeated query should go to the worker that ran the query before. If that
-//! worker is busy, the query waits, but no longer than the query took when nothing was cached.
+//! worker is busy, the query waits, but no longer than the query's slowest run on that worker, and no longer than
+//! `WAIT_MAX`. A query is recognised by its *template*, which is its text without the times.
 use regex::Regex;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -70,7 +71,7 @@ struct BusyWorker {
     is_returning: bool,
 }
 
-/// The workers that are running a query, keyed by lease number.
+/// The workers that are running a query, keyed by the number of the query's [`Lease`].
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Busy(watch::Sender<HashMap<u64, BusyWorker>>);
 

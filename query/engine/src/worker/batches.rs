@@ -74,7 +74,8 @@ impl Streamed {
     /// Reads all remaining rows into memory.
     ///
     /// # Errors
-    /// The reason why the result was cut off, or [`ErrorKind::Limit`] if the result exceeds [`BYTES_MAX`].
+    /// The reason why the result was cut off, or [`ErrorKind::Limit`] if the result exceeds [`BYTES_MAX`] or has too
+    /// many rows.
     pub async fn collect(mut self) -> Result<Batches, Error> {
         let mut batches = Vec::new();
         let mut rows = 0;

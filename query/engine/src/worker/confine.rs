@@ -19,7 +19,7 @@ pub(crate) const BLOCKING_THREADS_MAX: usize = 6;
 /// client's buffers, footers, and the allocator's per-thread pages, which count in full although mostly untouched.
 const MARGIN_BYTES: u64 = (128 << 20) + (BLOCKING_THREADS_MAX * STACK_BYTES) as u64;
 
-/// A worker stays reusable while its distance from the limit is at least this much, and at least one query's memory.
+/// A worker can take another query if this much memory is left below its limit, or one query's memory if that is more.
 const HEADROOM_BYTES: u64 = 256 << 20;
 
 /// The score that puts a process first in line for the OOM killer.
@@ -57,8 +57,8 @@ pub(crate) fn cap(memory_bytes: usize) -> io::Result<u64> {
     let now = data_bytes()?;
     let bytes_max = now.saturating_add(2 * memory_bytes as u64).saturating_add(MARGIN_BYTES);
     setrlimit(Resource::RLIMIT_DATA, bytes_max, bytes_max)?;
-    // Allow more than the midpoint where the headroom permits. Thread stacks and the allocator's free lists soon reach
-    // the midpoint, and replacing the worker would lose its caches.
+    // The midpoint between the current use and the limit is always allowed, and more where the headroom permits. Thread
+    // stacks and the allocator's free lists soon reach the midpoint, and replacing the worker would lose its caches.
     Ok(now.midpoint(bytes_max).max(bytes_max.saturating_sub(HEADROOM_BYTES.max(memory_bytes as u64))))
 }
 

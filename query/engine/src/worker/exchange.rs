@@ -1,8 +1,8 @@
 //! The server's side of one query on one worker.
 //!
-//! The exchange answers the worker's requests for hot rows, peers, cached bytes and listings, and forwards the result
-//! as fast as the client reads. Afterwards the worker is returned to the pool, or killed if the query did not end
-//! cleanly.
+//! The exchange answers the worker's requests for *hot* (not yet stored) rows, the rows of *peers* (other listeners),
+//! cached bytes and listings, and forwards the result as fast as the client reads. Afterwards the worker is returned to
+//! the pool, or killed if the query did not end cleanly.
 use super::affinity::Lease;
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, BytesOf, Cold, Done, Failed, Query, Taken, to_ipc, write_hot_reply};
@@ -38,7 +38,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The result chunks that the server buffers, besides the chunk that is waiting to be forwarded.
 const CHUNKS_MAX: usize = 2;
 
-/// If the client reads nothing for this long, the query gives up its permit so that other queries can run.
+/// If the client reads nothing for this long, the query gives up its *permit*, one of the limited places for running
+/// queries, so that other queries can run.
 const STALL_TIME: Duration = Duration::from_secs(1);
 
 /// A query's streaming result.
@@ -200,8 +201,8 @@ impl Exchange {
     async fn serve(&mut self) -> ExchangeEnd {
         let round = self.view.as_ref().map(|view| view.listings.clone());
         let listings = ListingSession::new(self.pool.recent_listings.clone(), round);
-        // Keep reading frames while requests for listings are held, since this worker may have to deliver a listing
-        // that another query waits for.
+        // A request for a listing is held, unanswered, while another query makes that listing. Keep reading frames
+        // meanwhile, since this worker may have to deliver a listing that another query waits for.
         let mut held = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -321,7 +322,8 @@ impl Exchange {
                 let taken = tokio::spawn(async move {
                     let backlog = hot.backlog();
                     let rows = hot.rows().await?;
-                    // Describing cold segments accesses files, so keep that off the threads that serve connections.
+                    // Describing the cold segments, whose rows are only in the journal, accesses files, so keep that
+                    // off the threads that serve connections.
                     let described = tokio::task::spawn_blocking(move || (describe(&rows, backlog), rows));
                     described.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))
                 });

@@ -33,11 +33,12 @@ pub(crate) enum FrameKind {
     Refusal = 4,
     /// Worker: ready for queries.
     Ready = 16,
-    /// Worker: snapshot the hot rows; the reply is [`super::messages::Taken`].
+    /// Worker: take a snapshot of the listener's unstored rows; the reply is [`super::messages::Taken`].
     Take = 17,
     /// Worker: a [`crate::scan::hot::Request`]; the reply is written by [`super::messages::write_hot_reply`].
     Rows = 18,
-    /// Worker: read from a cold segment ([`super::messages::BytesOf`]); the reply is the bytes, or empty at the end.
+    /// Worker: read from a file of the journal ([`super::messages::BytesOf`]); the reply is the bytes, or empty at the
+    /// end.
     Bytes = 19,
     /// Worker: read the table `senders`; the reply is an Arrow stream.
     Senders = 20,

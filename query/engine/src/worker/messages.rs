@@ -33,7 +33,7 @@ pub(crate) struct Setup {
     store_wait: Duration,
     /// The store's location, in a form known to the program that starts the worker. May contain secrets.
     pub(crate) store: Value,
-    /// True if the server has a listener, from which hot rows can be requested.
+    /// True if the server has a listener, from which *hot* (not yet stored) rows can be requested.
     pub(crate) has_hot: bool,
     /// True if the server queries other listeners.
     pub(crate) has_peers: bool,
@@ -107,12 +107,12 @@ pub struct Query {
     pub(crate) evaluator: Option<String>,
     /// If set, this scan runs instead of `sql`. Both have the same result, but the scan needs no planning.
     pub(crate) spans: Option<SpanScan>,
-    /// If set, the worker runs no query of its own, but is lent to another server under this loan ID and on these
-    /// terms.
+    /// If set, the worker runs no query of its own, but helps with a query of another server. This is called a *loan*,
+    /// and the pair is the loan's ID and its terms.
     pub(crate) loan: Option<(String, Terms)>,
     pub(crate) as_of: Option<AsOf>,
-    /// The view that the query shares with other queries of a round. The view stays in the server, and the worker gets
-    /// only `view_number`.
+    /// The listings and the snapshot of other listeners that the query shares with the other queries of a
+    /// [`super::Round`]. The view stays in the server, and the worker gets only `view_number`.
     #[serde(skip)]
     pub(crate) view: Option<Arc<SharedView>>,
     pub(crate) view_number: Option<u64>,
@@ -156,7 +156,8 @@ impl Query {
         Query { is_only_planned: true, ..Query::batches(sql, permissions) }
     }
 
-    /// Creates a query for [`super::Pool::query`]. Unreadable parts of the store are skipped, and reported as gaps.
+    /// Creates a query for [`super::Pool::query`]. Unreadable parts of the store are skipped, and the result is then
+    /// marked as partial.
     pub fn batches(sql: impl Into<String>, permissions: &Permissions) -> Query {
         Query::new(sql.into(), permissions.clone(), Format::Arrow, false, true)
     }
@@ -196,7 +197,7 @@ pub(crate) struct Taken {
     pub(crate) cold: Vec<Cold>,
 }
 
-/// A segment that is only in the journal.
+/// A *cold segment*: a file of the listener's journal whose rows are no longer in memory.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Cold {
     pub(crate) description: String,

@@ -7,7 +7,8 @@
 //!
 //! # Invariants
 //!
-//! - The server never parses, plans or evaluates what a user wrote.
+//! - The server never parses, plans or runs a user's SQL. The server evaluates only the simple conditions with which a
+//!   worker requests the listener's rows.
 //! - The server buffers only a few chunks of a result. The exception is a result that the server requested itself
 //!   (`batches`), which has a size limit.
 //! - A worker inherits one file descriptor for the channel, and a second if queries may be distributed.

@@ -1,4 +1,5 @@
-//! Gives a worker access to peers, and implements both sides of the channel for that.
+//! Gives a worker access to *peers*, the other listeners of the warehouse, and implements both sides of the channel for
+//! that.
 //!
 //! The server holds the connections and the credentials, and applies the query's permissions whatever the worker asks
 //! for.
@@ -20,12 +21,13 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The most messages from peers that one reply to the worker carries.
+/// The most *pieces*, or messages from peers, that one reply to the worker carries.
 const PIECES_MAX: usize = 4;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Takes a snapshot of the peers that have rows up to `latest`. The reply is the snapshot's coverage.
+    /// Takes a snapshot of the peers that have rows up to `latest`. The reply is the snapshot's `Coverage`, which says
+    /// which peers and rows the snapshot has.
     Snapshot { latest: i64 },
     /// Starts a scan of the last snapshot. The reply is the scan's number.
     Open(Selection, Portion),

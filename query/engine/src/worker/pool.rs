@@ -1,7 +1,10 @@
-//! Manages a server's workers, which are started on demand and kept while needed. One worker is always kept ready.
+//! Manages a server's workers, which are started on demand and kept while needed. So that a query need not wait for a
+//! process to start, the pool starts one worker in advance, and starts another if a query's worker ends while none is
+//! idle. The last idle worker is not stopped for being idle.
 //!
-//! A query waits in turn for a permit, for memory in the server's budget, and for a worker. If the worker dies for lack
-//! of memory and the pool can spill to disk, a SQL query is tried once more on a new worker.
+//! A query waits in turn for a *permit* (one of the limited places for running queries), for memory in the server's
+//! budget, and for a worker. If the worker dies for lack of memory and the pool can spill to disk, a SQL query is tried
+//! once more on a new worker.
 use super::affinity::{Busy, Idle, Template};
 use super::exchange::{self, Reply};
 use super::frame::{Frame, FrameKind};
@@ -45,13 +48,14 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(150);
 /// How often a waiting query checks for available memory.
 const MEMORY_AGAIN: Duration = Duration::from_millis(50);
 
-/// The deadline for a loan. The borrower ends the loan, so this deadline is only nominal.
+/// The deadline for a *loan*, in which a worker helps with a query of another server. That server ends the loan, so
+/// this deadline is only nominal.
 const LOAN_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// What a query may use beyond twice its memory limit, for the process's overhead and for the result in flight.
 const PROCESS_BYTES: u64 = 64 << 20;
 
-/// A second query starts only if `1 / INTAKE_FRACTION` of the budget stays free for intake.
+/// While a query runs, another starts only if `1 / INTAKE_FRACTION` of the budget stays free for receiving data.
 const INTAKE_FRACTION: u64 = 16;
 
 /// Returns how much of the memory budget a query with a limit of `memory_bytes` reserves.
@@ -344,8 +348,11 @@ impl Pool {
         self.start().await
     }
 
-    /// Reserves `bytes` for a query if there is room, stopping spare workers first if memory is short. One query may
-    /// always run, so that heavy intake cannot block all SQL.
+    /// Reserves `bytes` for a query if there is room, and returns `None` otherwise. If memory is short, the *spare*
+    /// workers are stopped first: those that became idle when another worker was idle already.
+    ///
+    /// If no other query has a reservation, the reservation succeeds even without room, so that heavy intake cannot
+    /// block all SQL.
     fn try_memory(&self, bytes: u64) -> Option<Reservation> {
         let budget = &self.config.budget;
         let mut idle = self.idle.lock();
@@ -370,6 +377,8 @@ impl Pool {
     }
 
     /// Makes a worker available for the next query, or stops the worker if the store's description has been replaced.
+    /// If a worker that is not a spare is idle already, this worker becomes a spare, and its memory is charged to the
+    /// budget.
     pub(crate) fn give_back(&self, mut worker: Worker) {
         worker.idle_since = Instant::now();
         let mut idle = self.idle.lock();

@@ -46,8 +46,8 @@ pub(crate) struct Worker {
     pub(crate) recent: Recent,
     /// The description from which the worker has opened the store.
     pub(crate) store: Arc<serde_json::Value>,
-    /// The worker's memory in the budget. Charged only while the worker is a spare, which means idle beside another
-    /// idle worker.
+    /// The worker's memory in the budget. Charged only while the worker is a spare, which means that it became idle
+    /// when another worker was idle already.
     pub(crate) spare: Option<Reservation>,
 }
 

@@ -1,8 +1,8 @@
-//! The worker's access to the hot rows, the object cache and the shared listings. All of these stay in the server, and
-//! are requested over the channel as the plan needs them.
+//! The worker's access to the *hot* (not yet stored) rows, the object cache and the shared listings. All of these stay
+//! in the server, and are requested over the channel as the plan needs them.
 //!
-//! Segments that are only in the journal arrive as bytes and are decoded here, so that decoding cannot bloat the
-//! server.
+//! Hot rows that are no longer in memory are read from the journal's files, called *segments*. A segment arrives as
+//! bytes and is decoded here, so that decoding cannot bloat the server.
 use super::frame::{Frame, FrameKind};
 use super::messages::{BytesOf, Cold, Taken, from_ipc, read_hot_reply};
 use crate::scan::hot::{HotReply, HotSnapshot, Request, Source, TableRows, missing};
@@ -65,7 +65,8 @@ impl Channel {
     async fn exchange(&self, request: Frame) -> Result<Vec<u8>, ArrowError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
-        // Forget abandoned requests. The server never answers a request that is still held when the query ends.
+        // Forget abandoned requests. The server never answers a request for a listing that is still waiting when the
+        // query ends.
         self.requests.lock().retain(|_, waiting| !waiting.is_closed());
         self.requests.lock().insert(id, sender);
         self.send(Frame { id, ..request }).await?;

@@ -1,4 +1,7 @@
 //! Runs queries that are all due at one moment, such as alert rules, on a [shared view](SharedView).
+//!
+//! A *view* has the listings of the store, and one snapshot of the *peers*, the other listeners. A *gap* is something
+//! that a query could not read, and makes the result partial.
 use super::messages::Query;
 use super::pool::Pool;
 use super::shared_view::SharedView;
@@ -34,7 +37,8 @@ impl State {
 }
 
 impl Round {
-    /// Like [`Pool::query`], but in the round's shared view. A query with an unexplained gap runs again in a new view.
+    /// Like [`Pool::query`], but in the round's shared view. If the result is partial in a view that earlier queries
+    /// have used, the query runs again in a new view, unless a new view is known not to help.
     ///
     /// # Errors
     /// The same errors as [`Pool::query`].

@@ -193,8 +193,9 @@ async fn next<T>(received: &mut mpsc::UnboundedReceiver<T>, release_memory: impl
     received.recv().await
 }
 
-/// Runs a query in a separate task, so that a panic becomes an error. The flag in the result is true if the query may
-/// have left work running.
+/// Runs a query and sends the result to the server, or helps with another server's query if `query.loan` is set. The
+/// work runs in a separate task, so that a panic becomes an error. The flag in the result is true if the query may have
+/// left work running.
 async fn run(
     engine: &Arc<Engine>,
     evaluator: Option<Evaluator>,

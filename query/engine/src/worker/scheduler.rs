@@ -1,7 +1,8 @@
 //! Limits how many queries run at once, and makes the other queries wait.
 //!
-//! A query whose client stops reading is *stalled*, and yields its permit to the next query. Stalled queries are
-//! limited too, in number and in memory. Beyond these limits, the query that has been stalled longest is evicted.
+//! A query needs a *permit* to run. A query whose client stops reading is *stalled*, and yields its permit to the next
+//! query. Stalled queries are limited too, in number and in memory. Beyond these limits, the query that has been
+//! stalled longest is *evicted*, which means that its result is discarded.
 use metlog_runtime::budget::Reservation;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -85,7 +86,7 @@ impl Permit {
             let bytes: u64 = stalled.iter().map(|stalled| stalled.bytes).sum();
             stalled.len() > self.scheduler.stalled_max || bytes > self.scheduler.stalled_bytes_max
         };
-        // The last stalled query may stay whatever its size, because the worker's own memory limit applies.
+        // The last stalled query is kept whatever its size, because the worker's own memory limit applies.
         while stalled.len() > 1 && is_over(&stalled) {
             if let Some(longest) = stalled.pop_front() {
                 longest.evicted.notify_one();

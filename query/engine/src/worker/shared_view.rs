@@ -1,6 +1,6 @@
-//! A snapshot of the peers and a set of listings that several queries share.
+//! A snapshot of the *peers*, the other listeners, and a set of listings that several queries share.
 //!
-//! In a large fleet, some listener is always storing a segment, which outdates the workers' listings. But queries with
+//! In a large fleet, listeners store new objects all the time, which outdates the workers' listings. But queries with
 //! the same snapshot of the peers hide the same objects, so one listing stays complete for all these queries.
 use crate::permissions::Permissions;
 use crate::scan::peers::{PeerSnapshot, Peers};

@@ -1,5 +1,6 @@
-//! The worker's side of a result: serialises rows in the requested format, and splits the output into frames. Short
-//! output is held back until complete, so that an error can still replace the output.
+//! The worker's side of a result: serialises rows in the requested format, and splits the output into frames. Unless
+//! the query asks for its first rows immediately, short output is held back until complete, so that an error can still
+//! replace the output.
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, Query};
 use super::remote::Channel;
@@ -14,14 +15,16 @@ use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 
-/// A result up to this size is complete before its first byte is sent.
+/// A result up to this size is complete before its first byte is sent, unless the query asks for its first rows
+/// immediately.
 pub(crate) const HEAD_BYTES_MAX: usize = 4 << 20;
 
 /// Result bytes per frame.
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// The most rows that are serialised at a time, and the approximate limit on their size in bytes.
+/// The most rows that are serialised at a time.
 const ROWS_AT_ONCE: usize = 1_024;
+/// The approximate limit on the size of the rows that are serialised at a time.
 const BYTES_AT_ONCE: usize = 1 << 20;
 
 /// Serialises the rows of a query, and sends the output to the server.
@@ -113,7 +116,8 @@ struct ResponseWriter<'a> {
     /// True if text is sent without waiting for more.
     is_live: bool,
     has_begun: bool,
-    /// The gaps that were reported when the result began. A later gap cannot be reported, and so fails the query.
+    /// Why the result was partial when it began, if it was. Rows that go missing later cannot be reported in this way,
+    /// and so fail the query.
     partial: Option<String>,
     text: Vec<u8>,
 }

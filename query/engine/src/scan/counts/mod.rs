@@ -1,9 +1,12 @@
 //! Answers counting queries for busy hours without reading the hours' objects. The counts come from the catalog's row
 //! totals or from stored [tallies](tally).
 //!
+//! An hour is *busy* if it has many objects. A *tally* is a stored object with the counts of an hour's or a day's
+//! messages, grouped by columns such as the logger. An hour is *sealed* once the catalog names all its objects.
+//!
 //! **Invariant.** Each row of the query's time range is in exactly one of [`Counted::counts`] and [`Counted::rest`].
-//! The catalog offers an hour only if a scan would trust the hour's seal, so an hour with late, hot or lost rows is
-//! read normally.
+//! The catalog offers an hour only if a scan would trust the hour's seal, so an hour is read normally if rows have
+//! arrived since the seal, are not stored yet, or are in a missing object.
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading};
 use crate::scan::partition::Pruning;

@@ -1,4 +1,5 @@
-//! Finds the keys of `fields` that a query reads, so that listeners need not send the other entries.
+//! Finds the keys of `fields` that a query reads, so that listeners need not send the other entries. For example,
+//! `select fields['app'] from messages` reads only the key `app`, whereas `select fields from messages` needs all keys.
 use crate::scan::predicate::Subject;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -48,6 +49,7 @@ fn passes_on_maps(node: &LogicalPlan, keys: &mut BTreeSet<String>) -> Option<boo
     }
 }
 
+/// Returns true if `expr` uses `fields` only as `fields['key']`, or not at all. Adds the keys that it finds to `keys`.
 fn only_takes_entries(expr: &Expr, keys: &mut BTreeSet<String>) -> bool {
     let outcome = expr.walk(|part| {
         if let Some(Subject::Entry { map, key }) = Subject::from_expr(part)

@@ -1,7 +1,7 @@
 //! Gives plans access to *hot* rows, which are not stored in the warehouse yet.
 //!
 //! A plan reads through a [`HotSnapshot`], which hides whether the rows are in this process or are fetched from the
-//! server.
+//! server. The listener keeps hot rows in its journal, whose files are called *segments*, and usually in memory too.
 pub(crate) mod external;
 pub(crate) mod keys;
 pub(crate) mod plan;
@@ -36,7 +36,8 @@ pub(crate) trait HotSnapshot: Send + Sync {
     /// The snapshot has all of the listener's rows from this segment on. A query must skip the listener's objects from
     /// this segment on, to avoid reading rows twice.
     fn first_segment(&self) -> u64;
-    /// The value of [`Hot::backlog`] just before the snapshot was taken.
+    /// Describes the input that the listener has yet to read, if any. This is the value of [`Hot::backlog`] just before
+    /// the snapshot was taken.
     fn backlog(&self) -> Option<&str>;
     /// The number of batches that a table has in memory.
     fn batches(&self, table: Table) -> usize;

@@ -1,8 +1,8 @@
-//! Plans and runs the scan of hot rows.
+//! Plans and runs the scan of *hot* rows, which this listener has not stored in the warehouse yet.
 //!
-//! Rows in memory are filtered by the process that holds them, and arrive in several replies. A cold segment, whose
-//! rows are only in the journal, is decoded on demand. If memory allows, all tables and scans of the query share the
-//! decoded rows.
+//! Rows in memory are filtered by the process that holds them, and arrive in several replies. A *cold segment* is a
+//! file of the journal whose rows are no longer in memory, and is decoded on demand. If memory allows, all tables and
+//! scans of the query share the decoded rows.
 use crate::error::HotError;
 use crate::memory::batches::measured;
 use crate::scan::hot::{HotReply, HotSnapshot, Place, Request};
@@ -306,8 +306,8 @@ fn warm(hot: Arc<HotView>, request: Request, first: Option<Place>) -> impl Strea
     replies.try_filter(|rows| std::future::ready(rows.num_rows() > 0))
 }
 
-/// Yields a cold segment's rows in slices. A compact batch is filtered first, so that shared fields are copied only
-/// into rows that may match.
+/// Yields a cold segment's rows in slices. In a *compact* batch, the fields that many rows share are stored only once.
+/// Such a batch is filtered first, so that the shared fields are copied only into rows that may match.
 async fn cold(
     hot: Arc<HotView>,
     at: usize,

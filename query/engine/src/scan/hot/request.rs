@@ -1,4 +1,5 @@
-//! A worker's request for hot rows, and the code with which the server answers.
+//! A worker's request for *hot* rows, which the listener has not stored yet, and the code with which the server
+//! answers.
 //!
 //! The server copies only the wanted columns of the matching rows. A reply is limited in size and time, and says where
 //! the next request continues.

@@ -39,8 +39,9 @@ const READ_AHEAD_FRACTION: usize = 8;
 const LIMITED_WIDTH: usize = 2;
 
 /// In a local warehouse, decoding takes longer than waiting for bytes. So that partitions finish together, each opens
-/// only this fraction of its share of the remaining pieces, but at least [`LOCAL_WIDTH_MIN`].
+/// only `1 / LOCAL_SHARE_FRACTION` of its share of the remaining pieces.
 const LOCAL_SHARE_FRACTION: usize = 4;
+/// [`LOCAL_SHARE_FRACTION`] does not reduce a partition's open pieces below this number.
 const LOCAL_WIDTH_MIN: usize = 2;
 
 pub(crate) fn count_pieces(object: &Object) -> usize {
@@ -250,8 +251,8 @@ impl ObjectBatches {
 
 /// Returns true if an error in `object` ends the scan, and false if the scan skips the object.
 ///
-/// An unreadable summary ends the scan even if gaps are allowed, so that the query can start again and read the
-/// summarised objects instead.
+/// A *summary* is a small object that is read in place of a larger one. An unreadable summary ends the scan even if a
+/// partial result is allowed, so that the query can start again and read the summarised objects instead.
 fn ends_scan(object: &Object, error: &DataFusionError, gaps: &Gaps) -> bool {
     let can_skip = is_unreadable(error);
     let starts_again = object.is_summary

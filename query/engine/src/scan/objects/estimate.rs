@@ -21,13 +21,16 @@ type Plan = Arc<dyn ExecutionPlan>;
 
 const NAME: &str = "Estimate";
 
-/// Typical sizes: the bytes of a stored row, the rows in a hot batch, and the rows in a journal segment.
+/// The typical size of a row in a stored object.
 const STORED_ROW_BYTES: usize = 32;
+/// The typical number of rows in a batch that the listener holds in memory.
 const BATCH_ROWS: usize = 1_000;
+/// The typical number of rows in a segment, which is one file of the listener's journal.
 const SEGMENT_ROWS: usize = 50_000;
 
-/// Typical sizes: the items in a list, and the rows that `generate_series` returns.
+/// The typical number of items in a list that `unnest` expands.
 const LIST_ITEMS: usize = 4;
+/// The typical number of rows that `generate_series` returns.
 const SERIES_ROWS: usize = 1_000;
 
 /// The estimate is divided by this number for a scan that looks up specific values. Such a filter keeps far fewer rows

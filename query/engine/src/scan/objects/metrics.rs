@@ -13,16 +13,18 @@ use std::sync::Arc;
 
 /// Counts the bytes that were read from objects and search indexes.
 pub(crate) const BYTES_SCANNED: &str = "bytes_scanned";
-/// Count the row groups that a search skipped whole, and the row groups that a search answered without DataFusion's
-/// reader. A section of a search index counts as a row group.
+/// Counts the row groups that a search skipped whole. A section of a search index counts as a row group.
 pub(crate) const GROUPS_PRUNED: &str = "row_groups_pruned_search";
+/// Counts the row groups, or sections of an index, that a search answered without DataFusion's reader.
 pub(crate) const GROUPS_SEARCHED: &str = "row_groups_matched_search";
 /// Counts the sections of search indexes that were used.
 pub(super) const INDEXES: &str = "search_indexes";
-/// Count the rows that a search ruled out by the blocks of an index, and by the values in columns or pages.
+/// Counts the rows that a search skipped because the index ruled out their block of rows.
 pub(super) const ROWS_PRUNED_INDEX: &str = "rows_pruned_search_index";
+/// Counts the rows that a search ruled out by their values, which it read from an index's columns or from pages.
 pub(super) const ROWS_PRUNED_VALUES: &str = "rows_pruned_search_values";
-/// Counts the rows that tallies produced. Each such row stands for a group of stored rows.
+/// Counts the rows that tallies produced. A *tally* has one row, with a count, for each group of stored rows that the
+/// query cannot tell apart.
 pub(super) const TALLIED_GROUPS: &str = "tallied_groups";
 /// Counts the row groups that were answered from stored tallies.
 pub(super) const STORED_TALLIES: &str = "stored_tallies";

@@ -66,8 +66,9 @@ const NAMED_MAX: usize = 1_000;
 /// A stored object, shared between the listing and the scans.
 pub(crate) type Object = Arc<metlog_catalog::Object>;
 
-/// Returns an object's summary or rollup as an `Object` with the same partition and name. Returns `None` if there is no
-/// `summary`, or if the query has found the summary unreadable.
+/// Returns an object's summary or rollup as an `Object` with the same partition and name. Both are small objects that
+/// some queries can read in place of the object itself. Returns `None` if there is no `summary`, or if the query has
+/// found the summary unreadable.
 pub(crate) fn summary_of(object: &Object, summary: Option<&ObjectMeta>, gaps: &Gaps) -> Option<Object> {
     let meta = summary.filter(|meta| gaps.sides.allows(&meta.location))?.clone();
     Some(Arc::new(metlog_catalog::Object { path: object.path.clone(), meta, sides: Vec::new(), is_summary: true }))
@@ -128,7 +129,8 @@ pub(crate) struct ObjectScan {
     listed: Arc<[Object]>,
     /// The range of `listed` that this scan reads.
     share: Range<usize>,
-    /// The range of pieces that this scan reads, counted from the first piece of the first object in `share`.
+    /// The range of pieces that this scan reads, counted from the first piece of the first object in `share`. A *piece*
+    /// is a byte range of an object that is read as one unit. A small object is a single piece.
     pieces: Range<usize>,
     partitions: usize,
     metrics: Arc<ScanMetrics>,

@@ -33,7 +33,8 @@ use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 /// unwanted columns.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 
-/// A daily object of up to this size may be fetched whole, which takes two requests.
+/// The largest daily object that a scan fetches whole, which takes up to two requests. A *daily object* duplicates the
+/// small objects of one day.
 const DAILY_BYTES_MAX: u64 = 8 << 20;
 
 /// How many bytes are fetched from the end of a larger object, to get the footer and the page index.
@@ -49,7 +50,8 @@ fn tail_bytes(size: u64) -> u64 {
 pub(crate) struct OpenObject {
     store: Arc<QueryStore>,
     meta: ObjectMeta,
-    /// The offset at which the first request starts. That request runs to the end of the object.
+    /// The offset at which the first request starts. That request fetches the *tail*, which runs to the end of the
+    /// object.
     tail_start: u64,
     tail: OnceCell<Bytes>,
     /// Set when the tail is fetched, or when the footer is found in the cache.
@@ -118,7 +120,7 @@ impl OpenObject {
         &self.store
     }
 
-    /// Returns a reader for use outside a plan, which has no memory allowance and reports no metrics.
+    /// Returns a reader for use outside a plan, which is not limited by an `Allowance` and reports no metrics.
     pub(crate) fn reader(self: &Arc<Self>) -> Box<dyn AsyncFileReader + Send> {
         let object = Arc::clone(self);
         Box::new(Reader { object, allowance: None, held: None, bytes_scanned: Count::new(), needs_page_index: false })

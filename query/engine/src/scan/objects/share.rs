@@ -1,4 +1,5 @@
-//! Takes a scan apart so that a share can be sent to another server, and rebuilds the scan on that server.
+//! Takes a scan apart so that a *share*, the same scan over only some of the objects, can be sent to another server,
+//! and rebuilds the scan on that server.
 //!
 //! The receiver does not list the store, but reads exactly the object versions that are in the sender's snapshot.
 use super::join_keys::is_dynamic;
@@ -44,7 +45,7 @@ pub struct ScanParts {
     /// The conditions that are given to DataFusion's reader.
     pub filters: Vec<Expression>,
     /// Further conditions for DataFusion's reader, made from the keys that a join has found. Hints only save work, so
-    /// any hint may be dropped.
+    /// dropping a hint changes no result.
     pub hints: Vec<Expression>,
     /// The conditions that the scan applies itself.
     pub conditions: Vec<Expression>,

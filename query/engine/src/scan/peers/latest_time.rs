@@ -1,4 +1,5 @@
-//! Finds the latest time that a query asks for, so that peers whose hot rows are all newer need not be contacted.
+//! Finds the latest time that a query asks for, so that a *peer* (another listener) need not be contacted if its
+//! unstored rows are all newer.
 use crate::scan::partition::{Hours, Pruning};
 use crate::scan::time_range::Times;
 use crate::walk::WalkPlan;

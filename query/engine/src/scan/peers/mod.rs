@@ -1,8 +1,9 @@
 //! Reads the unstored rows of other listeners, called *peers*.
 //!
 //! **Invariant.** A query takes every peer's snapshot before listing the store. For each peer that responded, the query
-//! hides exactly that peer's objects from the snapshot's first segment on. Nothing is hidden for a peer without a
-//! snapshot, so all of that peer's stored rows are read.
+//! hides exactly those objects of the peer whose rows the snapshot has. These are the objects of the snapshot's first
+//! segment (a file of the peer's journal) and of later segments. Nothing is hidden for a peer without a snapshot, so
+//! all of that peer's stored rows are read.
 mod latest_time;
 pub(crate) mod newest;
 pub(crate) mod plan;

@@ -1,4 +1,5 @@
-//! Asks peers only for their newest rows, and asks for the rest only if the newest turn out to be too few.
+//! Asks *peers*, the other listeners, only for their newest rows, and asks for the rest only if the newest turn out to
+//! be too few.
 //!
 //! A peer applies only some of a query's conditions, so the query may discard rows that the peer sends. But no row that
 //! a peer holds back is newer than the `n`th newest row received. If the query has kept `n` rows from that time on, no

@@ -1,5 +1,5 @@
-//! Plans and runs the scan of peers' unstored rows. A peer that fails during the scan is recorded as a gap in the
-//! result.
+//! Plans and runs the scan of the rows that *peers*, the other listeners, have not stored yet. A peer that fails during
+//! the scan is recorded as a *gap*, which fails a *strict* query and makes any other query's result partial.
 use super::newest::PeerPortion;
 use super::{Coverage, PeerRows, PeerSnapshot, Piece, Portion, Selection};
 use crate::error::HotError;

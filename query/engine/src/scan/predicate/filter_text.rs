@@ -1,4 +1,5 @@
-//! Translates predicates into the filter language, which peers of every release understand.
+//! Translates predicates into the filter language, in which searches such as `logger=shop declined` are written. Other
+//! listeners understand this language whichever release they run.
 //!
 //! A translation may match more rows than the predicate, but never fewer. For example, `payload like 'a%refused%'`
 //! becomes a search for `refused` in the payload.

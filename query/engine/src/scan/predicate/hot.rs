@@ -1,7 +1,7 @@
-//! Turns predicates into the [`Pushdown`] that listeners apply to their hot rows. A predicate that a pushdown cannot
-//! express is left out, which only lets more rows through.
+//! Turns predicates into the [`Pushdown`] that listeners apply to their *hot* rows, which are not stored yet. A
+//! predicate that a pushdown cannot express is left out, which only lets more rows through.
 //!
-//! A pushdown has separate types because it is a wire format, which peers of other releases read too.
+//! A pushdown has separate types because it is a wire format, which listeners that run other releases read too.
 use super::pattern::{Needle, Part};
 use super::{Op, Predicate, Subject, as_text};
 use arrow::datatypes::DataType;
@@ -10,8 +10,9 @@ use datafusion::logical_expr::Operator;
 use metlog_read::hot::pushdown::{Cast, Condition, Number, Operand, Order, Pushdown, TESTS_MAX, Test, TextTest};
 use std::collections::BTreeSet;
 
-/// The limits on size and nesting bound the request, and the work that the request causes in a listener.
+/// The most bytes of JSON in a pushdown's conditions, which bounds the size of the request.
 const BYTES_MAX: usize = 64 << 10;
+/// The deepest nesting of conditions in a pushdown, which bounds the work that the request causes in a listener.
 const DEPTH_MAX: usize = 12;
 
 /// Builds a pushdown that selects at least the rows that satisfy all the predicates. If `keys` is given, the listener

@@ -1,7 +1,8 @@
 //! Defines the conditions that are pushed down into a scan, and recognises them in DataFusion's expressions.
 //!
 //! A scan turns each filter into a [`Predicate`] once. Each source of rows then uses the predicates that it
-//! understands:
+//! understands. *Hot* rows are not stored yet, *peers* are the other listeners, and a *pushdown* is a filter in a form
+//! that can be sent to a listener.
 //!
 //! | module | makes | for |
 //! |---|---|---|

@@ -1,4 +1,6 @@
-//! Derives the terms that a row must contain to satisfy some predicates. Indexes and pages can be searched for terms.
+//! Derives the terms that a row must contain to satisfy some predicates. A *term* is a map entry, list item or
+//! substring, for which indexes and pages can be searched. A *clause* is a list of terms of which the row must contain
+//! at least one.
 //!
 //! For example, `fields['app'] in ('shop', 'cart') and payload like '%refused%'` gives two clauses: one with a term for
 //! each of the two entries, and one with a term for the substring. Terms only choose what is read, so a predicate that
@@ -27,7 +29,8 @@ pub(crate) struct Term {
     pub(crate) lookup: Lookup,
 }
 
-/// How the search index finds a term.
+/// How the search index finds a term. The index records which *keys*, or hashes of values, occur in each *block* of
+/// rows.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Lookup {
     /// A block with the term has all of these keys.

@@ -21,8 +21,9 @@ const OBJECTS_A_STEP: usize = 1_000;
 #[derive(Debug)]
 pub(crate) struct Bounded {
     store: Arc<QueryStore>,
-    /// If set, all listings come from here, and listing a directory that is not covered fails. Mixing in a fresh
-    /// listing of the store would break the order of listings on which the catalog's reader relies.
+    /// A listing of one table's last few hours, made earlier. If set, all listings come from here, and listing a
+    /// directory that is not covered fails. Mixing in a fresh listing of the store would break the order of listings on
+    /// which the catalog's reader relies.
     recent: Option<Arc<RecentListing>>,
 }
 

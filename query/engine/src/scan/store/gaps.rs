@@ -1,6 +1,7 @@
 //! Tracks what one query could not read, and decides when the query stops making requests to a failing store.
 //!
-//! A gap fails a *strict* query. Any other query continues, and returns a partial result with a reason.
+//! A *gap* is something that could not be read, such as an object or another listener's rows. A gap fails a *strict*
+//! query. Any other query continues, and returns a partial result with a reason.
 use super::sides::FailedSides;
 use crate::error::ErrorKind;
 use datafusion::error::DataFusionError;
@@ -45,7 +46,8 @@ struct State {
     discovery_error: Option<String>,
     /// Describes the rows that the listener has yet to read, and that the result therefore lacks.
     backlog: Option<String>,
-    /// The complete reason, as reported by an evaluator that ran its own scans.
+    /// The complete reason, as reported by an *evaluator*, which runs a query in a language other than SQL with scans
+    /// of its own.
     of_evaluator: Option<String>,
 }
 

@@ -6,8 +6,8 @@ use std::ops::Range;
 /// Identifies a range of a version of an object.
 pub(crate) type Key = [u8; 32];
 
-/// Adds the object's path and version to `digest`. The path alone is not enough, because a retried or recovered segment
-/// overwrites existing objects.
+/// Adds the object's path and version to `digest`. The path alone is not enough, because a listener that stores a part
+/// of its journal again, after a failure or a restart, overwrites existing objects.
 pub(crate) fn digest_version(digest: &mut Sha256, object: &ObjectMeta) {
     for text in [object.location.as_ref(), object.e_tag.as_deref().unwrap_or_default()] {
         digest.update(text.len().to_le_bytes());

@@ -1,8 +1,9 @@
 //! A short-lived cache of store listings.
 //!
-//! A listener's hot rows start at some segment, and all earlier segments are in the store. A listing made after the hot
-//! rows were taken includes the objects of all earlier segments. So the listing is complete for any query whose hot
-//! rows start at the same segments of the same listeners:
+//! A listener's journal consists of numbered files, called *segments*. The *hot* rows, which a query reads from the
+//! listener, start at some segment, and all earlier segments are in the store. A listing made after the hot rows were
+//! taken includes the objects of all earlier segments. So the listing is complete for any query whose hot rows start at
+//! the same segments of the same listeners:
 //!
 //! | query | hot rows start at | listing |
 //! |---|---|---|
@@ -15,7 +16,8 @@
 //! listing is then better than none, and the result is marked as partial.
 //!
 //! The queries of a [`crate::Round`] need no rows from after the round began. These queries reuse each other's
-//! listings, with or without a listener, for as long as they share a view.
+//! listings, with or without a listener, for as long as they share a *view*, which holds one snapshot of the other
+//! listeners.
 use metlog_catalog::tally::BUSY_OBJECTS_MIN;
 use metlog_catalog::{
     BusyHours, Contents, DailyPart, Day, FoundObjects, Hot, IndexDemands, Loss, Lru, Object, TableView,
@@ -43,7 +45,7 @@ pub(crate) enum Of {
     Files(Path),
     /// The objects that the catalog chooses for a partition.
     Partition(Table, Partition),
-    /// The busy hours of a day.
+    /// The *busy* hours of a day, which have so many objects that the catalog records their row counts.
     Busy(Table, Day),
     /// What the trace index must cover.
     IndexDemands,
@@ -63,7 +65,8 @@ pub(crate) struct Listing {
     pub(crate) directories: Vec<Path>,
     pub(crate) files: Vec<ObjectMeta>,
     pub(crate) objects: Vec<Arc<Object>>,
-    /// The daily objects that duplicate some of `objects` or of their side objects.
+    /// The *daily objects*, each of which duplicates a day's small objects, that cover some of `objects` or of their
+    /// summaries and rollups.
     pub(crate) daily: Vec<DailyPart>,
     /// What the catalog knows about the rows of `objects`, if the hour is busy.
     pub(crate) contents: BTreeMap<ObjectPath, Contents>,

@@ -22,8 +22,9 @@ impl QueryStore {
         self.shared.listing_server.as_ref().filter(|_| !self.shared.catalog.is_distrustful())
     }
 
-    /// Returns a recent listing that is fresh for a query with this `progress`, and the time when the listing began. On
-    /// `None`, the caller lists the store directly, and reports any failure then.
+    /// Returns a listing of the table's last few hours, and the time when the listing began. The listing is complete
+    /// for a query with this `progress`, a digest of how far each listener has stored its rows. On `None`, the caller
+    /// lists the store directly, and reports any failure then.
     pub(crate) async fn recent_listing(
         self: &Arc<Self>,
         table: Table,
@@ -45,8 +46,8 @@ impl QueryStore {
         }
     }
 
-    /// Runs `find`, unless another query of the same round has already listed these partitions. This covers what recent
-    /// listings do not: older hours, and hours with many objects.
+    /// Runs `find`, unless another query of the same [`crate::Round`] has already listed these partitions. This covers
+    /// what recent listings do not: older hours, and hours with many objects.
     pub(crate) async fn once_in_round<E>(
         &self,
         table: Table,
@@ -93,8 +94,9 @@ struct SentObject {
     times: Option<(i64, i64)>,
 }
 
-/// Serialises listings for other workers. Returns `None` if the listings are too large, or have losses or daily
-/// objects. These cases are rare for alert rules, which are what rounds run.
+/// Serialises listings for other workers. Returns `None` if the listings are too large, or mention missing objects, or
+/// daily objects (which duplicate a day's small objects). These cases are rare for alert rules, which are what rounds
+/// run.
 fn encode(found: &Partitions) -> Option<Arc<str>> {
     if found.listings.values().any(|listing| !listing.losses.is_empty() || !listing.daily.is_empty()) {
         return None;

@@ -1,4 +1,5 @@
-//! Caches four bytes of each trace id in a small index object, so that later lookups can skip the object.
+//! Caches four bytes of each trace id in a small index object, so that later lookups can skip the object. The sorted
+//! list of these bytes is the object's *digest*.
 //!
 //! Each listener has up to fifteen index objects that wait to be merged. Without digests, a lookup of twenty traces
 //! would read most pages of these objects. Digests are kept in the footer cache.

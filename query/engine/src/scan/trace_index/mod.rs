@@ -1,9 +1,9 @@
 //! Finds the objects of `spans` that contain a trace, by looking in the trace index. This avoids listing the table and
 //! reading unrelated objects.
 //!
-//! The index consists of Parquet objects whose rows are sorted by trace id. Each row names a listener's segment and an
-//! hour, and the catalog knows which object holds these spans now. If the index is unusable, the query scans all spans
-//! instead.
+//! The index consists of Parquet objects whose rows are sorted by trace id. Each row names an hour and a *segment*, the
+//! file of a listener's journal that the spans came from, and the catalog knows which object holds these spans now. If
+//! the index is unusable, the query scans all spans instead.
 mod digest;
 mod rows;
 
@@ -36,8 +36,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const COLUMN: &str = "trace_id";
-/// The most rows in an index object that gets a digest. A lookup that needs at least a quarter of such an object reads
-/// the whole object, to build the digest.
+/// The most rows in an index object that gets a *digest*, a cached list of the last digits of the object's ids. A
+/// lookup that needs at least a quarter of such an object reads the whole object, to build the digest.
 const DIGEST_ROWS_MAX: usize = 128 * 1024;
 /// The number of index rows decoded at a time. Small batches let decoding stop soon after the last wanted id.
 const BATCH_ROWS: usize = 512;
@@ -146,8 +146,11 @@ impl Warehouse {
         Ok(())
     }
 
-    /// Finds the objects that now hold the rows of `originals`. Fails if rows may have been moved out of the unknown
-    /// partition since `epoch`, in which the index was listed.
+    /// Finds the objects that now hold the rows of `originals`. `originals` are the objects as the listeners wrote
+    /// them.
+    ///
+    /// The catalog's *epoch* changes when rows are moved from the unknown partition to their hours. `epoch` is the one
+    /// in which the index was listed, and the call fails if the wanted rows may have been moved since.
     async fn locate_within(&self, epoch: u64, originals: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
         let may_move = originals.iter().any(|path| path.partition == Partition::Unknown);
         let objects = self.locate(originals).await?;
@@ -224,7 +227,8 @@ async fn search(
         && let Some(rows) = batches.try_next().await?
     {
         let number = |column: usize, row| rows.column(column).as_primitive::<Int64Type>().value(row);
-        // Only index shards have this column. Any other index object belongs to a single listener.
+        // Only *shards*, the index objects that are merged from many listeners, have this column. Any other index
+        // object belongs to a single listener.
         let listeners = rows.column_by_name("listener").and_then(|column| column.as_string_opt::<i32>());
         for (row, id) in rows.column(0).as_string::<i32>().iter().flatten().enumerate() {
             // The rows and the wanted ids are both sorted, so one pass over each is enough.

@@ -2,8 +2,8 @@
 //! predicate.
 //!
 //! A pushed-down `trace_id in (…)` copies and hashes the id of every row, and is planned again for each file. Here, ids
-//! are views into the dictionary page, and the last digits rule out nearly all ids. Only the blocks that the object's
-//! search index selects are examined.
+//! are views into the dictionary page, and the last digits rule out nearly all ids. Only the blocks of rows that the
+//! object's search index selects are examined.
 use super::spawned;
 use crate::scan::objects::search::rows_of_traces;
 use crate::scan::objects::{Object, Reading};
@@ -25,8 +25,11 @@ use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// The most objects that are searched concurrently.
 const OBJECTS_AT_ONCE: usize = 8;
+/// The most row groups of one object that are searched concurrently.
 const ROW_GROUPS_AT_ONCE: usize = 2;
+/// The number of ids that are decoded at a time.
 const BATCH_ROWS: usize = 8 * 1024;
 
 impl Warehouse {

@@ -1,5 +1,5 @@
 //! Tests the memory use of joins. Whichever side is named first, the small side is held in memory and narrows the scan
-//! of the large side. A join of two large sides spills.
+//! of the large side. A join of two large sides spills to disk.
 use super::*;
 use crate::plan::statistics::scanned;
 

@@ -79,9 +79,10 @@ fn results_stay_exact_while_objects_are_added_overwritten_and_deleted() {
         let hot = FakeHot::new(1, vec![messages(HOUR, &["hot"])]);
         let cached = store.engine(Config::default(), Some(hot.clone()));
         let compare = async |objects: &Objects| {
-            // Pretend that a segment was stored, so that the store is listed again.
+            // Pretend that the listener has stored more rows, so that the store is listed again.
             *hot.first_segment.lock() += 1;
-            // The reference engine gets all rows as one hot batch, which is much faster to read than all the objects.
+            // The reference engine gets all rows as one batch in the listener's memory, which is much faster to read
+            // than all the objects.
             let unstored = hot.messages.lock().clone();
             let all = concat_batches(&Table::Messages.schema(), objects.values().chain(&unstored)).unwrap();
             let config = Config { cache_bytes: 0, ..Config::default() };

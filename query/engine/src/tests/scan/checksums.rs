@@ -192,8 +192,8 @@ async fn checksums_cost_no_request_and_damage_enters_no_cache() {
     assert!(cache.memory_bytes() < 200_000, "only the tail is intact");
 }
 
-/// Scenario: rows are erased from daily objects that a server has cached. Then the server's listings expire, or listing
-/// fails.
+/// Scenario: a server has cached daily objects, each of which duplicates a day's small objects, and rows are erased
+/// from them. Then the server's listings expire, or listing fails.
 /// Guarantees: the server returns none of the erased rows.
 #[tokio::test(start_paused = true)]
 async fn erased_rows_leave_every_cache() {

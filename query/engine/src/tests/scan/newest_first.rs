@@ -53,7 +53,7 @@ fn agrees_with_a_full_sort_wherever_the_newest_rows_are() {
             ObjectPath { table: Table::Messages, partition: Partition::Unknown, listener: "b".into(), segment: 2 };
         put(&*store.inner, &unknown.key(), &mixed).await;
         put(&*store.inner, &key(Table::Messages, Hour(HOUR.0 + 9_000), "c", 1), &at(-9_000, "future")).await;
-        // This segment is both stored and still hot.
+        // This row is already stored, but the listener still has it too.
         put(&*store.inner, &key(Table::Messages, Hour(HOUR.0 - 3), "a", 5), &at(3, "late")).await;
         let hot = FakeHot::new(5, vec![at(3, "late"), at(0, "hot"), at(40, "old 1"), at(41, "old 2"), at(42, "old 3")]);
         let engine = store.engine(Config::default(), Some(hot));

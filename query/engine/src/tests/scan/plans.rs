@@ -83,8 +83,8 @@ async fn hot_rows_stand_beside_the_objects_that_are_left() {
     assert!(plan.contains("UnionExec") && plan.contains("StreamingTableExec"), "{plan}");
 }
 
-/// Guarantees: an hour entirely within a time range is read without its time column; partly covered hours and hot rows
-/// are filtered. Nothing is filtered twice.
+/// Guarantees: an hour entirely within a time range is read without its time column; partly covered hours and the
+/// listener's rows are filtered. Nothing is filtered twice.
 #[tokio::test]
 async fn whole_hours_of_a_range_are_not_filtered() {
     let store = filled().await;

@@ -88,7 +88,7 @@ async fn only_the_hours_that_are_left_are_listed() {
     }
 }
 
-/// Scenario: a query is repeated; then the listener stores another segment.
+/// Scenario: a query is repeated; then the listener stores another *segment*, which is one file of its journal.
 /// Guarantees: the repeat lists nothing; the new object is then visible immediately.
 #[tokio::test(start_paused = true)] // so that listings do not expire
 async fn listings_are_used_again_while_they_are_complete() {
@@ -192,7 +192,8 @@ async fn shared_listings_expire_from_when_they_were_made() {
     }
 }
 
-/// Scenario: between reloads, recent hours are merged, sealed and replaced, and get a late object.
+/// Scenario: between reloads, the compactor merges recent hours, records them as complete, and replaces their objects.
+/// Then an object arrives late.
 /// Guarantees: each row is counted once.
 #[tokio::test(start_paused = true)]
 async fn shared_listings_follow_merging_and_late_rows() {

@@ -158,8 +158,9 @@ async fn merged_samples_are_read_through_the_directory_of_their_series() {
     compact(&store, 0, None).await;
     let merged = checked_scan(&store.engine(Config::default(), None), &everyone, scan, sql).await;
     assert_eq!((row_count(&originals), row_count(&merged)), (4_000, 4_000));
-    // This proves that the directory was used. The wanted series are in two row groups, and only the directory gives a
-    // dictionary of exactly these series. Arrow's reader would give the texts of one row group.
+    // This proves that the scan used the object's directory, which says at which rows each series begins and ends. The
+    // wanted series are in two row groups, and only the directory gives a dictionary of exactly these series. Arrow's
+    // reader would give the texts of one row group.
     for rows in &merged {
         let named = rows["labels"].as_any_dictionary().values().as_string::<i32>();
         assert_eq!(BTreeSet::from_iter(named.iter().flatten().map(str::to_owned)), BTreeSet::from(wanted.map(labels)));

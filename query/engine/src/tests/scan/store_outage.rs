@@ -1,4 +1,5 @@
-//! Tests that during a store outage the known rows remain available, and the result is marked as partial.
+//! Tests that during a store outage the known rows remain available, and the result is marked as partial. A *strict*
+//! query fails instead. *Hot* rows are those that the listener has not stored yet.
 use super::fake_store::{Behavior, FakeStore};
 use super::*;
 use crate::ErrorKind;
@@ -61,7 +62,7 @@ async fn what_was_listed_is_still_read() {
         let hot = FakeHot::new(2, vec![messages(HOUR, &["hot"])]);
         let engine = store.engine(impatient(), Some(hot.clone()));
         assert_eq!(lenient(&engine, PAYLOADS).await.unwrap().1, None);
-        // Pretend that a segment was stored, so that the cached listing is no longer complete.
+        // Pretend that the listener has stored more rows, so that the cached listing is no longer complete.
         *hot.first_segment.lock() = 3;
         *store.listing.lock() = behavior;
         let (rows, partial) = lenient(&engine, PAYLOADS).await.unwrap();

@@ -58,7 +58,7 @@ async fn agree(spans: Vec<(u64, Span)>) {
     for (place, listener) in (0..).zip(["a", "b", "a", "b", "a", "a"]) {
         store_spans(&store, (listener, place), &at(place), &if place == 2 { Vec::new() } else { at(place) }).await;
     }
-    // The last segment is both stored and still hot.
+    // The last spans are already stored, but the listener still has them too.
     let hot = FakeHot::new(5, Vec::new());
     hot.cold.lock().push(FakeCold::from_tables(&[(Table::Spans, batch(&at(5)))]));
     let engine = engine(&store, Some(hot));

@@ -1,5 +1,8 @@
 //! Tests that a trace is found by id alone through the trace index, with few requests, even while index objects are
 //! merged and deleted.
+//!
+//! Each entry of the index names a trace, an hour, and the *segment* (file of a listener's journal) that the spans came
+//! from. The compactor merges the listeners' index objects into *shards*, each for some of the trace ids.
 use super::fake_store::FakeStore;
 use super::merged::{compact, keys, store_segment};
 use super::*;
@@ -116,7 +119,7 @@ async fn an_index_that_is_merged_meanwhile_is_read_again() {
     let entries = [(TRACE, 0, HOUR), (TRACE, 2, Hour(HOUR.0 + 2)), (TRACE, 3, Hour(HOUR.0 + 3))];
     let engine = engine(&store, Some(FakeHot::new(9, Vec::new())));
     check(ask(&engine, &query(&id(TRACE))).await, json!([{"n": 3, "hours": 3}]));
-    // The listing stays cached, since the hot rows start at the same segment.
+    // The listing stays cached, since the listener has stored no further segment.
     put(&*store, &index_key(2, 0, 3), &index(&entries)).await;
     store.delete(&Path::from(index_key(1, 0, 3))).await.unwrap();
     check(ask(&engine, &query(&id(TRACE))).await, json!([{"n": 3, "hours": 3}]));

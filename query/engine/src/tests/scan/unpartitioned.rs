@@ -52,7 +52,8 @@ async fn their_day_and_hour_are_those_of_their_time() {
     check(ask(&engine, "select max(hour) as h from messages limit 1").await, json!([{"h": 6}]));
 }
 
-/// Guarantees: like any other object, an unpartitioned object is hidden while its segment is hot.
+/// Guarantees: like any other object, an unpartitioned object is hidden while the query reads the same rows from the
+/// listener.
 #[tokio::test]
 async fn they_are_hidden_while_their_segment_is_hot() {
     let hot = FakeHot::new(2, vec![messages(HOUR, &["hot"])]);

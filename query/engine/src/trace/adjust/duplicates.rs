@@ -3,7 +3,7 @@ use crate::trace::{Span, SpanId, Trace};
 use std::collections::HashMap;
 use std::hash::BuildHasher;
 
-/// Keeps the first of each set of identical spans.
+/// Keeps the first of each set of identical spans, and adds a warning to it that says how many copies were removed.
 pub(super) fn remove(trace: &mut Trace) {
     let mut ids: HashMap<SpanId, usize> = HashMap::with_capacity(trace.spans.len());
     trace.spans.iter().for_each(|span| *ids.entry(span.span_id).or_default() += 1);
@@ -26,7 +26,7 @@ pub(super) fn remove(trace: &mut Trace) {
     trace.spans.retain(|_| kept.next().unwrap_or(true));
 }
 
-/// Doubles use plain equality: `NaN` does not equal itself, so both spans are kept.
+/// Returns true if the spans are identical. `NaN` does not equal itself, so two spans with such a value are both kept.
 fn is_same(one: &Span, other: &Span) -> bool {
     one == other
 }

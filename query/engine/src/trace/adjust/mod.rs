@@ -1,5 +1,6 @@
-//! The adjustments that Jaeger makes to a trace when reading it. Each adjustment can be switched off, and each change
-//! adds a warning to the span.
+//! The *adjustments* that Jaeger makes to a trace when reading it. These are corrections for common faults of senders,
+//! such as duplicate spans or clocks that differ. Each adjustment can be switched off, and reports what it did in the
+//! warnings of spans.
 //!
 //! Unlike in Jaeger, events are deliberately not sorted by name, and attributes keep their order too.
 mod addresses;

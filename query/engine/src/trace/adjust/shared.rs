@@ -3,7 +3,9 @@
 use crate::trace::{Span, SpanId, SpanKind, Trace};
 use std::collections::{HashMap, HashSet};
 
-/// Assigns the smallest free id to each server span that shares its id with a client span.
+/// Assigns the smallest free id to each server span that shares its id with a client span, and makes the server span a
+/// child of the client span. The children of the shared id move to the server span, except for those that only the
+/// client's service can have created.
 pub(super) fn separate(trace: &mut Trace) {
     let clients: HashMap<SpanId, String> =
         of_kind(trace, SpanKind::Client).map(|span| (span.span_id, span.service.clone())).collect();

@@ -1,7 +1,8 @@
 //! Corrects clock skew between hosts.
 //!
 //! If a child span is on a different host from the parent and does not lie within the parent, the child is centred in
-//! the parent. A warning reports the shift that was made, or that would have been made.
+//! the parent. A child that is longer than the parent is only kept from starting before the parent. A warning reports
+//! the shift that was made, or that would have been made.
 //!
 //! ```text
 //! parent           10 ............ 20
@@ -18,7 +19,8 @@ struct Skew {
     delta: i128,
 }
 
-/// Adjusts times by up to `delta_max`; zero only reports what would be adjusted.
+/// Shifts the times of spans whose host's clock seems to be off. A shift of more than `delta_max` is only reported in a
+/// warning, so with zero no time changes. A trace with duplicate span ids is not shifted at all.
 pub(super) fn adjust(trace: &mut Trace, delta_max: Duration) {
     let mut places: HashMap<SpanId, usize> = HashMap::new();
     let mut is_first = Vec::with_capacity(trace.spans.len());

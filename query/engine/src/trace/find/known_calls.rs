@@ -1,12 +1,13 @@
 //! Caches recent counts of the calls between services.
 //!
-//! Counting calls needs whole traces, so partial aggregates cannot be cached. But a page that reloads usually asks
-//! about the same spans again, and a cheap query can detect that.
+//! Counting calls needs whole traces, so the counts of single objects cannot be cached and added up. But a page that
+//! reloads usually asks about the same spans again, and a cheap query can detect that.
 use super::services::Dependency;
 use crate::permissions::Permissions;
 use metlog_catalog::Lru;
 use parking_lot::Mutex;
 
+/// The most results that are kept.
 const RESULTS_MAX: u64 = 32;
 /// A result with more pairs of services is not kept.
 const DEPENDENCIES_MAX: usize = 2_000;

@@ -17,8 +17,8 @@ pub(super) const IDS_AT_ONCE: usize = 1_000;
 /// A read that exceeds a limit is split into smaller reads only if it has more spans than this.
 const PAGE_MIN: usize = 100;
 
-/// The source that reports a call as two half spans, one from the client and one from the server. The halves are always
-/// joined.
+/// The value of the column `source` for the format that reports a call as two *half* spans, one from the client and one
+/// from the server. The halves are always joined.
 pub(super) const IN_HALVES: &str = "milo";
 
 /// Joins the halves that Milo's client and server each reported of a call into one span.
@@ -44,15 +44,17 @@ pub struct Found {
     memory: ResultMemory,
 }
 
-/// Estimates of the memory that building a response takes, in addition to the rows. Texts are copied into spans, into
-/// the response's own values, and into a buffer that doubles as it grows. Each span, attribute, event and link also has
-/// a fixed overhead.
+/// The estimated memory that building a response takes for each byte of the rows. Texts are copied into spans, into the
+/// response's own values, and into a buffer that doubles as it grows.
 const BYTES_PER_ROW_BYTE: usize = 4;
+/// The estimated fixed overhead of each span in a response.
 const BYTES_PER_SPAN: usize = 1_024;
+/// The estimated fixed overhead of each attribute, event and link in a response.
 const BYTES_PER_ITEM: usize = 256;
 
 impl Traces {
-    /// Loads the traces with these ids. An id without a trace is ignored.
+    /// Loads the traces with these ids. An id without a trace is ignored. Beyond [`SPANS_MAX`] spans the result is cut
+    /// short, and [`Found::cut`] says so.
     ///
     /// # Errors
     /// If the query fails.
@@ -265,7 +267,8 @@ impl Found {
         self.rows.iter().flat_map(Spans::iter).any(|span| span.source() == IN_HALVES)
     }
 
-    /// Converts the traces to OTLP. Without adjustments or halves, the spans are exactly as they were sent.
+    /// Converts the traces to OTLP, after joining halves and applying `adjustments`, such as the removal of duplicates.
+    /// Without adjustments or halves, the spans are exactly as they were sent.
     pub fn otlp(&self, adjustments: Adjustments) -> TracesData {
         if adjustments == Adjustments::NONE && !self.has_halves() {
             return metlog_model::span::otlp::traces(self.rows.iter().flat_map(Spans::iter));
@@ -277,7 +280,7 @@ impl Found {
 }
 
 impl Found {
-    /// Converts the traces to OTLP, in chunks that each hold at most `spans_max` spans of one trace.
+    /// Like [`Found::otlp`], but returns chunks that each hold at most `spans_max` spans of one trace.
     pub fn otlp_in_pieces(&self, adjustments: Adjustments, spans_max: usize) -> Vec<TracesData> {
         if adjustments == Adjustments::NONE && !self.has_halves() {
             let mut by_trace: HashMap<TraceId, Vec<read::Span<'_>>> = HashMap::new();

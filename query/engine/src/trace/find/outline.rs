@@ -21,7 +21,8 @@ const HOSTS: [&str; 3] = ["host.id", "host.ip", "host.name"];
 pub struct Outline {
     /// The spans, without attributes, events or links, sorted by start time.
     pub trace: Trace,
-    /// The stored id of each span in `trace`. Adjustments may change the ids in `trace`, but not these.
+    /// The stored id of each span in `trace`. [`Outline::adjust`] can give a span in `trace` a new id, but this list
+    /// keeps the stored one.
     pub ids: Vec<SpanId>,
     /// The number of spans in the whole trace, which may exceed [`OUTLINE_MAX`].
     pub total: u64,
@@ -66,7 +67,8 @@ impl Traces {
 }
 
 impl Outline {
-    /// Adjusts the trace. Two spans count as duplicates if all the fields that an outline has are equal.
+    /// Applies `adjustments`, such as the correction of clock skew, to the trace. Two spans count as duplicates if all
+    /// the fields that an outline has are equal.
     pub fn adjust(&mut self, adjustments: Adjustments) {
         self.shorten(|trace| Adjustments { duplicates: adjustments.duplicates, ..Adjustments::NONE }.apply(trace));
         Adjustments { duplicates: false, ..adjustments }.apply(&mut self.trace);
@@ -123,7 +125,8 @@ impl Outline {
         Ok(())
     }
 
-    /// Loads the spans with these ids in full.
+    /// Loads the spans with these ids in full, sorted by start time. A call that client and server each reported as
+    /// half a span is returned as one span.
     ///
     /// # Errors
     /// If the query fails.

@@ -1,8 +1,9 @@
 //! Charts a search over time: for each bucket, the number of matches, the number of failures, and the 95th percentile
 //! of the durations.
 //!
-//! Durations are counted in the histogram bins of `duration_bucket`. So stored tallies answer most searches without
-//! reading spans, and the counts of several passes can be added up.
+//! Durations are counted in the histogram bins of `duration_bucket`. So most searches are answered from the counts that
+//! are stored in the search index, without reading spans. Counts can also be added up if memory is short and the query
+//! runs in several *passes*, each over some of the traces.
 use super::search::DURATION;
 use super::{Columns, Search, Traces, span_weight, sql, tags, text};
 use crate::error::Error;

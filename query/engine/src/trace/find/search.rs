@@ -4,7 +4,8 @@
 //!
 //! 1. If a search by tags matches few spans, all matches are fetched and ranked here.
 //! 2. If the newest matching spans already decide the page, only these spans are fetched.
-//! 3. Otherwise a SQL query ranks all traces, in several passes if memory is short.
+//! 3. Otherwise a SQL query ranks all traces. If memory is short, the query runs in several *passes*, each over some of
+//!    the traces.
 use super::load::IN_HALVES;
 use super::{Columns, Found, SpanScan, Traces, sql, tags, text};
 use crate::error::Error;
@@ -28,12 +29,12 @@ const FEW_SPANS_MAX: usize = 2_000;
 /// A search with more tags runs as a SQL query, so that the usual checks on a query's complexity apply.
 const FEW_TAGS_MAX: usize = 8;
 
-/// A search for the newest traces first reads this many of the newest spans per wanted trace, unless the total would
-/// exceed `NEWEST_SPANS_MAX`.
+/// A search for the newest traces first reads this many of the newest spans per wanted trace.
 const SPANS_A_TRACE: usize = 40;
+/// If [`SPANS_A_TRACE`] would give more spans than this, the search ranks all traces instead.
 const NEWEST_SPANS_MAX: usize = 20_000;
 
-/// A SQL aggregate that computes a trace's duration from the trace's summary rows.
+/// A SQL aggregate that computes a trace's duration from the trace's *summaries*, its rows in `trace_summaries`.
 pub(super) const DURATION: &str = "coalesce(max(end_unix_nanos) - min(start_unix_nanos), 0)";
 
 /// The order in which a search returns traces.
@@ -185,8 +186,9 @@ impl Search {
         self.has_trace_duration() || matches!(self.order, Order::Longest | Order::Shortest)
     }
 
-    /// Returns SQL for the summaries of all traces that the search may find. Stored summaries mix the clocks of a
-    /// span's two halves, so summaries are recomputed if the range has halves and durations affect the result.
+    /// Returns SQL for the summaries of all traces that the search may find. Some senders report a call as two
+    /// *halves*, one from the client and one from the server. Stored summaries mix the clocks of the two halves, so
+    /// summaries are recomputed if the range has halves and durations affect the result.
     pub(super) fn summaries_around(&self, has_halves: bool) -> String {
         let around = sql::near(self.from.saturating_sub(MARGIN_NANOS), self.until.saturating_add(MARGIN_NANOS));
         match has_halves && self.needs_durations() {

@@ -5,7 +5,8 @@ use crate::error::Error;
 use metlog_runtime::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of spans whose calls are counted in one pass. That takes about 150 MiB at ten spans per trace.
+/// The number of spans whose calls are counted in one *pass*, which is a query over some of the traces. A pass of this
+/// size takes about 150 MiB at ten spans per trace.
 const SPANS_A_PASS: usize = 12_000_000;
 
 /// The service name that Jaeger shows for spans without a service.
@@ -129,8 +130,9 @@ impl Traces {
 
     /// Counts the calls among the spans that `spans` describes.
     ///
-    /// A span may have arrived since the fingerprint was taken. Such a span is read only if it lies between the first
-    /// and last time. In that case the old fingerprint never occurs again, so the cached result does no harm.
+    /// A span may have arrived since `spans`, the fingerprint under which the result is cached, was computed. Such a
+    /// span is read only if it lies between the first and last time. In that case the old fingerprint never occurs
+    /// again, so the cached result does no harm.
     async fn count_calls(&self, spans: &SpanSet) -> Result<(Vec<Dependency>, Option<String>), Error> {
         let [from, until] = [spans.first, spans.last].map(|micros| micros.unsigned_abs().saturating_mul(1_000));
         let within = sql::near(from, until);

@@ -1,4 +1,4 @@
-//! Builds SQL fragments for queries on `spans`. Values are only ever inserted as escaped literals.
+//! Builds SQL fragments for queries on `spans`. Texts from users are inserted only as escaped literals.
 use super::load::IN_HALVES;
 use super::services::NO_SERVICE;
 use crate::trace::TraceId;
@@ -35,7 +35,8 @@ pub(super) fn of_traces(ids: &[TraceId]) -> String {
 }
 
 /// Returns a query with rows like `trace_summaries` for the spans that meet `condition`, but with the times that the
-/// spans have once halves are joined.
+/// spans have once halves are joined. The *halves* are the two spans with one id that a call's client and server each
+/// report.
 ///
 /// A joined span takes the client's times, if the client has any. A half without a kind or a duration has only its time
 /// of arrival, which is ignored.

@@ -6,9 +6,9 @@ use crate::trace::TraceId;
 use metlog_runtime::boxed;
 use std::collections::HashMap;
 
-/// Up to this many traces, with up to `FEW_SPANS_MAX` spans in total, are summed in this process, which saves planning
-/// a query.
+/// Up to this many traces are summed in this process, which saves planning a query.
 const FEW_TRACES_MAX: usize = 100;
+/// If the traces have more spans than this in total, a SQL query sums them after all.
 const FEW_SPANS_MAX: usize = 10_000;
 
 /// A service's span counts within a trace.
@@ -212,7 +212,8 @@ impl Traces {
         Ok(shares)
     }
 
-    /// Corrects the start and end of these traces' summaries to the times after span halves are joined.
+    /// Corrects the start and end of these traces' summaries to the times after *halves* are joined. These are the two
+    /// spans with one id that a call's client and server each report.
     async fn join_times(&self, ids: &[TraceId], to: &mut HashMap<TraceId, (Summary, i64)>) -> Result<(), Error> {
         let query = format!(
             "select trace_id, min(start_unix_nanos) as first, max(end_unix_nanos) as last from ({}) \

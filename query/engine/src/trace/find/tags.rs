@@ -1,7 +1,8 @@
 //! Translates the tags of a search into SQL conditions on `spans`.
 //!
-//! **Invariant.** A search finds every tag that Jaeger's API shows, including the tags that the API derives from
-//! columns, from adjustments and from the other half of a span.
+//! **Invariant.** A search finds every tag that Jaeger's API shows, including the tags that are not stored as they are
+//! shown. The API derives some tags from columns, and shows numeric IP addresses with dots. It also joins *halves*, the
+//! two spans with one id that a call's client and server each report, so a tag may be stored on the other half.
 use super::load::IN_HALVES;
 use super::sql::{self, literal};
 use super::{Search, SpanScan, Traces};
@@ -49,7 +50,8 @@ fn derived(key: &str, value: &str) -> Option<String> {
     })
 }
 
-/// Returns the texts in which a value that is displayed as `value` may be stored.
+/// Returns the texts in which a value that is displayed as `value` may be stored. For example, the `ip` `1.2.3.4` may
+/// be stored as `16909060`.
 fn stored_forms(key: &str, value: &str) -> Vec<String> {
     let mut forms = vec![value.to_owned()];
     if let ("ip" | "peer.ipv4", Ok(address)) = (key, value.parse::<Ipv4Addr>()) {

@@ -1,4 +1,5 @@
-//! Tests that each adjustment makes the intended change, reports the change in a warning, and can be disabled.
+//! Tests the *adjustments*, which correct faults in a trace such as duplicate spans and clock skew: the changes that
+//! they make, their warnings, and switching them off.
 use super::super::adjust::Adjustments;
 use super::*;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Tests of trace trees, self time, critical paths and the joining of span halves.
+//! Tests of trace trees, self time, critical paths and the joining of *halves*, the two spans with one id that a call's
+//! client and server each report.
 use super::super::{critical_path, halves, tree};
 use super::*;
 

@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 pub(super) type Expression = Arc<dyn PhysicalExpr>;
 
-/// The only label whose values are lists.
+/// The only *label*, or column with few distinct values, whose values are lists.
 pub(super) const TOKENS: &str = "tokens";
 
 /// A value that each row has, and that a search can load as a dictionary and codes.
@@ -49,8 +49,9 @@ pub(super) enum Input {
     /// A column with few distinct values, which are texts, lists of texts, or numbers.
     Label { column: String, is_text: bool },
     /// A text column that is searched for a pattern. The real texts may be replaced by stand-ins that give the same
-    /// outcome. If `fits_shapes`, a text's shape will do. If the pattern is just a substring (`needle`), the stand-in
-    /// can be the substring itself or the empty text.
+    /// outcome. If `fits_shapes`, the stand-in can be the text's *shape*, which has `0` in place of each number and
+    /// hexadecimal ID. If the pattern is just a substring (`needle`), the stand-in can be the substring itself or the
+    /// empty text.
     Text { column: String, fits_shapes: bool, needle: Option<Needle> },
 }
 
@@ -140,7 +141,8 @@ impl Input {
     }
 }
 
-/// Rewrites `expr` to read fields and columns from another batch.
+/// Rewrites `expr` to read fields and columns from another batch. A *field* here is anything that `Input::of_field`
+/// recognises, such as `fields['app']`.
 ///
 /// `place` is called with `Ok` for each field and `Err` for each plain column, and returns the index in that batch. If
 /// `place` returns `None` for a field, the field is still taken from the map.

@@ -15,8 +15,9 @@ use parquet::file::metadata::ParquetMetaData;
 use std::sync::Arc;
 
 /// If runs of selected and unselected rows are shorter than this on average, decoding all rows and dropping some is
-/// faster than skipping. The first threshold applies if all columns are numeric, and the second otherwise.
+/// faster than skipping. This threshold applies if all decoded columns are numeric.
 const NUMBER_RUN_ROWS: usize = 32;
+/// Like [`NUMBER_RUN_ROWS`], but applies if any decoded column is not numeric.
 const TEXT_RUN_ROWS: usize = 4;
 
 /// Decodes `fields` of the selected rows, in the order given. Returns `None` if the object lacks a column or stores one

@@ -1,6 +1,7 @@
 //! Computes a part of a scan's output once per distinct value, if the part depends only on one field or on `tokens`.
 //!
-//! For `try_cast(fields['ms'] as double)`, the field's dictionary is parsed, and each row only looks up the result.
+//! For `try_cast(fields['ms'] as double)`, the field's dictionary is parsed, and each row only looks up the result by
+//! its *code*, which is the row's index into the dictionary.
 //!
 //! **Invariant.** This step is optional. A part that was not derived is evaluated for each row, with the same result.
 use super::condition::{Columns, Expression, Input, TOKENS, relocate};

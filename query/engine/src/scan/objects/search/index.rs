@@ -1,5 +1,9 @@
 //! Reads an object's search index.
 //!
+//! An index has one or more *sections*, each for a range of rows, and a *directory* that says where the parts of each
+//! section are. A section divides its rows into *blocks*, and records which blocks have which *keys*, the hashes of the
+//! values that can be looked up.
+//!
 //! A missing or damaged part of the index gives `None` instead of an error, and the caller then reads the object
 //! itself.
 use super::selection::Selection;
@@ -135,8 +139,8 @@ impl Index {
         Some(Selection::of_blocks(section, &Vec::from_iter((0..section.blocks()).map(may_match))))
     }
 
-    /// Reads the index column at `bytes`. If the column has one value per stream instead of per row, `streams` locates
-    /// the column that gives each row's stream.
+    /// Reads the index column at `bytes`. A *stream* is a set of fields that many rows share. If the column has one
+    /// value per stream instead of per row, `streams` locates the column that gives each row's stream.
     pub(super) async fn column(
         &self,
         section: &Section,

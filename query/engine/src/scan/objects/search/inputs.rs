@@ -1,5 +1,9 @@
 //! Loads each input of a search from the cheapest source: a column of the index, or the object's pages. If decoding the
 //! selected rows is cheaper than either, the input is not loaded.
+//!
+//! An *input* is a value that a condition or the output needs from each row, such as `fields['app']`. A *label* is a
+//! column with few distinct values. A text's *shape* is the text with `0` in place of each number and hexadecimal ID.
+//! The index has a *section* for each range of rows, and divides a section into *blocks* of consecutive rows.
 use super::condition::{Columns, Input, Leaf, Test};
 use super::rows::{Reader, RowRange};
 use super::selection::{Selection, groups};
@@ -158,7 +162,8 @@ impl Reader {
     }
 
     /// Narrows the selection for a substring that contains numbers, which shapes do not preserve. Returns the selected
-    /// rows whose shape contains the longest fragment of the substring that has no number.
+    /// rows whose shape contains the longest fragment of the substring that has no number. For example, a payload can
+    /// contain `took 35 ms` only if its shape contains the word `took`.
     async fn with_possible_shapes(
         &self,
         input: &Input,

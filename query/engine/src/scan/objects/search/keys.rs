@@ -1,5 +1,6 @@
-//! Works out which properties of a row a query depends on: labels, fields, and the period of time. Rows that agree in
-//! all these *keys* can be [tallied](super::tally).
+//! Works out which properties of a row a query depends on: *labels* (columns with few distinct values), *fields* (map
+//! entries), and the period of time. Rows that agree in all these *keys* can be [tallied](super::tally), which means
+//! replaced by one row with a count.
 //!
 //! ```text
 //! select logger, date_trunc('minute', timestamp), count(*) … where fields['app'] = 'shop'
@@ -23,9 +24,11 @@ pub(super) const TIME: &str = "timestamp";
 /// The columns of messages and spans that have few distinct values.
 pub(super) const LABELS: [&str; 9] =
     ["logger", "type", "severity", "hostname", TOKENS, "service", "name", "kind", "status"];
-/// Columns of spans that are not labels, but that a stored tally also covers.
+/// A span's duration. This is not a label, but a stored tally has the duration's histogram bucket.
 const DURATION: &str = "duration_nanos";
+/// A span's parent id. This is not a label, but a stored tally says whether the id is empty.
 const PARENT: &str = "parent_span_id";
+/// A span's sampling probability. This is not a label, but a stored tally has the whole value.
 const PROBABILITY: &str = "sampling_probability";
 /// Monday 1970-01-05, in µs. Time buckets are aligned either to this time or to 1970-01-01.
 const FIRST_MONDAY: i64 = 4 * 24 * HOUR;
@@ -66,7 +69,7 @@ impl Key {
     }
 
     /// Returns the key for an `=` or `<>` comparison with a constant, if the comparison needs less than the column's
-    /// whole value.
+    /// whole value. For example, `parent_span_id = ''` needs to know only whether the id is empty.
     fn of_comparison(comparison: &BinaryExpr) -> Option<Key> {
         matches!(comparison.op(), Operator::Eq | Operator::NotEq).then_some(())?;
         let column = comparison.left().downcast_ref::<Column>()?.name();
@@ -84,7 +87,8 @@ impl Key {
 #[derive(Default)]
 pub(super) struct Keys {
     pub(super) values: Vec<Key>,
-    /// A period length in µs. With periods counted from 1970, every time bucket starts at the start of a period.
+    /// A period length in µs. With periods counted from 1970, every time bucket starts at the start of a period. For
+    /// example, buckets of 10 and of 15 minutes give periods of 5 minutes.
     grain: Option<i64>,
     /// The times at which a comparison of the time column changes outcome.
     cuts: Vec<i64>,

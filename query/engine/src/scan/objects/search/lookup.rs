@@ -1,5 +1,8 @@
 //! Turns the terms that a scan requires into keys of the search index.
 //!
+//! A *term* is a map entry, list item or substring that a row must contain, and a *clause* is a list of alternative
+//! terms. An index *key* is a hash, for which the index names the blocks of rows that may contain the term.
+//!
 //! Some terms ask for a value under any key of a map. The map's keys are then taken from the index or, if an earlier
 //! release wrote the index, from the object's dictionaries.
 use super::index::KeySets;

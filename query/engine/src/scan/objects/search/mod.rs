@@ -8,8 +8,9 @@
 //! 2. Where possible, each [`condition`] is tested on a dictionary, which comes from the index's columns or from the
 //!    object's [`pages`].
 //! 3. The remaining rows are decoded, unless the [`output`] needs no further columns. DataFusion decodes the rows if
-//!    conditions are left to apply; otherwise the rows are decoded [directly](decode). Below an aggregate, a [`tally`]
-//!    of dictionary codes may replace the decoding. Parts of the output may be [`derived`] from dictionaries.
+//!    conditions are left to apply; otherwise the rows are decoded [directly](decode). Below an aggregate, the decoding
+//!    may be replaced by a [`tally`], which counts the rows that have equal values. Parts of the output may be
+//!    [`derived`] from dictionaries.
 //!
 //! If the index has a [stored tally](stored_tally) that is detailed enough for the aggregate, all steps are skipped.
 //!

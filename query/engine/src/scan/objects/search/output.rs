@@ -1,4 +1,7 @@
 //! Builds a scan's output from decoded columns and from the inputs that the search has already loaded as dictionaries.
+//!
+//! An *input* is a value of each row, such as `fields['app']`. A loaded input has a dictionary of values, and for each
+//! row a *code*, which is an index into the dictionary.
 use super::condition::{Columns, Expression, Input, replace_by_columns};
 use crate::functions::short_circuit::guards_first;
 use crate::scan::objects::piece::ROW_NUMBER;
@@ -93,6 +96,7 @@ impl Output {
         ProjectionExprs::new(decoded.chain(row_number).map(column))
     }
 
+    /// Builds the output from a batch that was decoded with the projection [`Output::to_decode`].
     pub(super) fn of_numbered(&self, decoded: &RecordBatch) -> Result<RecordBatch> {
         let numbers = decoded.column_by_name(ROW_NUMBER).and_then(|numbers| numbers.as_primitive_opt::<Int64Type>());
         let rows = numbers.into_iter().flat_map(|numbers| numbers.values()).map(|row| *row as usize - self.first_row);

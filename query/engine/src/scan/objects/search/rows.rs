@@ -1,4 +1,8 @@
 //! Runs the steps of a search on one piece of an object, one range of rows at a time.
+//!
+//! The steps are listed in the [parent module](super). A *piece* is the part of an object that a scan reads as one
+//! unit. A *dynamic filter* is a condition that a sort with a limit tightens while the scan runs, to exclude rows that
+//! can no longer be in the result.
 use super::condition::{Columns, Expression, TOKENS, Test};
 use super::index::Index;
 use super::output::Output;
@@ -107,6 +111,8 @@ impl Reader {
         Ok(footer)
     }
 
+    /// Divides the piece into the ranges of rows that are searched one at a time. If the query wants the newest rows,
+    /// the last range comes first.
     pub(super) async fn row_ranges(self: Arc<Self>) -> Result<Vec<RowRange>> {
         let Piece { object, bytes, .. } = &self.piece;
         let directory = self.piece.index.get_or_init(|| async { self.index.as_ref()?.beside().await }).await;
@@ -161,7 +167,7 @@ impl Reader {
     }
 
     /// Returns the fraction of a row group's time span that lies in the scan's time range, or `None` if the two do not
-    /// overlap.
+    /// overlap. The fraction is 1 if either is unknown.
     pub(super) fn share_in_time(&self, group: &RowGroupMetaData) -> Option<f64> {
         let Some(TimeBounds { column: time, first: from, last: to }) = self.partition.scan.reading.times else {
             return Some(1.0);

@@ -1,5 +1,8 @@
 //! Answers an aggregate for a row group from the [`Tally`] in the search index, without reading any rows.
 //!
+//! A *tally* divides the rows into groups with equal *keys*, such as the service and the minute, and has a count for
+//! each group.
+//!
 //! The tally must have every key that the query depends on, and no time bucket or end of the query's time range may
 //! split one of the tally's groups. Otherwise the rows are read, with the same result.
 use super::condition::{Columns, Expression, Input, TOKENS};

@@ -20,7 +20,8 @@ use parquet::basic::ConvertedType;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::sync::Arc;
 
-/// The minimum number of newest rows in the first round of decoding. This is enough for a page of the web UI.
+/// A sort for the newest rows has the rows decoded in up to three *rounds*, newest first. The first round takes at
+/// least this many rows, which is enough for a page of the web UI.
 const NEWEST_ROWS: usize = 256;
 
 /// The inclusive range of times, in µs, that a condition allows.
@@ -37,8 +38,8 @@ impl Window {
     const NONE: Window = Window { first: i64::MAX, last: i64::MIN, is_exact: true };
     const UNKNOWN: Window = Window { is_exact: false, ..Window::ALL };
 
-    /// Returns the window that `condition` currently allows, which may shrink if the filter is dynamic. The column
-    /// `time` must have no nulls.
+    /// Returns the window that `condition` currently allows, which may shrink later if the condition is a filter that a
+    /// sort tightens while the scan runs. The column `time` must have no nulls.
     pub(super) fn from_condition(condition: &Expression, time: &str) -> Window {
         snapshot_physical_expr(Arc::clone(condition))
             .map_or(Window::UNKNOWN, |current| Window::of_fixed(&current, time))

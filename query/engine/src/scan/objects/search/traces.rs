@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// With more traces than this, most blocks would match, so the index is not used.
+/// With more traces than this, most of the index's blocks of rows would match, so the index is not used.
 const TRACES_MAX: usize = 32;
 /// The fewest row groups for which a remote object's index is used. With fewer, reading the ID column takes no more
 /// round trips than reading the index first.

@@ -29,9 +29,11 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A directory is held in memory whole. Beyond these limits, series are so many or so short that a directory would save
-/// little.
+/// The most uncompressed bytes of the columns from which a directory is built. A directory is held in memory whole, and
+/// with larger columns the series are so many that a directory would save little.
 const UNPACKED_BYTES_MAX: i64 = 4 << 20;
+/// The most runs in a directory, or in one column of a row group. With more, the series are so short that a directory
+/// would save little.
 const RUNS_MAX: usize = 64 * 1024;
 
 /// Consecutive rows of a row group that have the same text.

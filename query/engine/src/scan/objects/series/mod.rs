@@ -1,7 +1,8 @@
 //! Decodes the rows of chosen time series from an object, without copying a text for each row.
 //!
-//! The bounds of row groups rule out most rows, and the object's `directory` of series rules out the rest. Without a
-//! directory, page bounds and the dictionaries of the sort columns are used instead.
+//! The bounds of row groups rule out most rows, and the object's *directory*, which says at which rows each series
+//! begins and ends, rules out the rows of other series. Without a directory, page bounds and the dictionaries of the
+//! sort columns are used instead.
 mod directory;
 
 use super::metrics::Rows;
@@ -129,7 +130,7 @@ impl SeriesFilter {
         selection.selects_any().then_some(selection)
     }
 
-    /// Streams the rows of a piece that pass the filter.
+    /// Streams the rows that pass the filter from a *piece*, the part of an object that a scan reads as one unit.
     pub(super) fn read(self: &Arc<Self>, partition: &Partition, piece: Piece, output: &SchemaRef) -> Rows {
         let mut reader: Box<dyn AsyncFileReader> = partition.readers(&piece, true).reader(Count::new());
         let filter = Arc::clone(self);

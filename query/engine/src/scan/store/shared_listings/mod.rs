@@ -1,8 +1,9 @@
-//! The server's side of sharing listings between workers, so that the queries of a page or a round list only once.
+//! The server's side of sharing listings between workers, so that the queries of a web page list the store only once.
+//! The same goes for the queries of a [`crate::Round`], such as alert rules that are due together.
 //!
-//! Queries A, B and C make the same [`Request`]. A is told to list, and the server holds the other two requests. If A
-//! delivers, B and C get A's listing. If A ends first, because it was cancelled or its worker died, B is told to list,
-//! and C waits for B.
+//! Queries A, B and C make the same [`Request`]. A is told to list, and the server delays its answers to the other two.
+//! If A delivers, B and C get A's listing. If A ends first, because it was cancelled or its worker died, B is told to
+//! list, and C waits for B.
 use super::key::Key;
 use async_trait::async_trait;
 use metlog_store::LISTING_REUSE_TIME;
@@ -26,7 +27,7 @@ pub(crate) enum Subject {
     /// a worker's [own listings](super::listings).
     Recent(usize),
     /// The objects of some partitions, identified by a digest. The queries of a [`crate::Round`] reuse the result for
-    /// as long as they share a view.
+    /// as long as they share a *view*, which holds one snapshot of the other listeners.
     InRound(Key),
 }
 
@@ -53,7 +54,8 @@ impl Subject {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Request {
     pub(super) subject: Subject,
-    /// The digest of the listeners' progress. A listing is complete only for queries that have seen the same progress.
+    /// The digest of the listeners' *progress*, which says how far each listener has stored its rows. A listing is
+    /// complete only for queries that have seen the same progress.
     pub(super) progress: u64,
 }
 

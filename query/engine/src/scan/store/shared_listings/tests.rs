@@ -27,7 +27,8 @@ struct Asker {
     awaited: Option<usize>,
 }
 
-/// Returns the answer that the model expects now, with 0 as the ticket, or `None` if the request must be held.
+/// Returns the answer that the model expects now, with 0 as the ticket, or `None` if the request must wait for another
+/// query's listing.
 fn expected(log: &[Logged], asker: &mut Asker) -> Option<Answer> {
     let Limits { wait, reuse, pause } = asker.request.subject.limits();
     let is_abandoned = |at: usize| log[at].session.is_none() && log[at].has_succeeded.is_none();
@@ -51,7 +52,7 @@ fn expected(log: &[Logged], asker: &mut Asker) -> Option<Answer> {
     }
 }
 
-/// Checks the server's answer against the model's. Returns true if the request is still held.
+/// Checks the server's answer against the model's. Returns true if the request is still waiting.
 fn check(log: &mut Vec<Logged>, asker: &mut Asker, seed: u64) -> bool {
     let expected = expected(log, asker);
     let mut answer = tokio::task::coop::unconstrained(&mut asker.answer).now_or_never();

@@ -37,7 +37,7 @@ const QUERIES: [&str; 9] = [
 async fn dictionaries_give_the_results_of_a_plain_scan() {
     let store = FakeStore::new(Arc::default());
     let rows = batch_of((0..ROWS).map(with_tokens));
-    // Store nine objects, because smaller scans are not tallied.
+    // Store nine objects, because a smaller scan does not combine equal rows into counted groups.
     for segment in 0..9 {
         store_segment(&store, "b", segment as u64, vec![(Table::Messages, rows.slice(500 * segment, 500))]).await;
     }

@@ -1,5 +1,6 @@
 //! Tests that a cluster's logs, whose objects are sorted by logger, shape and stream, give the same results as a plain
-//! scan.
+//! scan. A *shape* is a payload with `0` in place of each number, and a *stream* is a set of fields that many rows
+//! share, such as a pod's labels.
 use super::skipping::{counter, scan};
 use super::*;
 

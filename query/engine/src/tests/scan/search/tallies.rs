@@ -1,4 +1,5 @@
-//! Tests that aggregates over tallied rows give the same results as a plain scan, and read little.
+//! Tests that aggregates over tallied rows give the same results as a plain scan, and read little. Rows are *tallied*
+//! when the scan replaces those that a query cannot tell apart by one row with a count.
 use super::skipping::{counter, scan};
 use super::streams::{cluster, store_of, time_of};
 use super::*;

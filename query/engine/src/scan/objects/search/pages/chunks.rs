@@ -21,7 +21,7 @@ const NULL: u32 = u32::MAX;
 /// Marks a level with definition level 0, such as an empty list.
 const UNDEFINED: u32 = NULL - 1;
 
-/// Consecutive pages of a column chunk.
+/// Consecutive pages of a column chunk, which holds one column of one row group.
 pub(super) struct Part<'f> {
     pub(super) chunk: &'f ColumnChunkMetaData,
     /// The rows that the pages cover, or `None` for the dictionary page, which comes before the chunk's other parts.

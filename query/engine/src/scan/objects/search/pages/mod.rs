@@ -1,7 +1,8 @@
 //! Loads the inputs of a search straight from the Parquet pages that hold the selected rows.
 //!
 //! The pages can tell which texts contain a substring and which maps contain a value, and can provide fields of a map
-//! or a column's dictionary and codes. This costs little more than decompressing the pages.
+//! or a column's dictionary and codes. A row's *code* is the index of its value in the dictionary. Reading pages in
+//! this way costs little more than decompressing the pages.
 //!
 //! Only the encodings that metlog writes are understood. Another encoding, or a damaged page, gives `None`. DataFusion
 //! then decodes the rows, or reports the error.
@@ -35,7 +36,8 @@ pub(super) const WITHOUT_SUBSTRING: u32 = 1;
 /// The maximum definition level of a non-nullable list with nullable items.
 const LIST_DEFINITIONS: i16 = 2;
 
-/// Parts of one leaf column, each with the fetched bytes.
+/// Runs of pages of one leaf column, each with the fetched bytes. Parquet stores a map as two *leaf* columns, the keys
+/// and the values, and a list or a plain column as one.
 type Fetched<'f> = Vec<(Part<'f>, Bytes)>;
 
 /// What to take from the pages of a column.
