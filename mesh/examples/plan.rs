@@ -1,5 +1,5 @@
-//! Prints the plan that the agents make for a large mesh: one edge per line, as two node numbers. For the simulation in
-//! `benches/mesh/mesh_simulation.py`.
+//! Prints the plan that the agents make for a large mesh: one edge per line, as two node numbers. An edge means that
+//! the first node probes the second. The simulation in `benches/mesh/mesh_simulation.py` reads the output.
 //!
 //! Usage: `plan NODES ZONES`
 use metlog_mesh::plan::{Place, Plan};

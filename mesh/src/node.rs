@@ -11,7 +11,7 @@ pub const PROTOCOL_GRPC: &str = "grpc";
 /// A node's liveness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
-    /// Newly seen, and not yet known for long enough to be probed without false alarms.
+    /// The node has appeared recently. It is probed already, but failed probes could still be false alarms.
     Joining,
     /// The node is an established member.
     Alive,
@@ -53,12 +53,13 @@ pub struct Node {
 }
 
 impl Node {
-    /// Whether the node is an agent of the older system, which answers nothing but gRPC.
+    /// Whether the node is an agent of the [older system](crate), which answers nothing but gRPC.
     pub fn is_grpc_only(&self) -> bool {
         self.labels.get(PROTOCOL_LABEL).is_some_and(|protocol| protocol == PROTOCOL_GRPC)
     }
 
-    /// Whether the node is a member. Members are always probed, but lost nodes only with some kinds of discovery.
+    /// Whether the node is a *member*: joining or alive. The plan includes all members, but includes lost nodes only
+    /// with some kinds of discovery.
     pub fn is_probed(&self) -> bool {
         matches!(self.state, State::Joining | State::Alive)
     }

@@ -1,4 +1,4 @@
-//! Agents probing each other on loopback, and what a listener receives from them.
+//! Tests agents that probe each other on loopback, and checks what a listener receives from them.
 #![allow(clippy::unwrap_used)]
 use metlog_mesh::agent::{Agent, Config, ProbeKind, Probing};
 use metlog_mesh::discovery::{Identity, listed::Listed};
@@ -119,7 +119,7 @@ fn of<'a>(rows: &'a [Row], source: &str, target: &str, kind: &str) -> Vec<&'a Ro
 /// The kinds that need no privileges.
 const KINDS: [ProbeKind; 4] = [ProbeKind::Udp, ProbeKind::Tcp, ProbeKind::Http, ProbeKind::Grpc];
 
-/// Every agent probes every other with every kind, and no loss is blamed on the network.
+/// Every agent probes every other with every kind in `KINDS`, and no loss is blamed on the network.
 #[tokio::test]
 async fn three_agents_probe_each_other_with_every_kind() {
     let (socket, hears) = listener();

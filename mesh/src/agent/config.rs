@@ -15,7 +15,7 @@ pub enum ProbeKind {
     Tcp,
     /// `GET /` on a fresh connection.
     Http,
-    /// `PingNode`, as used by the older system's agents.
+    /// The gRPC call `PingNode`, which the agents of the [older system](crate) use.
     Grpc,
     /// An echo request, if this process is allowed to send one.
     Icmp,
@@ -51,21 +51,22 @@ pub struct Config {
 /// How an agent probes.
 #[derive(Debug, Clone)]
 pub struct Probing {
-    /// Interval between trains for a pair.
+    /// The time from one round of probes to the next, for each peer.
     pub interval: Duration,
     /// The kinds of probes.
     pub kinds: Vec<ProbeKind>,
-    /// Datagrams per train.
+    /// The number of datagrams in a train.
     pub train: u8,
-    /// Payload size per datagram.
+    /// The size of each datagram's payload, in bytes.
     pub payload_bytes: usize,
     /// A probe with no reply within this time is lost.
     pub timeout: Duration,
-    /// Number of source ports that trains cycle through.
+    /// The number of source ports that trains cycle through.
     pub ports: u16,
     /// The first source port; 0 picks free ones.
     pub first_port: u16,
-    /// The fraction of unremarkable probes that get their own row.
+    /// The fraction of unremarkable probes that get their own row in `probes`. Remarkable ones, such as lost probes,
+    /// always do.
     pub share: f64,
 }
 
@@ -87,7 +88,8 @@ impl Default for Probing {
 impl Probing {
     /// The effective settings for this many peers, clamped to the limits.
     pub(super) fn kept(&self, peers: usize) -> ProbeLimits {
-        // The worst case: all queries of a train, and about six packets for each connection.
+        // The worst case: a train with all the follow-up queries about its lost datagrams, and about six packets for
+        // each connection.
         let packets: u32 = self
             .kinds
             .iter()

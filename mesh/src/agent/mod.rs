@@ -1,5 +1,7 @@
 //! The agent: discovers nodes, probes the peers that the plan assigns, answers other agents, and sends the results to a
 //! listener.
+//!
+//! A *round* is one probe of each configured kind to one peer. A *view* is the list of nodes that discovery has found.
 mod config;
 mod result;
 mod round;
@@ -25,7 +27,7 @@ use std::time::{Duration, Instant, SystemTime};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-/// Maximum concurrent rounds; further ones are skipped and counted.
+/// The most rounds that run at once. Further rounds are skipped and counted.
 const ROUNDS_MAX: usize = 4_096;
 
 /// How many ports are tried if the configured port is 0. A port that is free for TCP may be taken for UDP.
@@ -53,11 +55,13 @@ struct Running {
     limits: ProbeLimits,
     rounds: JoinSet<()>,
     budget: Budget,
+    /// True while the view is too old to probe by.
     is_blind: bool,
+    /// The number of rounds that were skipped for lack of room or packets.
     left_out: u64,
 }
 
-/// A token bucket of the packets that may still be sent, which holds at most one second's worth.
+/// A token bucket of the packets that the agent is still allowed to send, which holds at most one second's worth.
 #[derive(Debug)]
 struct Budget {
     left: f64,
@@ -83,7 +87,7 @@ impl Budget {
 }
 
 impl Agent {
-    /// Opens the sockets: UDP and TCP on one port. Needs a runtime.
+    /// Opens the sockets: UDP and TCP on one port. Needs a Tokio runtime.
     ///
     /// # Errors
     /// If an address cannot be listened on.
@@ -167,6 +171,7 @@ impl Running {
         }
     }
 
+    /// Takes a new view. If the nodes have changed, reports the changes, and plans anew which peers to probe.
     fn see(&mut self, view: View) {
         self.seen = Instant::now();
         if std::mem::take(&mut self.is_blind) {
@@ -198,7 +203,8 @@ impl Running {
         self.view = Some(view);
     }
 
-    /// Starts every round that is due, unless the view is stale.
+    /// Starts the rounds that are due. A round is skipped if the view is stale, too many rounds are running, or the
+    /// budget of packets is used up.
     fn begin_due(&mut self) {
         let now = Instant::now();
         let is_blind = self.limits.is_blind(now.saturating_duration_since(self.seen));

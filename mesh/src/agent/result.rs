@@ -1,4 +1,5 @@
-//! A round's results: one `pings` row, plus `probes` rows for noteworthy probes.
+//! Reports the results of a *round*, the probes that are sent to one peer in one interval. Each kind of probe gets one
+//! row in `pings`, and each remarkable probe, such as a lost one, also gets a row in `probes`.
 use super::config::ProbeKind;
 use crate::probe::outcome::{Outcome, ProbeResult};
 use metlog::{Client, Pair, Ping, Probe};
@@ -26,7 +27,7 @@ fn micros(time: Duration) -> u64 {
     u64::try_from((time.as_nanos() + 500) / 1_000).unwrap_or(u64::MAX)
 }
 
-/// Sends a round's results.
+/// Sends the results of one kind of probe: their summary, and a row for each probe that is remarkable or sampled.
 pub fn send(client: &Client, round: &Round<'_>, kind: ProbeKind, singles: &[ProbeResult]) {
     if singles.is_empty() {
         return;
@@ -43,7 +44,8 @@ pub fn send(client: &Client, round: &Round<'_>, kind: ProbeKind, singles: &[Prob
     }
 }
 
-/// Adds a row to `probes` for the queries that confirmed a black hole on the 5-tuple of this train.
+/// Adds a row to `probes` to report a *black hole*: follow-up queries have confirmed that the network drops the
+/// datagrams with the addresses and ports of this `train`, a burst of UDP probes.
 pub fn send_black_hole(client: &Client, round: &Round<'_>, train: &[ProbeResult]) {
     if let Some(last) = train.last() {
         let pair = Pair { kind: ProbeKind::Udp.name(), ..round.pair };

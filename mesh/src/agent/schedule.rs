@@ -10,11 +10,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 /// How long to idle if there are no peers.
 const IDLE: Duration = Duration::from_secs(3_600);
 
-/// A batched schedule has at least `SLOTS_MIN` slots in an interval, and about `SLOT_PEERS` peers in a slot at most.
+/// A batched schedule divides each interval into at least this many *slots*. The peers of a slot are probed together.
 const SLOTS_MIN: usize = 16;
+/// A batched schedule has enough slots that each has at most about this many peers on average.
 const SLOT_PEERS: usize = 8;
 
-/// A round that is due.
+/// A *round*, the probes for one peer in one interval, that is due.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Round {
     /// The peer to probe.
@@ -104,7 +105,7 @@ impl Schedule {
         self.due.peek().map_or(now + IDLE, |Reverse((due, _))| *due)
     }
 
-    /// Takes a round that is due.
+    /// Takes a round that is due, if there is one, and schedules that peer's next round.
     pub fn take(&mut self, now: (Instant, SystemTime)) -> Option<Round> {
         loop {
             let Reverse((due, _)) = self.due.peek()?;
@@ -190,7 +191,7 @@ mod tests {
         }
     }
 
-    /// Whatever the wall clock and the configuration say, a pair is never probed twice in a second.
+    /// Whatever the wall clock and the configuration say, a pair's rounds stay at least the minimum interval apart.
     #[test]
     fn no_clock_and_no_configuration_pass_the_floor() {
         let begin = Instant::now();

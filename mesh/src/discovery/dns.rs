@@ -1,4 +1,4 @@
-//! DNS: each address of a name is a node, the way a Kubernetes headless service lists its pods.
+//! Discovery through DNS: each address of a name is a node, the way a Kubernetes headless service lists its pods.
 use super::{Discovery, DiscoveryError, Identity, Roster, Sighting, host_and_port};
 use crate::node::View;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! Gossip: nodes discover each other through their peers, with no central service.
 //!
 //! Each node publishes its name, probe address, zone, rack and labels as its own key-value pairs. A node announces its
-//! departure first, so all others see it as *leaving*, not lost.
+//! departure first, so that the others see it as *leaving*, not lost.
 use super::{Discovery, DiscoveryError, Identity, Roster, Sighting};
 use crate::node::View;
 use chitchat::transport::UdpTransport;
@@ -12,14 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The keys that a node publishes. The key of a label is its name after the prefix `LABEL`.
+/// The key under which a node publishes the address at which it answers probes.
 const ADDRESS: &str = "address";
 const ZONE: &str = "zone";
 const RACK: &str = "rack";
+/// The key that a node sets to announce its departure.
 const LEAVING: &str = "leaving";
+/// The prefix of the keys of labels. The label `role` is published as `label.role`.
 const LABEL: &str = "label.";
 
-/// A view is produced once in this many rounds of gossip.
+/// A view, the list of the mesh's nodes, is produced once in this many rounds of gossip.
 const LOOK_INTERVALS: u32 = 2;
 
 /// How many rounds a leaving node keeps gossiping, so that its announcement reaches the next view of every peer.
@@ -39,7 +41,7 @@ pub struct Config {
     pub mesh: String,
     /// Gossip addresses of some nodes, as `host:port`; names are re-resolved periodically.
     pub seeds: Vec<String>,
-    /// Time between two rounds.
+    /// The time between two rounds of gossip.
     pub interval: Duration,
 }
 
@@ -53,7 +55,7 @@ pub struct Gossip {
 }
 
 impl Gossip {
-    /// Starts gossiping. Requires a runtime.
+    /// Starts gossiping. Needs a Tokio runtime.
     ///
     /// # Errors
     /// If the socket cannot be opened.

@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Addresses are reused, so an answer is renewed after this time.
 const RENEWED: Duration = Duration::from_secs(300);
 const CONCURRENT_REQUESTS: usize = 128;
-/// A view is delayed by at most this, however many nodes do not answer.
+/// Asking delays a view of the mesh by at most this long, however many nodes do not answer.
 const ASKING_MAX: Duration = Duration::from_secs(3);
 
 /// A node's answer to [`WHO`].
@@ -88,7 +88,7 @@ pub struct Introduced {
 }
 
 impl Introduced {
-    /// Starts `inner`. Needs a runtime.
+    /// Starts `inner`. Needs a Tokio runtime.
     pub fn new(inner: Box<dyn Discovery>, own: Introduction) -> Introduced {
         Introduced { inner: Running::start(inner), own, contacts: HashMap::new(), incomplete: None }
     }
@@ -127,6 +127,8 @@ impl Introduced {
         }
     }
 
+    /// Gives the nodes of a view the names, zones and racks that they have answered with. Leaves out this agent's other
+    /// addresses, and the nodes whose answers are still awaited.
     fn named(&self, mut view: View) -> View {
         // If several nodes claim a name, a node that is configured with the name wins. Next, a member wins over a node
         // that is gone.

@@ -1,4 +1,4 @@
-//! A static list: every listed node is considered present.
+//! Discovery from a static list. A listed node counts as present once its host has been resolved.
 use super::{Discovery, DiscoveryError, Identity, Roster, Sighting, host_and_port};
 use crate::node::View;
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ impl Entry {
 pub struct Listed {
     own: Sighting,
     entries: Vec<Entry>,
-    /// The last good sightings.
+    /// Each peer by name, as it was when its host last resolved.
     known: BTreeMap<String, Sighting>,
     roster: Roster,
     is_begun: bool,

@@ -51,7 +51,7 @@ pub trait Discovery: Send {
     /// confirmation. Cancel safe.
     ///
     /// While the source fails, no view is returned, so the age of the last view shows how long the agent has been
-    /// blind.
+    /// without news.
     async fn next(&mut self) -> View;
 
     /// Tells the others that this node is leaving. Does nothing if there is nobody to tell.

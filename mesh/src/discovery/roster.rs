@@ -1,4 +1,5 @@
-//! Derives timestamped states from successive sightings. Pure: the caller supplies the time.
+//! Works out each node's state (joining, alive, leaving or lost) from successive lists of the nodes that are present.
+//! This module reads no clock: the caller supplies the time.
 use crate::node::{Node, State, View};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,7 +11,7 @@ pub const JOINING_TIME: Duration = Duration::from_secs(30);
 /// How long a node that left or was lost stays in the view.
 const REMEMBERED: Duration = Duration::from_secs(3_600);
 
-/// Maximum nodes kept, including departed ones, so that a world-writable registry cannot exhaust memory.
+/// At most this many nodes are kept, including departed ones, so that a world-writable registry cannot exhaust memory.
 const NODES_MAX: usize = 50_000;
 
 /// A node that is currently present.
@@ -41,7 +42,8 @@ pub struct Roster {
 }
 
 impl Roster {
-    /// Builds a view from the complete set of current sightings.
+    /// Updates the nodes' states from the complete set of current sightings, and returns the new view. A member that is
+    /// not among the sightings becomes lost.
     pub fn look(&mut self, seen: impl IntoIterator<Item = Sighting>, now: SystemTime) -> View {
         let mut missing: Vec<String> = self.nodes.keys().cloned().collect();
         for sighting in seen {

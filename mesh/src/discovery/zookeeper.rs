@@ -1,5 +1,5 @@
-//! ZooKeeper discovery, which registers like the older system's heartbeat agents, so that old and new agents see each
-//! other.
+//! ZooKeeper discovery, which registers like the heartbeat agents of the [older system](crate), so that old and new
+//! agents see each other.
 //!
 //! A node is an ephemeral sequential child `_c_<32 hex>-<host:port><10 digits>` of `/<root>/<path>`, whose data is JSON
 //! with `My_address`, `My_port`, `Poll_timeout` and `Poll_interval`. New agents add keys such as `name`, which old

@@ -1,7 +1,7 @@
 //! Hard-coded limits that no configuration can override: a mesh must never be what breaks the network.
 use std::time::Duration;
 
-/// Minimum interval between trains for a pair, in one direction.
+/// The shortest time between two rounds of probes from one node to another.
 pub const PAIR_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Maximum probe payload, in bytes: with headers it fits in one Ethernet frame.
@@ -10,7 +10,8 @@ pub const PAYLOAD_BYTES_MAX: usize = 1_400;
 /// Maximum probe packets that one agent sends per second.
 pub const AGENT_PACKETS_PER_SECOND_MAX: u32 = 2_000;
 
-/// Discovery confirms its view at least this often. A view does not age faster for an agent with a shorter interval.
+/// How often a working discovery is expected to confirm its *view*, the list of nodes. When the age of a view is
+/// measured in intervals, a shorter interval counts as this long.
 pub const VIEW_CONFIRMED: Duration = Duration::from_secs(10);
 
 /// How many intervals an agent keeps probing its last view before it stops.
@@ -19,7 +20,7 @@ pub const VIEW_INTERVALS_MAX: u32 = 3;
 /// The settings that decide an agent's load on the network. [`ProbeLimits::kept`] clamps them to the limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProbeLimits {
-    /// Interval between trains for a pair.
+    /// The time between two rounds of probes to one peer.
     pub interval: Duration,
     /// Packets that the agent sends to one peer per interval, across all kinds of probes.
     pub packets_per_pair: u32,
@@ -43,7 +44,8 @@ impl ProbeLimits {
         }
     }
 
-    /// Whether an agent with a view this old must stop probing.
+    /// Whether an agent with a view this old must stop probing. With an interval of 10 s or less, that is so after 30
+    /// s.
     pub fn is_blind(self, view_age: Duration) -> bool {
         view_age > self.interval.max(VIEW_CONFIRMED).saturating_mul(VIEW_INTERVALS_MAX)
     }

@@ -2,8 +2,9 @@
 //! see the same nodes agree without talking to each other.
 //!
 //! With up to [`FULL_MESH_NODES_MAX`] nodes, every node probes every other. Beyond that, the mesh is complete within
-//! each zone, and each pair of zones has [`Plan::edges_between_zones`] edges. For example, with 25 zones of 40 nodes, a
-//! node probes its 39 neighbours and about 10 nodes of other zones, instead of 999 nodes.
+//! each zone, and each pair of zones has up to [`Plan::edges_between_zones`] *edges*, pairs of nodes that probe each
+//! other. For example, with 25 zones of 40 nodes, a node probes its 39 neighbours and about 10 nodes of other zones,
+//! instead of 999 nodes.
 //!
 //! Each edge between two zones is a *slot*, which is taken in each zone by the node with the highest hash for the slot
 //! (rendezvous hashing). A node that joins or leaves therefore changes only its own slots.
@@ -144,8 +145,9 @@ fn holder<'a>(names: &[&'a str], hashes: &[u64], slot: u64) -> Option<&'a str> {
     names.iter().zip(hashes).map(|(name, hash)| (hash::with(*hash, slot), *name)).max().map(|(_, name)| name)
 }
 
-/// The offset in each interval at which a source probes a target; less than `interval`. Evenly spread over the pairs
-/// and stable across restarts, so that agents that start together do not probe together.
+/// Returns the offset in each interval at which a source probes a target, which is less than `interval`. The offsets
+/// are evenly spread over the pairs and stable across restarts, so that agents that start together do not probe
+/// together.
 pub fn phase(source: &str, target: &str, interval: Duration) -> Duration {
     let part = hash::of(&["phase", source, target]) as f64 / (u64::MAX as f64 + 1.0);
     interval.mul_f64(part).min(interval.saturating_sub(Duration::from_nanos(1)))

@@ -4,7 +4,7 @@
 //! source port to cover all paths.
 use super::hash;
 
-/// Maximum source ports per pair, regardless of the formula.
+/// The largest number that [`ports_for`] returns.
 pub const PORTS_MAX: u16 = 256;
 
 /// Returns how many source ports cover all `paths` equal-cost paths with this probability, from 1 to [`PORTS_MAX`]. For
@@ -22,7 +22,7 @@ pub fn ports_for(paths: u16, probability: f64) -> u16 {
     (n as u16).clamp(1, PORTS_MAX)
 }
 
-/// The source ports that a pair cycles through.
+/// The source ports that the probes from one node to another cycle through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Walk {
     first: u16,

@@ -1,4 +1,5 @@
-//! `PingNode` over gRPC, as the older system's agents call it: a new connection per call.
+//! The probe that calls `PingNode` over gRPC. Like the agents of the [older system](crate), the probe opens a new
+//! connection for each call.
 use super::outcome::{Outcome, ProbeResult};
 use super::socket::wall_nanos;
 use std::net::SocketAddr;

@@ -1,15 +1,17 @@
-//! `GET /` over HTTP, on a fresh connection: the measured time includes the responding program as well as the network.
+//! The probe that sends `GET /` over HTTP, on a fresh connection. The measured time includes the responding program as
+//! well as the network.
 use super::outcome::{Outcome, ProbeResult};
 use super::socket::wall_nanos;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-/// No pool and no proxy: each probe is a new connection to the node itself.
+/// The client uses no pool and no proxy, so that each probe is a new connection to the node itself.
 static CLIENT: LazyLock<Option<reqwest::Client>> =
     LazyLock::new(|| reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).build().ok());
 
-/// Sends the request and returns the outcome; any response counts.
+/// Sends the request and returns the outcome. A response with any status counts as received. `late` is how far the
+/// agent is behind its schedule.
 pub async fn get(to: SocketAddr, timeout: Duration, late: Duration) -> ProbeResult {
     let sent_at = i64::try_from(wall_nanos() / 1_000).unwrap_or(i64::MAX);
     let single = ProbeResult { sent_at, source_late: late, ..ProbeResult::default() };

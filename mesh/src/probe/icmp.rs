@@ -11,13 +11,14 @@ pub const NOT_ALLOWED: &str =
     "this process may not send ICMP: its group has to be within net.ipv4.ping_group_range, such as \"0 2147483647\"";
 const ECHO_REQUEST_V4: u8 = 8;
 const ECHO_REQUEST_V6: u8 = 128;
-/// Type, code, checksum, id and sequence; the kernel fills in the checksum and the id.
+/// The size of the header, which has the type, code, checksum, id and sequence. The kernel fills in the checksum and
+/// the id.
 const HEADER_BYTES: usize = 8;
 
-/// Sends an echo request and returns the outcome.
+/// Sends an echo request and returns the outcome. `late` is how far the agent is behind its schedule.
 ///
 /// # Errors
-/// [`NOT_ALLOWED`] if this process may not send one.
+/// [`NOT_ALLOWED`] if this process is not allowed to send one, or the kernel's error if the socket cannot be set up.
 pub async fn echo(to: SocketAddr, payload_bytes: usize, timeout: Duration, late: Duration) -> io::Result<ProbeResult> {
     let socket = Stamped::icmp(to.is_ipv4()).map_err(|error| match error.kind() {
         io::ErrorKind::PermissionDenied => io::Error::new(error.kind(), NOT_ALLOWED),

@@ -13,7 +13,7 @@ pub enum Outcome {
     LostForward,
     /// The probe arrived, but the reply did not.
     LostReverse,
-    /// Lost in an unknown direction.
+    /// No reply arrived, and it is unknown whether the probe did.
     #[default]
     LostUnknown,
     /// The host reports that nothing is listening.
@@ -38,15 +38,15 @@ impl Outcome {
 pub struct ProbeResult {
     /// When the probe was sent, in µs since 1970 UTC.
     pub sent_at: i64,
-    /// Source port; 0 if none.
+    /// The source port, or 0 if the probe has none or the port is unknown.
     pub source_port: u16,
     /// Whether the probe got a reply, and if not, where it was lost.
     pub outcome: Outcome,
-    /// For connections established despite a loss: the direction of that loss.
+    /// If a connection was established although a packet was lost, the direction of that loss.
     pub lost_on_the_way: Option<Outcome>,
     /// Round-trip time, excluding time spent at the target.
     pub rtt: Option<Duration>,
-    /// Retransmitted SYNs.
+    /// How often the SYN of a TCP probe was sent again.
     pub syn_retransmits: u32,
     /// How far the source's agent was behind its schedule.
     pub source_late: Duration,

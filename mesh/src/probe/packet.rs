@@ -1,8 +1,8 @@
 //! The probe datagrams that a prober and a responder exchange. Numbers are little-endian.
 //!
-//! A *train* is a sequence of probes for one pair, each of which gets a reply. After the train, the prober sends a
-//! query, and the responder reports which probes have arrived. That tells in which direction the others were lost. A
-//! response is never longer than its request, so a forged source address cannot be used to flood anyone.
+//! A *train* is a burst of probes from one node to another, each of which gets a reply. After the train, the prober
+//! sends a query, and the responder reports which probes have arrived. That tells in which direction the others were
+//! lost. A response is never longer than its request, so a forged source address cannot be used to flood anyone.
 //!
 //! | bytes | content |
 //! |---|---|
@@ -17,9 +17,9 @@
 //! | 4 each | the ns from receiving a probe to replying, or all bits set if unknown; one in a reply, all in a report |
 use std::time::Duration;
 
-/// Maximum probes per train: one bit each.
+/// The most probes in a train. A reply or report has one bit for each.
 pub const TRAIN_MAX: u8 = 64;
-/// Minimum probe payload: the reply must fit in the same size.
+/// The smallest payload of a probe, because the reply must fit in the same size.
 pub const PAYLOAD_BYTES_MIN: usize = HEADER_BYTES + 8 + 4;
 
 const MAGIC: [u8; 4] = *b"MLP1";
@@ -44,7 +44,7 @@ pub enum PacketKind {
 pub struct Head {
     /// Whether the datagram is a probe, a reply, a query or a report.
     pub kind: PacketKind,
-    /// Probes in the train.
+    /// The number of probes in the train.
     pub count: u8,
     /// This probe's index.
     pub number: u8,

@@ -15,11 +15,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Requested receive buffer size: datagrams from many peers may arrive at once.
+/// The size that is requested for the receive buffer. It is large because datagrams from many peers may arrive at once.
 const BUFFER_BYTES: usize = 1 << 20;
-/// Maximum datagram size read.
+/// At most this many bytes of a datagram are read.
 const DATAGRAM_BYTES: usize = 2_048;
-/// Datagrams read before yielding.
+/// At most this many datagrams are read before other tasks get a turn.
 const TURN: usize = 64;
 /// The error origin that marks a timestamp, `SO_EE_ORIGIN_TIMESTAMPING`.
 const ORIGIN_STAMP: u8 = 4;
@@ -59,7 +59,7 @@ impl Stamped {
     /// Binds a socket; port 0 picks a free one.
     ///
     /// # Errors
-    /// Kernel errors.
+    /// If the kernel refuses the socket or the address.
     pub fn bind(address: SocketAddr) -> io::Result<Stamped> {
         let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
         // A smaller buffer will do if the kernel grants less.
@@ -94,7 +94,8 @@ impl Stamped {
     /// Sends a datagram, without waiting.
     ///
     /// # Errors
-    /// Kernel errors. [`Event::Sent`] numbering then restarts, since it is unknown whether this datagram was counted.
+    /// If the kernel refuses the datagram. The numbering of [`Event::Sent`] then restarts, since it is unknown whether
+    /// this datagram was counted.
     pub fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
         let to = SockaddrStorage::from(to);
         let sent = sendto(self.socket.as_raw_fd(), bytes, &to, MsgFlags::MSG_DONTWAIT).map(drop);

@@ -8,11 +8,11 @@ use std::os::fd::{AsFd, AsRawFd};
 pub struct TcpInfo {
     /// The smoothed round-trip time in µs. Until data is sent, this is the time of the handshake.
     pub rtt_micros: u32,
-    /// Retransmitted segments; until data is sent these are SYNs, or SYN-ACKs on the accepting side.
+    /// The number of retransmitted segments. Until data is sent these are SYNs, or SYN-ACKs on the accepting side.
     pub retransmits: u32,
     /// The handshake is over and the connection is open.
     pub is_established: bool,
-    /// Time since data last arrived, ms, in steps of the kernel's tick.
+    /// The time since data last arrived, in ms, in steps of the kernel's tick.
     pub idle_millis: u32,
 }
 

@@ -1,4 +1,6 @@
-//! A train on the prober's side: what was sent, what came back, and the resulting outcome of each probe.
+//! Tracks a *train*, a burst of UDP probes, on the prober's side: what was sent, what came back, and the resulting
+//! outcome of each probe. The responder replies to each probe, and on request also sends a *report* of which probes
+//! have arrived.
 //!
 //! | reply | the responder says | outcome |
 //! |---|---|---|
@@ -23,6 +25,7 @@ struct Sent {
     left: Option<u64>,
     /// When the reply arrived, and the monotonic elapsed time.
     came: Option<(u64, Duration)>,
+    /// How long the probe stayed at the target before the reply left.
     stay: Option<Duration>,
     /// True if the kernel refused to send the probe.
     is_refused: bool,

@@ -1,4 +1,5 @@
-//! Sends trains over UDP. All peers share one set of sockets, and each socket has its own source port.
+//! Sends *trains*, bursts of UDP probes, and *queries*, which ask the target to report which probes have arrived. All
+//! peers share one set of sockets, and each socket has its own source port.
 //!
 //! The kernel timestamps replies, so replies can wait in the socket: a train polls for them instead of being woken by
 //! each.
@@ -20,9 +21,10 @@ use tokio::sync::Notify;
 
 /// The time between two polls for late replies, and between two queries.
 const POLL: Duration = Duration::from_millis(250);
-/// Queries after a loss. Each uses another source port, and so perhaps another path.
+/// The most queries that ask for a report after a loss. Each uses another source port, and so perhaps another path.
 const REPORT_TRIES: usize = 4;
-/// This many queries must go unanswered on a train's own port before the path counts as a black hole.
+/// This many queries must go unanswered on a train's own port before the path counts as a *black hole*, which drops all
+/// packets from that port while other ports get through.
 const BLACK_HOLE_TRIES: usize = 2;
 /// Shorter trains are too often lost whole by chance to suggest a black hole.
 const BLACK_HOLE_TRAIN_MIN: u8 = 5;
@@ -32,7 +34,7 @@ pub const QUERIES_MAX: u32 = (1 + REPORT_TRIES + BLACK_HOLE_TRIES) as u32;
 const UNWATCHED_REPLIES_MAX: usize = 48;
 /// Bounds the time spent on a flooded socket, in calls of `Stamped::drain`.
 const DRAINS_MAX: usize = 64;
-/// Maximum probes per socket awaiting a timestamp.
+/// The most datagrams of one socket that are remembered until their send timestamps arrive.
 const UNSTAMPED_MAX: usize = 4_096;
 
 /// The parameters of a train.
@@ -42,9 +44,9 @@ pub struct Order {
     pub to: SocketAddr,
     /// The index of the socket to send from, which selects the source port.
     pub socket: usize,
-    /// Probes, 1 to [`packet::TRAIN_MAX`].
+    /// The number of probes, from 1 to [`packet::TRAIN_MAX`].
     pub count: u8,
-    /// Payload size per probe.
+    /// The size of each probe's payload, in bytes.
     pub payload_bytes: usize,
     /// How long to wait for the last reply.
     pub timeout: Duration,
@@ -211,7 +213,8 @@ impl InFlight<'_> {
         }
     }
 
-    /// Waits for the replies until the timeout, then asks the responder about the missing ones.
+    /// Waits for the replies until the timeout, then asks the responder about the missing ones. If the responder
+    /// reports but no reply has come at all, also checks whether the train's own port is a black hole.
     pub async fn finish(self) -> Finished {
         while !self.is_complete() && Instant::now() < self.deadline {
             tokio::time::sleep_until(self.deadline.min(Instant::now() + POLL).into()).await;

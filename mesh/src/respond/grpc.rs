@@ -1,4 +1,4 @@
-//! Answers `PingNode` over gRPC, so that the older system's agents can probe this node.
+//! Answers `PingNode` over gRPC, so that the [older system](crate)'s agents can probe this node.
 use crate::probe::grpc::{PingMsg, PingMsgResp, SERVICE};
 use futures::future::BoxFuture;
 use std::convert::Infallible;
@@ -9,7 +9,7 @@ use tonic::codegen::{Service, http};
 use tonic::server::{Grpc, NamedService, UnaryService};
 use tonic_prost::ProstCodec;
 
-/// The service: always reports success.
+/// The gRPC service, which answers each `PingNode` with success.
 #[derive(Debug, Clone)]
 struct Worker;
 

@@ -1,4 +1,4 @@
-//! The responder that other nodes probe: one port, UDP and TCP.
+//! The responder, which answers the probes of other nodes over UDP and TCP, on one port number.
 pub mod grpc;
 pub mod tcp;
 pub mod udp;

@@ -19,13 +19,13 @@ use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::timeout;
 
-/// Maximum concurrent connections; others wait in the kernel.
+/// The most connections that are handled at once, not counting those passed on to gRPC. Others wait in the kernel.
 const CONNECTIONS_MAX: usize = 512;
-/// A connection silent for this long is closed.
+/// A connection is closed this long after it was accepted, unless it has been passed on to gRPC.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// Maximum connections queued for gRPC.
+/// The most connections that wait for the gRPC server to take them.
 const GRPC_WAITING_MAX: usize = 64;
-/// Maximum request head size read.
+/// Reading the head of an HTTP request stops after about this many bytes.
 const HEAD_BYTES_MAX: usize = 8_192;
 
 /// Accepts and answers connections for ever. `introduction` is the response to a request for this node's name.

@@ -1,20 +1,23 @@
-//! The responder's UDP port, which replies to each probe of a train, and reports on request which probes have arrived.
+//! The responder's UDP port, which replies to each probe of a *train* (a burst of probes), and reports on request which
+//! probes have arrived.
 //!
-//! A reply can carry only an estimate of the probe's stay at this host, since the kernel's send timestamp exists only
-//! afterwards. So the responder remembers recent trains, and the report has the exact times.
+//! A reply can carry only an estimate of the probe's *stay*, the time from its arrival until the reply leaves, since
+//! the kernel's send timestamp exists only afterwards. So the responder remembers recent trains, and the report has the
+//! exact times.
 use crate::probe::packet::{self, Head, Heard, PacketKind};
 use crate::probe::socket::{Event, Stamped, wall_nanos};
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// Maximum trains remembered for a report; the oldest is evicted first.
+/// The most trains that are remembered for a report. The oldest is forgotten first.
 const TRAINS_MAX: usize = 8_192;
-/// Maximum probes in those trains, so that long trains cannot take more than 1.3 MB.
+/// The most probes in all remembered trains together, so that long trains cannot take more than 1.3 MB.
 const PROBES_MAX: usize = 10 * TRAINS_MAX;
-/// Maximum replies awaiting a timestamp.
+/// The most sent datagrams that are remembered until their send timestamps arrive.
 const UNSTAMPED_MAX: usize = 4_096;
 
+/// Identifies a train by the prober's address, the prober's ID, and the train's ID.
 type Key = (IpAddr, u64, u64);
 
 /// What has been received of a train so far.

@@ -49,7 +49,7 @@ impl Permissions {
         Permissions { user: Some(user.into()), ..Permissions::everything() }
     }
 
-    /// A user who reads what these loggers sent, or everything.
+    /// A user who reads what these loggers sent, or with `None`, what any logger sent.
     pub fn reader(user: impl Into<String>, loggers: Option<Vec<String>>) -> Permissions {
         let loggers = loggers.map(|loggers| loggers.into_iter().collect());
         Permissions { user: Some(user.into()), role: Role::Reader, loggers, can_edit: false }
@@ -122,7 +122,8 @@ impl Permissions {
         !self.is_restricted() || table.definition().owner.is_some()
     }
 
-    /// The visible rows of a table. `batch` must have at least the columns that identify a row's owner.
+    /// Returns the visible rows of a table. A message is visible if its logger or its service is permitted. `batch`
+    /// must have at least the columns that identify a row's owner.
     ///
     /// # Errors
     /// If those columns are missing.

@@ -1,7 +1,7 @@
 //! Makes received text safe to display, by escaping characters that could control a terminal or disguise the text.
 
-/// Escapes control characters (`\n`, `\u{1b}`) and bidirectional overrides (`\u{202e}`), so that text is displayed in
-/// the order it is stored.
+/// Escapes control characters (`\n`, `\u{1b}`) and invisible characters, such as the bidirectional override `\u{202e}`,
+/// so that text is displayed in the order it is stored.
 pub fn harmless(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut text, c| {
         if c.is_control() {

@@ -11,7 +11,7 @@ use object_store::{ObjectMeta, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// An announcement older than this, in µs, is ignored and may be deleted.
+/// An announcement older than this, in µs, is ignored and can be deleted.
 const EXPIRY_MICROS: i64 = 7 * 24 * HOUR;
 const BYTES_MAX: u64 = 16 << 10;
 
@@ -30,8 +30,8 @@ pub(crate) struct Announcement {
     /// Whether the listener accepts signed calls. Earlier releases accept only the token itself.
     #[serde(default)]
     pub(crate) verifies_signatures: bool,
-    /// Set only for a forwarding host, which is announced by its gateways. The host counts as down if it is silent, or
-    /// behind, for longer than this.
+    /// Set only for a *forwarding host*, a listener that sends its segments to gateways instead of the store, and is
+    /// announced by those gateways. The host counts as down if its silence and its lag together exceed this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) overdue_seconds: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,8 +1,10 @@
-//! Keeps a listener's announcement up to date, with few writes to the store.
+//! Keeps a listener's announcement up to date, with few writes to the store. The *announcement* is the object that
+//! tells other listeners the listener's address, its *profile* (where its metrics go), and its *report* (how many rows
+//! it has received and stored).
 //!
 //! The announcement is rewritten:
 //!
-//! - at once if the listener's name or profile changes, or a row arrives that is older than announced;
+//! - within a second if the listener's name or profile changes, or a row arrives that is older than announced;
 //! - after the announce interval if the listener's report has changed;
 //! - otherwise after a third of `gone_after`, as a heartbeat.
 use crate::announcement::{self, Announcement, now};
@@ -30,9 +32,9 @@ const TICK: Duration = Duration::from_secs(1);
 const INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// The longest wait after a failed write.
 const RETRY_AFTER: Duration = Duration::from_secs(15);
-/// The longest that the store can delay a start.
+/// The longest wait for the first announcement, so that the store cannot hold up a start.
 const START_WAIT: Duration = Duration::from_secs(1);
-/// The longest that the store can delay a stop.
+/// The longest wait for the final announcement, so that the store cannot hold up a stop.
 const STOP_WAIT: Duration = Duration::from_secs(5);
 /// How often the final announcement is tried within `STOP_WAIT`.
 const STOP_ATTEMPTS: usize = 3;
@@ -46,7 +48,7 @@ pub struct Announcer {
 impl Announcer {
     /// Starts announcing. Waits briefly for the first announcement, but succeeds even if the store is unavailable.
     pub async fn start(member: Arc<Member>, store: Store, config: &Config) -> Announcer {
-        // With three heartbeats per `gone_after`, two may fail before the listener counts as gone.
+        // With three heartbeats per `gone_after`, two can fail before the listener counts as gone.
         let heartbeat = config.gone_after / 3;
         let usual = if store.folder.is_some() { INTERVALS.0 } else { INTERVALS.1 };
         let interval = config.announce_interval.unwrap_or(usual).min(heartbeat);
@@ -76,7 +78,7 @@ impl Announcer {
         Announcer { stop, task }
     }
 
-    /// Announces that the listener has stopped, with its final ledger.
+    /// Announces that the listener has stopped, with its final counts of rows.
     pub async fn stop(self) {
         let _ = self.stop.send(());
         if timeout(STOP_WAIT, self.task).await.is_err() {
@@ -176,7 +178,7 @@ impl Writer {
 
 /// Returns a lower bound on the times of the rows, or `i64::MAX` if there are no rows.
 fn oldest(rows: &HotRows) -> i64 {
-    // The times in cold segments are unknown until those segments are decoded.
+    // The times in segments that are only in the journal are unknown until those segments are decoded.
     if !rows.cold.is_empty() {
         return TIMESTAMP_MIN;
     }

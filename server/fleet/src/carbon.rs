@@ -1,5 +1,5 @@
 //! Describes where a listener's Graphite sink writes, and decides whether two sinks write to the same paths of one
-//! carbon.
+//! *carbon*, Graphite's receiving daemon.
 //!
 //! One carbon can be reached under several addresses. For sinks on the hosts 10.0.0.1 and 10.0.0.2:
 //!
@@ -16,8 +16,9 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The most addresses in one list of an announcement.
 const ADDRESSES_MAX: usize = 32;
-/// The default ports of one carbon, for its two protocols.
+/// Carbon's default port for the plaintext protocol.
 const PLAINTEXT_PORT: u16 = 2003;
+/// Carbon's default port for the pickle protocol.
 const PICKLE_PORT: u16 = 2004;
 
 /// The destination of a Graphite sink.
@@ -44,7 +45,7 @@ pub struct CarbonTarget {
 struct LocalHost {
     /// The host's ID; see [`HOST`].
     id: String,
-    /// The addresses at which other hosts may reach the same carbon.
+    /// The addresses at which other hosts might reach the same carbon.
     addresses: BTreeSet<IpAddr>,
 }
 

@@ -226,6 +226,7 @@ struct Connection {
 }
 
 impl Connection {
+    /// True if a channel that is allowed only one connection has tried to connect again, and so must be replaced.
     fn is_spent(&self) -> bool {
         self.attempts.load(Ordering::SeqCst) > 1
     }

@@ -14,13 +14,14 @@ pub struct Config {
     pub advertise: Option<SocketAddr>,
     /// The secret that all members of the fleet share, and sign their calls with.
     pub token: Option<Token>,
-    /// The only addresses whose calls are authenticated with the token.
+    /// The networks of trusted peers. Only calls to addresses in these networks are authenticated with the token.
     pub networks: Vec<IpNet>,
     /// If set, every connection to a peer uses TLS.
     pub tls: Option<TlsConfig>,
     /// The longest wait for a peer's response.
     pub timeout: Duration,
-    /// How often a listener announces changes of its ledger. With `None`, the interval depends on the kind of store.
+    /// How often a listener announces changes in its counts of received and stored rows. With `None`, the interval
+    /// depends on the kind of store.
     pub announce_interval: Option<Duration>,
     /// A listener that has been silent for this long no longer makes results partial.
     pub gone_after: Duration,

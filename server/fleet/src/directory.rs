@@ -1,5 +1,5 @@
-//! A server's cache of the listeners' announcements. The store is listed only when a request needs the peers, and an
-//! announcement is read only if it has changed.
+//! A server's cache of the listeners' *announcements*, the objects with their addresses and states. The store is listed
+//! on demand, and an announcement that the listing shows to be unchanged is not read again.
 //!
 //! How long a listing is reused depends on what a new one costs. The first matching row applies:
 //!
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// How long a listing of a remote store is reused, which is also the longest that a new listener goes unnoticed.
+/// How long a listing of a remote store is reused, unless one of the special cases in the module's table applies.
 pub(crate) const USABLE_TIME: Duration = Duration::from_secs(1);
 /// How long a listener without peers reuses a listing. Queries reuse their listings of data for the same time.
 pub(crate) const USABLE_TIME_ALONE: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub(crate) const USABLE_TIME_ALONE: Duration = Duration::from_secs(5);
 const USABLE_TIME_LARGE: Duration = Duration::from_secs(10);
 /// A fleet with more peers than this is large. A local directory with up to this many is listed for every request.
 const CHEAP_LISTING_MAX: usize = 100;
-/// The most listeners that a fleet may have, not counting listeners that have stopped or are gone.
+/// The most listeners that a fleet can have, not counting listeners that have stopped or are gone.
 pub(crate) const LISTENERS_MAX: usize = 10_000;
 /// `LISTENERS_MAX` is checked after each group of this many announcements has been read.
 const READS_BETWEEN_CHECKS: usize = 1_024;
@@ -114,7 +114,7 @@ impl Directory {
             }
         }
         let known = self.known.lock();
-        // A listener without peers ignores errors. It may lack the permission to list announcements, and the query's
+        // A listener without peers ignores errors. It might lack the permission to list announcements, and the query's
         // scan reports an outage of the store anyway.
         let error = late.or_else(|| known.error.clone()).filter(|_| !self.is_alone(&known));
         let error = error.map(|why| format!("the listeners of the warehouse cannot be listed: {why}"));

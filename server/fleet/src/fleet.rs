@@ -1,4 +1,5 @@
-//! Calls all peers together, to collect their snapshots and rows for a query, or their status.
+//! Calls all peers together, to collect their snapshots and rows for a query, or their status. A *peer* is another
+//! listener of the warehouse, and its *snapshot* pins the rows that it has not stored yet.
 use crate::announcement::now;
 use crate::carbon::CarbonTarget;
 use crate::client::Dialer;
@@ -26,7 +27,8 @@ use tonic::{Status, Streaming};
 /// A scan waits at most this many times `fleet.timeout` for all peers together. With the defaults, that leaves time
 /// within `query.time_max`.
 const SCAN_TIMEOUTS: u32 = 8;
-/// A peer gets one more timeout for each segment that it must decode, up to this many.
+/// The wait for each of a peer's messages grows by `fleet.timeout` for each segment that the peer must decode, up to
+/// this many segments.
 const COLD_TIMEOUTS_MAX: u32 = 4;
 
 /// A server's view of the other listeners of its warehouse. Clones share state.
@@ -118,7 +120,7 @@ impl Fleet {
         Box::pin(self.survey(|_| true))
     }
 
-    /// The sentences of [`Fleet::shared_paths`] for this process.
+    /// Returns only the descriptions of the problems that [`Fleet::shared_paths`] finds for this process.
     ///
     /// # Errors
     /// If the listener of this process cannot report.
@@ -126,8 +128,9 @@ impl Fleet {
         Box::pin(async { Ok(self.shared_paths(false).await?.problems) })
     }
 
-    /// Says whether this process's listener shares its paths in carbon with others. With `is_for_all`, or in a process
-    /// without a listener, says so for every listener. Only the listeners concerned are called.
+    /// Says whether this process's listener writes to the same paths in carbon (Graphite's receiver) as other
+    /// listeners. With `is_for_all`, or in a process without a listener, says so for every listener. Only the listeners
+    /// concerned are called.
     ///
     /// # Errors
     /// If the listener of this process cannot report.

@@ -1,4 +1,4 @@
-//! Represents this process's own listener in the fleet: its name, address and profile, and access to its rows.
+//! Represents this process's own listener in the fleet: its name, address and [`Profile`], and access to its rows.
 use crate::profile::Profile;
 use arrow::error::ArrowError;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 /// What the fleet needs from the running listener of this process.
 pub trait Local: Hot {
-    /// The listener's ledger and lag. May block for a few ms.
+    /// The listener's counts of received and stored rows, and its lag. This call can block for a few ms.
     fn report(&self) -> Report;
     /// The lines of the listener's live tail from now on; `None` if the parameters are invalid.
     fn tail(&self, parameters: Value, permissions: Permissions) -> Option<BoxStream<'static, Bytes>>;
@@ -57,7 +57,7 @@ impl Member {
         self.name.borrow().clone()
     }
 
-    /// The listener's unstored rows and its report.
+    /// Returns the listener's unstored rows and its report, and takes note of the listener's current name.
     pub(crate) async fn observe(&self) -> Result<(HotRows, Report), ArrowError> {
         let rows = self.local.rows().await?;
         self.name.send_replace(rows.listener.to_string());

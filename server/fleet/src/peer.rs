@@ -24,8 +24,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
-/// A peer that is not expected to respond is awaited for the timeout divided by this number. The call then continues in
-/// the background.
+/// A peer that is silent, or timed out last time, is awaited for at most the timeout divided by this number. The call
+/// then continues in the background.
 const IMPATIENCE: u32 = 8;
 /// How often a peer that is gone is called again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
@@ -188,15 +188,17 @@ impl Peer {
             || self.behind().is_some_and(|(seconds, _)| seconds > config.gone_after.as_secs_f64())
     }
 
-    /// For a forwarding host, returns how many seconds it is behind with storing its sealed segments, and how many are
-    /// allowed. Returns `None` for any other peer.
+    /// For a forwarding host, which stores its segments through a gateway, returns how many seconds it is behind with
+    /// storing its sealed segments, and how many are allowed. Returns `None` for any other peer.
     fn behind(&self) -> Option<(f64, f64)> {
         let announcement = self.announcement.as_ref()?;
         let silence = now().saturating_sub(self.announced_at) as f64 / 1e6;
         Some((silence + announcement.report.lag_seconds, announcement.overdue_seconds?.into()))
     }
 
-    /// Calls the peer. A peer that is silent, or timed out last time, gets a shorter wait.
+    /// Calls the peer. Returns `None` if no response comes in time. A peer that is silent, or timed out last time, gets
+    /// a shorter wait. A silent peer whose last call failed is called only once per `PROBE_INTERVAL`, and is not waited
+    /// for.
     pub(crate) async fn call(&self, call: &Call, permissions: &Permissions, config: &Config) -> Option<Reply> {
         let link = self.link()?;
         let is_silent = self.is_silent(config);

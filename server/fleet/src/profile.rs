@@ -1,5 +1,5 @@
 //! A listener's *profile*, which announces where its metrics go, and the search for listeners that overwrite each
-//! other's points in carbon.
+//! other's points in *carbon*, Graphite's receiving daemon.
 use crate::carbon::CarbonTarget;
 use futures::future::BoxFuture;
 use metlog_model::fleet::{ListenerRow, State};
@@ -10,10 +10,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// How often carbon's host name is looked up, and how soon a failed lookup is repeated.
+/// How often carbon's host name is looked up.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(300);
+/// How soon a failed lookup is repeated.
 const LOOKUP_RETRY_AFTER: Duration = Duration::from_secs(15);
-/// The longest that the first lookup may delay a start. A slower lookup's result is announced later.
+/// The longest that the first lookup can delay a start. A slower lookup's result is announced later.
 const START_WAIT: Duration = Duration::from_millis(500);
 /// The longest that `metlog check` waits for its single lookup.
 const CHECK_WAIT: Duration = Duration::from_secs(2);

@@ -1,5 +1,8 @@
 //! Works out up to what time a forwarding host's rows are stored, from the ledgers in its successive announcements.
 //!
+//! A *forwarding host* is a listener that stores its rows through a gateway. Its *ledger* counts the messages that it
+//! has `received`, and those that are still `held` in its journal, waiting to be stored.
+//!
 //! Messages are stored in the order of arrival. Once `received - held` reaches the `received` of an earlier
 //! announcement, everything from before that announcement is stored:
 //!
@@ -17,6 +20,7 @@ use std::collections::VecDeque;
 const USUAL_WAIT: i64 = 75 * SECOND;
 /// The assumed time between reading a ledger and writing the announcement that contains it.
 const TRANSIT: i64 = SECOND;
+/// About how many announcements are remembered until their messages are stored.
 const AWAITED_MAX: usize = 64;
 
 #[derive(Debug, Clone, Default)]

@@ -15,8 +15,9 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Request {
-    /// The name and instance ID of the listener that the request is meant for, as announced.
+    /// The name of the listener that the request is meant for, as announced.
     pub(crate) listener: String,
+    /// The announced ID of that listener's process.
     pub(crate) instance: String,
     /// The loggers that the reader may see; `None` for all loggers.
     pub(crate) loggers: Option<Vec<String>>,

@@ -17,7 +17,7 @@ use tonic::Status;
 
 /// How many peers one scan reads concurrently. Each peer takes up to about 1 MiB of memory.
 const READS_AT_ONCE: usize = 32;
-/// How many received messages may wait for the query to take them.
+/// How many received messages can wait for the query to take them.
 const PIECES_MAX: usize = 8;
 /// The number of slices that a scan's patience is divided into. A slice counts only if the scan was waiting for peers.
 const CHECKS: u32 = 64;

@@ -13,7 +13,7 @@ use tonic::Streaming;
 
 /// How often peers that are not being followed yet are called again.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
-/// How many events may wait for the reader. Once the channel is full, the peers count the messages that the reader
+/// How many events can wait for the reader. Once the channel is full, the peers count the messages that the reader
 /// misses.
 const EVENTS_MAX: usize = 4;
 

@@ -21,7 +21,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// Returns `None` unless `secret` has at least 16 characters, all of them visible ASCII.
+    /// Creates the token. Returns `None` unless `secret` has at least 16 characters, all of them visible ASCII.
     pub fn new(secret: &str) -> Option<Token> {
         let mut bearer: AsciiMetadataValue = format!("Bearer {secret}").parse().ok()?;
         bearer.set_sensitive(true);

@@ -17,7 +17,7 @@ pub enum Error {
         /// The store's response.
         cause: object_store::Error,
     },
-    /// A manifest was written by a newer release.
+    /// A manifest was written by a newer release, or could not be encoded.
     #[error("cannot read {key}: {reason}")]
     Manifest {
         /// The manifest's key in the warehouse.
@@ -25,7 +25,7 @@ pub enum Error {
         /// Why the manifest cannot be read.
         reason: String,
     },
-    /// A manifest is cut short, or does not match its checksum. The next pass rebuilds the manifest.
+    /// A manifest is cut short, or does not match its checksum. The compactor's next pass rebuilds the manifest.
     #[error("{0} is damaged; `metlog compact` rebuilds it")]
     DamagedManifest(String),
     /// An object is missing or damaged, and the operator has not accepted the loss.
@@ -37,13 +37,13 @@ pub enum Error {
     /// A merged object differs from what was just written.
     #[error("{0} was damaged as it was written, so its inputs are kept; check the disk or the store")]
     BadWrite(String),
-    /// A merged object is damaged in the middle of a replacement, and one of its inputs is damaged or gone too.
+    /// A merged object is damaged while it is replacing its inputs, and one of its inputs is damaged or gone too.
     #[error(
         "{0} is damaged, and cannot be merged again because not all its inputs are readable; restore it from a \
          backup, or delete it and its copy in `merged`"
     )]
     BadReplacement(String),
-    /// Removing rows would drop a copy that has the rows of an unreadable original.
+    /// Removing rows would drop a merged object that has the only readable copy of an input's rows.
     #[error("{0} cannot be read, so its copy stays and no row of its hour is removed; run `metlog verify --repair`")]
     OnlyInCopy(String),
     /// The system refused to start a thread.
@@ -67,14 +67,15 @@ pub enum Error {
          upgrade it, or set `warehouse.compactor = \"none\"`"
     )]
     NoConditionalWrites,
-    /// A listener is delivering old segments again, whose rows are already in a replacement or have been moved. A query
-    /// would count these rows twice.
+    /// A listener is delivering old segments again, whose rows are already in a merged object that has replaced them,
+    /// or have been moved to their hours. A query would count these rows twice.
     #[error("the listener is storing old segments of {} again; repeat the query when it has caught up", .0.name())]
     Redelivery(Table),
-    /// A move has begun or finished since the reader first looked at the table.
+    /// A move of rows from the unknown partition to their hours has begun or finished since the reader first looked at
+    /// the table.
     #[error("rows of {} have just been moved to their hours; repeat the query", .0.name())]
     Moved(Table),
-    /// A guard shows that a replacement was interrupted, but the catalog has no record of the replacement.
+    /// A guard file shows that replacing or moving objects was interrupted, but the catalog has no record of that work.
     #[error("{0} marks an interrupted replacement that the catalog does not record; run `metlog verify --repair`")]
     UnknownGuard(String),
 }

@@ -1,7 +1,7 @@
 //! The keys of the objects that a compactor stores, and of the catalog's own files.
 //!
-//! Merged objects and guards have paths that [`ObjectPath::parse`] accepts. So older releases read a merged object like
-//! any other, and fail on a guard, instead of silently missing rows.
+//! Merged objects and [guards](Kind::Guard) have paths that [`ObjectPath::parse`] accepts. So older releases read a
+//! merged object like any other, and fail on a guard, instead of silently missing rows.
 use crate::rollup::Resolution;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::{Owner, Table};
@@ -14,7 +14,7 @@ pub use metlog_model::object_path::{COPIES, GUARDS, MERGED};
 
 /// The listener name of the object that keeps an expired table's columns readable.
 pub const EMPTY: &str = "metlog.empty";
-/// The prefix of a daily object's file name.
+/// The prefix of the file name of a *daily object*, which repeats the rows of a day's small merged objects.
 ///
 /// The number is `u64::MAX`, a version that no manifest reaches, so earlier releases take a daily object for a copy
 /// that was never committed. An earlier release therefore deletes the object, as an erasure needs, but only after a
@@ -143,7 +143,8 @@ pub fn directory(root: &str, partition: impl Into<Partition>) -> String {
     format!("{root}/{}", partition.into().folder())
 }
 
-/// Identifies a merged object, side objects that were added to one later, or a move.
+/// Identifies a merged object, side objects that were added to one later, or a *move*, which takes rows from the
+/// unknown partition to their hours.
 ///
 /// The ID contains the only manifest version that may introduce the object. Once that version exists without the
 /// object, the object can safely be deleted, however long its writer has been stalled.
@@ -179,7 +180,7 @@ impl MergedId {
         format!("{COPIES}/{}", self.path(table, hour).key())
     }
 
-    /// The path of the piece that the move with this ID has in a partition.
+    /// The path of a *piece*: the object with the rows that the move with this ID puts into a partition.
     pub fn piece(self, table: Table, partition: Partition) -> ObjectPath {
         ObjectPath { table, partition, listener: MOVED.to_owned(), segment: self.0 }
     }
@@ -245,8 +246,9 @@ pub fn parse_manifest_name(name: &str) -> Option<(Day, u64)> {
     Some((day, version.parse::<u32>().ok()?.into()))
 }
 
-/// The fields in the file name of a split. A split lies beside its manifest, so that one listing shows both. If the
-/// format of splits changes, the new format needs another extension.
+/// The fields in the file name of a *split*, from which readers fetch single hours of a large manifest. A split lies
+/// beside its manifest, so that one listing shows both. If the format of splits changes, the new format needs another
+/// extension.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SplitName {
     pub(crate) day: Day,

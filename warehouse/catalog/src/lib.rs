@@ -10,7 +10,8 @@
 //!
 //! # Invariants
 //!
-//! - A query reads each stored row exactly once, or gets an error. A slow reader can fail, but not be wrong.
+//! - A query reads each stored row exactly once, or gets an error. A slow reader can get an error, but not a wrong
+//!   result.
 //! - A manifest never changes. A commit creates the next version, and the highest version counts.
 //! - The covers of an hour's merged objects have no original in common.
 //!

@@ -1,4 +1,4 @@
-//! Describes an object that is missing, damaged, doubled or refused, for readers and compactors alike.
+//! Describes an object that is missing, damaged or unreadable, or that repeats rows, for readers and compactors alike.
 use metlog_model::object_path::ObjectPath;
 use std::fmt;
 

@@ -13,7 +13,7 @@ use std::sync::{Arc, LazyLock};
 /// The intervals of a rollup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resolution {
-    /// One row per minute. This rollup has no sketches, which would hardly shrink.
+    /// One row per minute. This rollup leaves out the quantile sketches, which would hardly shrink.
     Minute,
     /// One row per hour. Rows at the very start of the hour are kept apart, because their windows belong to the hour
     /// before.
@@ -44,7 +44,8 @@ pub enum Combine {
 }
 
 impl Combine {
-    /// How the entry of `percentiles` with this key is combined.
+    /// How the entry of `percentiles` with this key is combined: `upper_90` by its maximum, `lower_90` by its minimum,
+    /// and the other entries by their sum.
     pub fn of_percentile(key: &str) -> Combine {
         match key.split_once('_') {
             Some(("upper", _)) => Combine::Max,

@@ -1,7 +1,7 @@
 //! Requests to the store, by keys relative to the warehouse.
 //!
 //! In a local directory, files are written by [`files`] rather than by `object_store`, which does not sync. The writes
-//! must be durable, because originals are deleted once their merged object is written.
+//! must be durable, because a listener's objects are deleted once their merged object is written.
 use crate::error::{Error, Result};
 use crate::layout::{self, COPIES, Day};
 use arrow::array::{ArrayRef, AsArray};
@@ -36,7 +36,7 @@ pub const CONCURRENT_REQUESTS: usize = 32;
 const PART_BYTES: usize = 16 << 20;
 /// The first request for a footer reads this many bytes from the end of an object.
 const TAIL_BYTES: u64 = 64 << 10;
-/// An object is checked in pieces of this size, which is a whole number of blocks.
+/// An object is checked in pieces of this size, which is a whole number of checksummed blocks.
 const CHECKED_BYTES: u64 = 8 << 20;
 
 /// The outcome of checking an object that the store has delivered. A failed request is a separate, outer error.
@@ -58,7 +58,7 @@ pub struct Storage {
     pub store: Arc<dyn ObjectStore>,
     /// Where the warehouse begins in the store.
     pub prefix: Path,
-    /// The directory, for `file://`.
+    /// The local directory, if the warehouse has a `file://` URL.
     pub directory: Option<PathBuf>,
 }
 
@@ -101,8 +101,8 @@ impl Storage {
         Ok(objects)
     }
 
-    /// Lists a day's copies and side objects, with their sizes. Callers treat a file as lost if its size differs from
-    /// the manifest's.
+    /// Lists a day's merged objects outside the table, and their side objects, with their sizes. Callers treat a file
+    /// as lost if its size differs from the manifest's.
     pub async fn list_copies(&self, table: Table, day: Day) -> Result<BTreeMap<Path, u64>> {
         let mut paths = BTreeMap::new();
         for root in layout::roots(table) {

@@ -1,7 +1,7 @@
 //! The contents of the tallies of whole hours, for the compactor that writes tallies and the queries that read them.
 //!
 //! A thousand busy hosts leave millions of objects a month, so a chart cannot open each object. A *tally* is a Parquet
-//! object that counts the messages of one sealed hour, or of a day's sealed hours, in several [`Grouping`]s. A row
+//! object that counts the messages of one finished hour, or of a day's finished hours, in several [`Grouping`]s. A row
 //! says, for example, that the logger `shop` had 120 messages of one type and severity in the minute 10:15.
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use metlog_model::table::Table;

@@ -13,7 +13,7 @@ use arrow::array::{ArrayRef, StringArray};
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use std::sync::Arc;
 
-/// Codes are nearly random, so higher levels gain nothing.
+/// A low compression level, because codes are nearly random, and higher levels gain nothing.
 const ZSTD_LEVEL: i32 = 1;
 
 /// Values of consecutive rows.

@@ -10,7 +10,7 @@ use crate::tally::Detail;
 pub struct Dimension {
     /// The name of the table's column.
     pub column: &'static str,
-    /// The key, if that column has maps.
+    /// The key within the map, if `column` is a column of maps.
     pub key: Option<&'static str>,
     /// How much of each value is kept.
     pub detail: Detail,

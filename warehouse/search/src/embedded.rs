@@ -85,7 +85,8 @@ pub fn is_intact(section: &[u8], rows: usize) -> bool {
 pub enum CodesOf {
     /// The column has a code for each row.
     Rows,
-    /// The column has a code for each stream of its map.
+    /// The column has a code for each *stream* of its map: a set of rows that share some fields, such as a pod's
+    /// labels.
     Streams,
 }
 

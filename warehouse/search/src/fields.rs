@@ -5,12 +5,14 @@
 use arrow::array::{Array, AsArray, MapArray, StringArray, StringBuilder};
 use std::ops::Range;
 
-/// OpenTelemetry and Python write `exception.type`, ECS `error.message`, pino `err.stack`, and winston `stack`.
+/// The first parts of the keys that describe an exception. For example, OpenTelemetry writes `exception.type`, ECS
+/// `error.message`, pino `err.stack`, and winston `stack`.
 const EXCEPTION_KEYS: [&str; 7] = ["exception", "exc_info", "error", "err", "stack", "stacktrace", "stack_trace"];
 /// Stands between the values of a row's exception fields.
 pub const SEPARATOR: &str = "\n";
 
-/// True for a value that looks like the ID of a trace or a request: long, unbroken, and with a digit.
+/// True for a value that looks like the ID of a trace or a request: 8 to 128 ASCII letters, digits, `-` or `_`, with at
+/// least one digit.
 pub fn is_id(value: &str) -> bool {
     (8..=128).contains(&value.len())
         && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')

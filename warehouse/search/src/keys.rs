@@ -10,12 +10,12 @@
 //!
 //! The choice depends on nothing outside the window, so a text has all the keys of each of its substrings.
 //!
-//! An embedded index has only the minimizers within IDs. An ID in a substring is part of an ID in the whole text, so
-//! the same guarantee holds.
+//! An index that is embedded in its Parquet object has only the minimizers within IDs. An ID in a substring is part of
+//! an ID in the whole text, so the same guarantee holds.
 use crate::shape::Scanner;
 use twox_hash::XxHash64;
 
-/// A shorter text has no keys.
+/// The size of a window. A shorter text has no keys.
 pub const TEXT_BYTES_MIN: usize = 16;
 const GRAM_BYTES: usize = 8;
 const WINDOW_GRAMS: usize = TEXT_BYTES_MIN - GRAM_BYTES + 1;
@@ -61,7 +61,7 @@ impl Keys {
         self.minimizers(with_ascii_letters(text).as_deref().unwrap_or(text).as_bytes(), add);
     }
 
-    /// Calls `add` with the keys of only the IDs in a text, and replaces `shape` with the text's shape.
+    /// Calls `add` with the keys of only the IDs in a text, and replaces `shape` with the text's [shape](crate::shape).
     #[doc(hidden)]
     #[inline]
     pub fn ids(&mut self, text: &str, shape: &mut Vec<u8>, mut add: impl FnMut(u64)) {

@@ -1,4 +1,5 @@
-//! The search index, which says which blocks of rows may match, repeats some values as columns, and has a [`tally`].
+//! The search index, which says which blocks of rows may match, repeats some values as columns, and has a [`tally`] of
+//! row counts.
 //!
 //! An index is stored as a series of *parts*, each ending in a checksum. Numbers are little-endian.
 //!

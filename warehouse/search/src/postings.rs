@@ -1,4 +1,4 @@
-//! The postings of a section: which blocks have which keys, in about two bytes for each pair.
+//! The *postings* of a section of the index: which blocks of rows have which keys, in about two bytes for each pair.
 //!
 //! Keys are reduced to *fingerprints*, small numbers that keep the order of the keys. The range of fingerprints is cut
 //! into buckets of a few KiB, so that a lookup reads a single bucket. A bucket is a series of Rice codes, and stores
@@ -14,9 +14,13 @@ use std::num::NonZeroU64;
 
 /// The size of the range of fingerprints for each key. One in this many lookups of an absent key finds a false match.
 const FINGERPRINTS_PER_KEY: u64 = 32;
+/// The low bits of the Rice code for the number of fingerprints that are skipped.
 const GAP_BITS: u32 = 4;
+/// The size of the range of fingerprints that one bucket covers.
 const BUCKET_FINGERPRINTS: u64 = 32 * 1_024;
+/// The low bits of the Rice code for the number of fingerprints in a bucket.
 const COUNT_BITS: u32 = 10;
+/// The bits of a posting that hold the block. The other bits are the key's.
 const BLOCK_MASK: u64 = 0xffff;
 const RECENT_POSTINGS: usize = 16 * 1_024;
 /// The bits that a pass of the radix sort takes.
@@ -47,8 +51,8 @@ impl Postings {
         self.all.truncate(self.all.len() - usize::from(last.is_some_and(|last| last.get() == posting)));
     }
 
-    /// Encodes the postings of a section with this many blocks. Passes each bucket to `write`, and returns the number
-    /// of fingerprints.
+    /// Encodes the postings of a section with this many blocks. Passes each bucket to `write`, and returns the size of
+    /// the range of fingerprints.
     pub(super) fn encode(mut self, blocks: usize, write: impl FnMut(&[u8])) -> u64 {
         encode(&mut self.all, blocks, write)
     }
@@ -91,7 +95,7 @@ fn block_bits(blocks: usize, count: usize) -> u32 {
     (blocks / (count + 1)).max(1).ilog2()
 }
 
-/// Passes each bucket to `write`, and returns the number of fingerprints.
+/// Sorts and encodes postings. Passes each bucket to `write`, and returns the size of the range of fingerprints.
 pub(super) fn encode(postings: &mut [u64], blocks: usize, mut write: impl FnMut(&[u8])) -> u64 {
     sort(postings);
     let keys = postings.chunk_by(|a, b| a & !BLOCK_MASK == b & !BLOCK_MASK).count() as u64;

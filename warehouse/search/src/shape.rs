@@ -5,17 +5,20 @@
 //! shape   order 0 paid in 0ms
 //! ```
 //!
-//! Millions of log lines have only a few thousand shapes, and a search for ordinary words matches a shape exactly when
-//! it matches the shape's lines.
+//! Millions of log lines typically have only a few thousand shapes, and a search for ordinary words matches a shape
+//! exactly when it matches the shape's lines.
 //!
 //! A word is a run of letters and digits. A word that is all hexadecimal and has a digit is replaced whole. In any
 //! other word, each run of digits is replaced.
 use metlog_model::wire::short::append;
 
-/// The classes of bytes, as indexes into [`Masks`].
+/// The class of decimal digits. Each class of bytes is an index into [`Masks`].
 const DIGIT: usize = 0;
+/// The class of hexadecimal digits.
 const HEX: usize = 1;
+/// The class of the bytes of words.
 const WORD: usize = 2;
+/// The class of ASCII letters, digits, `-` and `_`, of which IDs consist.
 const ID: usize = 3;
 /// A run of fewer bytes does not count as an ID.
 const ID_BYTES_MIN: usize = 16;
@@ -153,7 +156,8 @@ pub fn preserves(literal: &str) -> bool {
         && !words().next().into_iter().chain(words().next_back()).any(may_be_id)
 }
 
-/// Parts of a literal that are in the shape of every text that has the literal.
+/// Returns parts of a literal that are in the shape of every text that has the literal. For example,
+/// `user 17 from 10.0.0.1` gives `"user "` and `" from "`.
 #[doc(hidden)]
 pub fn fragments(literal: &str) -> impl Iterator<Item = &str> {
     let is_hex = |letter: char| letter.is_ascii_hexdigit();

@@ -36,7 +36,7 @@ pub struct Tally {
 pub struct TallyColumn {
     /// The name of the table's column.
     pub name: String,
-    /// The key, if that column has maps.
+    /// The key within the map, if the table's column is a column of maps.
     pub key: Option<String>,
     /// How much of the rows' values is kept in `values`.
     pub detail: Detail,
@@ -66,13 +66,13 @@ pub enum Detail {
 pub enum Value {
     /// The rows have a null, or lack the key.
     Null,
-    /// The rows may have any values.
+    /// The rows' values were not recorded, and can be anything.
     Unknown,
     /// A text, or a number in decimal.
     Text(String),
 }
 
-/// Rounds a duration down by less than a tenth. Negative durations become 0.
+/// Rounds a duration down by less than a tenth: 1,000,000 ns become 958,464 ns. Negative durations become 0.
 pub fn duration_bucket(nanos: i64) -> i64 {
     if nanos < STEPS[0] {
         return nanos.max(0);

@@ -56,7 +56,8 @@ impl From<&Error> for ErrorClass {
     }
 }
 
-/// True if the store has said why it refuses an object, which therefore exists. A bare 403 may also stand for 404.
+/// True if the store has said why it refuses an object, which therefore exists. A 403 without a reason does not prove
+/// that, because some stores also send it for a missing object.
 pub fn names_refusal(error: &Error) -> bool {
     mentions(error, &REFUSALS)
 }

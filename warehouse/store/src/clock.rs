@@ -22,8 +22,8 @@ pub const KEY: &str = "catalog/clock.json";
 pub const SLACK_MICROS: i64 = 10 * 60 * SECOND;
 /// How long a clock must keep a leap before the new time counts, in µs.
 const WAIT_MICROS: i64 = 7 * 24 * HOUR;
-/// The most waiting time that is credited when a machine has restarted. Some credit is needed, or a leap would never
-/// count on machines that each run only one pass.
+/// The most time, in µs, that counts towards a leap's week of waiting when a machine has restarted. Some time must
+/// count, or a leap would never count on machines that each run only one pass of the compactor.
 const START_MICROS_MAX: i64 = 24 * HOUR;
 /// The number of boots that are remembered. Several machines may share the directory.
 const STARTS_MAX: usize = 16;

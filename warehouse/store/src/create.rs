@@ -1,4 +1,4 @@
-//! The conditional create, on which commits, leases, saved reports and shared alerts rest.
+//! Stores an object only if its key is free. Commits, leases, saved reports and shared alerts rely on this operation.
 use crate::remote::watch_for_doubt;
 use bytes::Bytes;
 use object_store::path::Path;

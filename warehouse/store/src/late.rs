@@ -1,5 +1,5 @@
-//! Markers that announce late objects. Readers do not list an hour that is fully merged, unless a marker names the
-//! hour.
+//! Markers that announce *late* objects, which are stored well after the end of their hour. Readers do not list an hour
+//! that is fully merged, unless a marker names the hour.
 //!
 //! A listener writes the marker after the object, so a compactor that sees the marker also sees the object. The
 //! listener records the segment as delivered only after both writes.

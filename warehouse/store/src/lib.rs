@@ -61,8 +61,8 @@ pub use settings::{credential_files, is_credential, is_location};
 pub use status::redact_stored_status;
 
 /// The key of an object that the first listener of a new warehouse writes before any row. By default, merged objects
-/// replace their originals only in a warehouse with this key, because the readers and backups of an older warehouse may
-/// rely on the originals.
+/// replace their *originals*, the objects that listeners have stored, only in a warehouse with this key, because the
+/// readers and backups of an older warehouse may rely on the originals.
 ///
 /// The key cannot be reconstructed, so it lies outside the directories that may be deleted and rebuilt.
 pub const ONE_COPY_KEY: &str = "_created-to-keep-one-copy";

@@ -24,7 +24,7 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout per request to a remote store, unless the `timeout` option overrides it. For an upload, only the time
 /// without progress counts.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Retries of a request that got no response. A throttled request is repeated for [`RETRY_TIME`] instead.
+/// How often a request that got no response is retried. A throttled request is repeated for [`RETRY_TIME`] instead.
 const RETRIES_MAX: usize = 2;
 
 /// The supported remote stores.
@@ -236,7 +236,8 @@ pub fn usual_options(url: &str) -> Vec<&'static str> {
     [own, USUAL].concat()
 }
 
-/// Returns every problem that would make [`open_store`] refuse a remote store.
+/// Returns the problems that would make [`open_store`] refuse a remote store. The search ends at the first problem that
+/// cannot be traced to one option.
 ///
 /// The store is not contacted. Credential files are read if an option or variable names them, and Google's are also
 /// read from the default location of Google's tools. `file://` is not checked, since that would create the folder.

@@ -1,9 +1,9 @@
-//! Limits how long an upload to a gateway or a store may stall. The total time is not limited, so a slow link delays an
-//! upload but never stops it.
+//! Limits how long an upload to a gateway or a store can stall before it is given up. The total time is not limited, so
+//! a slow link delays an upload but never stops it.
 //!
 //! Progress shows only when the connection takes more of the body. Buffers in the kernel and in proxies take megabytes
-//! at once, and show no progress while they drain. So each time an upload is given up, the next one may stall twice as
-//! long: with a limit of 30 s, the retries get 60 s, 120 s and so on. Successful uploads shrink the limit again.
+//! at once, and show no progress while they drain. So each time an upload is given up, the next one gets twice the
+//! limit: with a limit of 30 s, the retries get 60 s, 120 s and so on. Successful uploads shrink the limit again.
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use reqwest::header::CONTENT_LENGTH;
@@ -41,8 +41,9 @@ impl Patience {
         Patience { configured, current: watch::Sender::new(configured), allows_for_buffers: false }
     }
 
-    /// Adds the limit once more for each MiB of a body that buffers may hide. This suits a sender that has no other
-    /// peer to turn to, and so gains nothing by giving up early.
+    /// Extends the limit for large bodies, whose progress buffers can hide. Each MiB, up to 8, adds the limit once
+    /// more, so a limit of 30 s becomes 90 s for a body of 2 MiB. This suits a sender that has no other peer to turn
+    /// to, and so gains nothing by giving up early.
     #[must_use]
     pub fn allowing_for_buffers(self) -> Patience {
         Patience { allows_for_buffers: true, ..self }
@@ -80,7 +81,7 @@ impl Patience {
             };
             longest = longest.max(started.elapsed());
             if let Some(outcome) = outcome {
-                // After a success the wait shrinks only by half, since the next segment may be larger again.
+                // After a success the limit shrinks by at most half, since the next segment may be larger again.
                 if outcome.is_ok() {
                     self.current.send_replace(self.configured.max(limit / 2).max(limit.min(2 * longest)));
                 }

@@ -1,4 +1,4 @@
-//! Notes of what a listener has stored, so that the loss of an object is noticed even before any pass has listed it.
+//! Notes of what a listener has stored, so that the loss of an object is noticed even before a compactor has listed it.
 //!
 //! A note is an empty object whose name lists the objects of one segment. Hours are counted from 1970:
 //!
@@ -12,8 +12,8 @@ use metlog_model::object_path::{ObjectPath, Partition, is_listener_name};
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, TIMESTAMP_END};
 
-/// The directory of the notes. The name cannot clash with a listener's claim, since no listener's name begins with a
-/// dot.
+/// The directory of the notes. The name cannot clash with the object by which a listener claims its name in `_owners`,
+/// since no listener's name begins with a dot.
 pub const DIRECTORY: &str = "_owners/.stored";
 /// A note lists at most this many objects, which keeps its name within the length that file systems allow.
 const PLACES_MAX: usize = 6;

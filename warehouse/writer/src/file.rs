@@ -23,8 +23,8 @@ use parquet::file::page_index::column_index::ColumnIndexMetaData;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 
-/// The size limit of a time column's dictionary. Sorting by shape puts times out of order, which makes their
-/// differences large, so a dictionary is smaller as long as times repeat.
+/// The size limit of a time column's dictionary. Sorting messages by shape (their text without its numbers) puts times
+/// out of order, which makes their differences large, so a dictionary is smaller as long as times repeat.
 const TIME_DICTIONARY_BYTES: usize = 32 << 10;
 
 /// Writes one Parquet object in memory. After an error, the writer must be dropped.
@@ -51,7 +51,8 @@ pub fn footer(object: &Bytes) -> Result<ParquetMetaData> {
 }
 
 impl Writer {
-    /// Creates a writer that keeps rows in the given order.
+    /// Creates a writer that keeps rows in the given order. With `is_indexed`, each row group that is large enough gets
+    /// a section of the search index.
     ///
     /// # Errors
     /// If `properties` have a codec that objects do not use, or Parquet does not support a column.
@@ -74,7 +75,8 @@ impl Writer {
     }
 
     /// Creates a writer for a table's objects with an index. Messages are cut into row groups by time, and each group
-    /// is sorted by logger, shape, stream and time. The rows of other tables must be given in the table's order.
+    /// is sorted by logger, shape, stream and time. A *stream* is a set of rows that share some fields, such as a pod's
+    /// labels. The rows of other tables must be given in the table's order.
     ///
     /// # Errors
     /// If zstd does not support the compression level.

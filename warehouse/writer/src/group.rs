@@ -103,12 +103,12 @@ impl<'b> Input<'b> {
         Ok(section)
     }
 
-    /// Numbers the fields of maps where needed, puts the rows in their final order, and returns the section of the
-    /// index.
+    /// Gives each distinct field of the maps a number where needed, puts the rows in their final order, and returns the
+    /// section of the index.
     fn arrange(&mut self, arrangement: Arrangement) -> Result<Option<Vec<u8>>, ParquetError> {
         let is_indexed = arrangement != Arrangement::Plain;
-        // A compact batch holds the shared fields of a stream only once. Only `Maps` can read that form, so such a
-        // column is numbered even without an index.
+        // A batch in compact form holds the fields that many rows share only once. Only `Maps` can read that form, so
+        // such a column is numbered even without an index.
         let is_numbered = |column: &index::Column<'_>| {
             *column.field.data_type() == map_type()
                 && (is_indexed || column.arrays.iter().any(|array| array.as_struct_opt().is_some()))

@@ -1,7 +1,7 @@
 //! Numbers the distinct sort keys of some batches, so that rows can be sorted as integers.
 //!
-//! In a compact batch of samples, the rows of a series share their texts, so a key is looked up once for each series
-//! instead of once for each row.
+//! In a *compact* batch of samples, the texts of each series are held once, and the rows refer to them. So a key is
+//! looked up once for each series instead of once for each row.
 use arrow::array::{ArrayRef, AsArray, RecordBatch, UInt32Array};
 use arrow::compute::take;
 use arrow::datatypes::UInt32Type;

@@ -6,7 +6,8 @@
 //! builds a row group's section of the search index. [`Writer`] assembles an object from new and copied row groups.
 //!
 //! Most of the cost of writing logs is in the strings, and most strings repeat. So the writer first gives each distinct
-//! field a number, and then sorts, indexes and encodes the numbers. The rows themselves never move.
+//! field (a key with its value) a number, and then sorts, indexes and encodes the numbers. The rows themselves never
+//! move.
 //!
 //! # Invariants
 //!
@@ -16,8 +17,9 @@
 //! # Example
 //!
 //! Two pods log by turns, and each row has its pod's five labels. In an indexed object, the writer finds that the rows
-//! form two *streams*, sets of rows that share some fields, and sorts the rows by logger, shape and stream. Similar
-//! lines then lie together and compress well, and the index holds each label once per stream instead of once per row.
+//! form two *streams*, sets of rows that share some fields, and sorts the rows by logger, shape (the text without its
+//! numbers) and stream. Similar lines then lie together and compress well, and the index holds each label once per
+//! stream instead of once per row.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod dictionary;
 mod encode;

@@ -158,7 +158,8 @@ impl Ranks {
         sorted
     }
 
-    /// Sorts rows that [`by_time`] has ordered. Rows with equal keys stay in the order of the batches.
+    /// Sorts rows that [`by_time`] has ordered. Rows with equal keys stay in the order of their times if the table's
+    /// order ends with the time column, and are otherwise put in the order of the batches.
     pub fn sort(&self, runs: &[Run]) -> Vec<Run> {
         let places = runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.batch, row)));
         let ranked = places.map(|(batch, row)| (self.ranks[batch][row], batch as u32, row as u32));

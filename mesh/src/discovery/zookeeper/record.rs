@@ -1,4 +1,5 @@
-//! Encodes and decodes a node's registration data.
+//! Encodes and decodes the data with which a node registers in ZooKeeper. The format is shared with the agents of the
+//! [older system](crate).
 use super::Config;
 use crate::discovery::{Identity, Sighting};
 use crate::node::{PROTOCOL_GRPC, PROTOCOL_LABEL};

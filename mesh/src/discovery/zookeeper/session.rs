@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use zookeeper_client::{Acls, Client, CreateMode, Error, OneshotWatcher};
 
-/// Maximum registrations read: a world-writable registry needs a bound.
+/// At most this many registrations are read. A limit is needed because anyone can write to the registry.
 const CHILDREN_MAX: usize = 50_000;
 
 pub(super) struct Session {
@@ -29,7 +29,8 @@ impl Session {
         Ok(Session { client, folder, registration, watcher: None })
     }
 
-    /// Waits up to this long for a node to join or leave.
+    /// Waits up to `longest` for a node to join or leave. Returns at once if no listing has been made since the last
+    /// wait.
     pub(super) async fn changed(&mut self, longest: Duration) -> Result<(), Error> {
         if let Some(watcher) = self.watcher.take() {
             // If this is cancelled, the watcher is dropped; the next listing sets a new one.
@@ -70,7 +71,8 @@ impl Session {
     }
 }
 
-/// Names the node like go-zookeeper's `CreateProtectedEphemeralSequential`, so that old agents see the same format.
+/// Creates this node's registration, and its parent `folder` if needed, and returns the registration's path. The name
+/// has the format of go-zookeeper's `CreateProtectedEphemeralSequential`, which the [older system](crate)'s agents use.
 async fn register(client: &Client, folder: &str, record: &Record, data: &[u8]) -> Result<String, Error> {
     let open = Acls::anyone_all();
     client.mkdir(folder, &CreateMode::Persistent.with_acls(open)).await?;

@@ -21,7 +21,7 @@ const COMPUTED: [Computed; 4] = [
 const MAPS: [(&str, &str); 4] =
     [("fields", "a field"), ("attributes", "an attribute"), ("tags", "a tag"), ("labels", "a label")];
 
-/// Every SQL statement has one of these words, and PromQL as a rule has none.
+/// Nearly every SQL query has one of these words, and PromQL as a rule has none.
 const SQL_WORDS: [&str; 6] = ["select", "from", "show", "describe", "explain", "values"];
 
 /// Returns the SQL expression for the missing column `name`, if it can be computed from a table with these `columns`.
@@ -29,8 +29,8 @@ pub fn computed(name: &str, columns: &[&str]) -> Option<&'static str> {
     COMPUTED.iter().find(|it| it.name == name && columns.contains(&it.beside)).map(|it| it.sql)
 }
 
-/// Returns a hint to append to a message about a missing column, if one of `columns` is a map that may have `name` as a
-/// key.
+/// Returns a hint to append to a message about a missing column, if one of `columns` is a map that could have `name` as
+/// a key. For `user`, the hint suggests `fields['user']`.
 pub fn as_key(name: &str, columns: &[&str]) -> Option<String> {
     let (map, entry) = MAPS.iter().find(|(map, _)| columns.contains(map))?;
     Some(format!("; for {entry}, write {map}[{}]", sql::string(name)))

@@ -30,7 +30,7 @@ const PREFIXES: [&str; 17] = [
     "Resources exhausted: ",
 ];
 
-/// Phrases that introduce engine internals.
+/// Phrases that introduce engine internals, from which on a message is cut off.
 const TAILS: [&str; 5] = [
     "\n\nbacktrace:",
     "\nThis issue was likely caused by",
@@ -39,7 +39,7 @@ const TAILS: [&str; 5] = [
     " You might need to add explicit type casts",
 ];
 
-/// The message for an error's root cause.
+/// Returns the kind and the message for an error's root cause. An internal error of the engine is also logged.
 pub fn message(root: &DataFusionError) -> (ErrorKind, String) {
     match root {
         DataFusionError::SQL(parser, _) => (ErrorKind::Sql, parser_text(parser).to_owned()),
@@ -145,7 +145,8 @@ fn cast(text: &str) -> String {
     }
 }
 
-/// Rewrites a message with SQL type names; quoted text is user input and is left alone.
+/// Rewrites a message with SQL type names: `abs(Utf8, Int64)` becomes `abs(VARCHAR, BIGINT)`. Quoted text is user input
+/// and is left alone.
 fn in_sql(text: &str) -> String {
     let mut renamed = String::with_capacity(text.len());
     let mut quote = None;

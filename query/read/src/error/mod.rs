@@ -24,7 +24,7 @@ pub enum ErrorKind {
     Sql,
     /// The statement would change or open something, and queries are read-only.
     ReadOnly,
-    /// The user may not see what was asked for.
+    /// The user is not allowed to see what was asked for.
     Forbidden,
     /// The request around the SQL is wrong.
     Request,

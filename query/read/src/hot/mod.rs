@@ -21,17 +21,17 @@ pub trait Hot: Send + Sync + 'static {
     fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>>;
     /// One row per sender: see `senders_schema` in the listener.
     fn senders(&self) -> Result<RecordBatch, ArrowError>;
-    /// Describes what the listener has yet to read of an input that queries are meant to see whole. Results are partial
-    /// until this is `None`.
+    /// If queries are meant to see the whole of an input, and the listener has not finished reading that input,
+    /// describes what is left. Results are partial until this method returns `None`.
     fn backlog(&self) -> Option<String> {
         None
     }
 }
 
-/// Segment bytes read at a time.
+/// How many bytes of a segment are read at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Decodes all rows of a segment that is only in the journal. Blocking and CPU-bound.
+/// Decodes all rows of a segment that is only in the journal. This function blocks, and is CPU-bound.
 ///
 /// # Errors
 /// If the segment cannot be read or decoded.

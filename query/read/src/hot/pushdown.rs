@@ -18,7 +18,7 @@ pub const TESTS_MAX: usize = 64;
 pub struct Pushdown {
     /// The conditions, all of which a row must meet.
     pub conditions: Vec<Condition>,
-    /// The only keys of a message's `fields` that are read; `None` for all.
+    /// The keys of a message's `fields` that the query reads; `None` for all.
     pub keys: Option<BTreeSet<String>>,
 }
 

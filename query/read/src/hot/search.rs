@@ -1,7 +1,8 @@
-//! Applies a [`Pushdown`] to a listener's batches in place, without expanding compact batches.
+//! Applies a [`Pushdown`] to a listener's batches, without first expanding the *compact* ones. A compact batch holds
+//! the fields that many rows share only once, and the rows that share them form a *stream*.
 //!
-//! Rows are selected with bit masks. A field that the rows of a stream share is tested once for each batch. A condition
-//! on a column that is missing, or of an unexpected type, keeps every row.
+//! Rows are selected with bit masks. A field that the rows of a stream share is tested once for each batch, not for
+//! each row. A condition on a column that is missing, or of an unexpected type, keeps every row.
 use super::pushdown::{Condition, Operand, Pushdown, TESTS_MAX};
 use super::values::{CompiledTest, text_at};
 use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray, StringBuilder, StructArray};

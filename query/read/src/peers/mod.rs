@@ -20,7 +20,8 @@ pub const SENDERS: &str = "senders";
 
 /// The other listeners of a warehouse. A peer that fails is reported in the result, not as an error.
 pub trait Peers: Send + Sync + 'static {
-    /// Takes a snapshot on each peer that may hold rows from `latest` (µs since 1970) or earlier.
+    /// Takes a *snapshot*, which pins the rows that are unstored at this moment, on each peer that could have rows from
+    /// `latest` (µs since 1970) or earlier.
     fn snapshot(&self, latest: i64, permissions: Permissions) -> BoxFuture<'_, Result<PeerSnapshot, ArrowError>>;
     /// The state of every listener, including this one.
     fn status(&self) -> BoxFuture<'_, Result<FleetStatus, ArrowError>>;

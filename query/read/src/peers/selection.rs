@@ -1,4 +1,5 @@
-//! What a scan requests from a peer, and how the peer applies that to its rows.
+//! What a scan requests from a *peer*, another listener with unstored rows, and how the peer applies that request to
+//! its rows.
 use super::SENDERS;
 use crate::filter::Filter;
 use crate::hot::CompiledPushdown;

@@ -1,8 +1,8 @@
 //! Lets the servers of one warehouse share queries: how the servers find each other, and their signed calls.
 //!
 //! A server announces itself in `servers/<id>.json`. It lists and probes the other servers in the background, so that
-//! no query waits for discovery. A query *borrows* a worker from each usable server, and the query's workers then call
-//! each other under the ID of that *loan*. The content of the calls is up to the [`Lender`].
+//! no query waits for discovery. A query *borrows* workers from the usable servers, one from each, and the query's
+//! workers then call each other under the ID of that *loan*. The content of the calls is up to the [`Lender`].
 //!
 //! **Invariants.** Every call's signature covers the body and the ID of the receiving process. Every wait is bounded.
 //! Only servers of the same build work together.
@@ -40,7 +40,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// The largest request or reply between servers. A request lists a server's objects, at about 250 bytes each.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// How often the other servers are listed and probed, which is the longest that a new or recovered server gets no work.
+/// How often the other servers are listed and probed. A new or recovered server gets work only after the next such
+/// refresh.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest wait for the store.
 const STORE_WAIT: Duration = Duration::from_secs(5);
@@ -143,7 +144,7 @@ impl Servers {
     }
 
     async fn keep_fresh(self: Arc<Self>) {
-        // With three heartbeats per `gone_after`, two may fail before the server counts as gone.
+        // With three heartbeats per `gone_after`, two can fail before the server counts as gone.
         let heartbeat = self.dialer.config.gone_after / 3;
         let mut announced_at: Option<Instant> = None;
         loop {
@@ -164,7 +165,8 @@ impl Servers {
         }
     }
 
-    /// Reads the new announcements, and forgets the servers that have stopped or are gone.
+    /// Reads the new announcements, and forgets the servers that have stopped or are gone. If this process is a server,
+    /// it also deletes the announcements of those that are gone.
     async fn list(&self) -> io::Result<()> {
         let objects: Vec<_> = self.store.objects.list(Some(&self.store.path(DIRECTORY))).try_collect().await?;
         let own = self.own.get().map(|own| &own.announcement);

@@ -1,4 +1,6 @@
 //! The calling side of the [protocol](super::service) between servers. Also tracks whether a server can be given work.
+//!
+//! A query *borrows* a worker from another server. The *loan* has an ID, by which later calls reach that worker.
 use super::MESSAGE_BYTES_MAX;
 use super::announcement::Announcement;
 use super::service::{BORROW, CALL, DIGEST, STATUS, Status, digest, signed_text};
@@ -21,9 +23,9 @@ use tower::ServiceExt;
 /// How long a server gets no work after it has failed a query.
 const AVOID_TIME: Duration = Duration::from_secs(30);
 
-/// A call may take `CALL_TIMEOUTS` times `fleet.timeout`, plus `CALL_MARGIN`. A worker replies to every call within
-/// half a second, but may have to be started first.
+/// A call to a worker times out after this many times `fleet.timeout`, plus `CALL_MARGIN`.
 const CALL_TIMEOUTS: u32 = 2;
+/// The extra time for a call. A worker is meant to reply within half a second, but might have to be started first.
 const CALL_MARGIN: Duration = Duration::from_secs(1);
 
 /// The largest body that is read from a status reply or a refusal.
@@ -96,8 +98,8 @@ impl Server {
         self.history.lock().failure = Some((Instant::now(), why.to_owned()));
     }
 
-    /// Borrows a worker. Returns `None` if the server has no worker to spare, or fails. A server that fails is then
-    /// [avoided](Server::avoid).
+    /// Borrows a worker under the ID `loan`. `terms` are passed on to the other server's lender. Returns `None` if the
+    /// server has no worker to spare, or fails. A server that fails is then [avoided](Server::avoid).
     #[boxed]
     pub async fn borrow(&self, loan: &str, terms: Bytes) -> Option<Borrowed> {
         match within(self.timeout, self.post(&format!("{BORROW}{loan}"), terms)).await {

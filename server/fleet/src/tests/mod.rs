@@ -103,9 +103,9 @@ enum Health {
 struct Journal {
     /// The rows of each segment. The last segment is open.
     segments: Vec<Vec<Row>>,
-    /// How many segments have a receipt from the store.
+    /// How many segments the listener knows to be stored.
     stored: usize,
-    /// The index of the first segment that is in memory. Earlier unstored segments are cold.
+    /// The index of the first segment that is in memory. Earlier unstored segments are only in the journal.
     warm_from: usize,
     health: Health,
 }
@@ -130,7 +130,8 @@ impl Fake {
         self.accept_at(crate::announcement::now(), payload);
     }
 
-    /// Writes the oldest unstored segment to the store. The listener also keeps serving the segment until its receipt.
+    /// Writes the oldest unstored segment to the store. The listener also keeps serving the segment until the segment
+    /// is counted in `stored`.
     async fn write(&self, store: &Store) {
         let (segment, rows) = {
             let mut journal = self.journal();

@@ -1,7 +1,8 @@
 //! Loads and caches manifests for readers.
 //!
-//! A large manifest also has a *split*, a file from which the outline or a single hour can be fetched. The cache reads
-//! only what a query needs from the split, and falls back to the whole manifest if the split is missing or damaged.
+//! A large manifest also has a *split*, a file from which a single hour or the [`Outline`] (the totals of each hour)
+//! can be fetched. The cache reads only what a query needs from the split, and falls back to the whole manifest if the
+//! split is missing or damaged.
 use super::manifest::{HourState, Manifest};
 use super::outline::Outline;
 use super::split::{Detail, Split};
@@ -19,13 +20,15 @@ use parking_lot::Mutex;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// The limits of the caches of whole manifests and of single hours, measured in bytes of JSON.
+/// The size limit of the cache of whole manifests, in bytes of JSON.
 const MANIFEST_BYTES_MAX: u64 = 32 << 20;
+/// The size limit of the cache of single hours, in bytes of JSON.
 const PART_BYTES_MAX: u64 = 16 << 20;
 /// The cached outlines take about this much memory at most.
 const OUTLINE_BYTES_MAX: u64 = 32 << 20;
-/// The estimated memory of an outline, and the extra memory for each listener or loss that the outline names.
+/// The estimated memory of an outline that names no listener and no loss.
 const OUTLINE_BYTES: u64 = 20 << 10;
+/// The estimated extra memory for each listener or loss that an outline names.
 const NAME_BYTES: u64 = 64;
 /// Manifests of this size or more are read one at a time, since a month of large manifests would not fit in memory.
 const LARGE_BYTES_MIN: u64 = 2 << 20;
@@ -57,7 +60,8 @@ pub struct OpenDay {
 }
 
 /// The state of an hour, borrowed from a cached manifest or split. Ask the day's outline whether the hour is sealed,
-/// because a split's parts are not corrected for a compactor's fast clock.
+/// because a seal that a compactor with a fast clock made too early is removed from the outline, but not from the hours
+/// in a split.
 #[derive(Debug)]
 pub enum SharedHour {
     /// An hour of a whole manifest.

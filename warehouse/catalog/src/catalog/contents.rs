@@ -93,7 +93,8 @@ impl HourState {
         Vec::from_iter(keys.filter_map(|(key, _)| ObjectPath::parse(key))).iter().collect()
     }
 
-    /// Returns the size and the ETag of each replacement that the hour's seal names.
+    /// Returns the size and the ETag of each replacement (a merged object that is in the table) that the hour's seal
+    /// names.
     pub(crate) fn sealed_versions(&self) -> BTreeMap<MergedId, (u64, &str)> {
         let among_originals = self.sealed_objects.iter().filter(|object| object.listener == MERGED);
         among_originals
@@ -138,8 +139,8 @@ impl HourState {
     /// Distrusts the row counts of objects that may have been overwritten since their footers were read.
     ///
     /// Earlier releases erased rows by overwriting objects, and recorded in `tag` which version they had read. A tag
-    /// that matches the seal is dropped. Any other tag stays, which makes the object's rows count as unknown until a
-    /// pass reads the footer again.
+    /// that matches the seal is dropped. Any other tag stays, which makes the object's rows count as unknown until the
+    /// compactor reads the footer again.
     pub(super) fn doubt_overwritten(&mut self) {
         if self.checked.values().all(|checked| checked.tag.is_none()) {
             return;

@@ -1,6 +1,7 @@
 //! The *cover* of a merged object: the exact set of originals whose rows the object holds.
 //!
-//! An original is named by its listener and its segment number, so a cover stores ranges of segments:
+//! An *original* is an object that a listener has stored. It is named by its listener and its segment number, so a
+//! cover stores ranges of segments:
 //!
 //! ```text
 //! originals   web-7, web-8, web-9, web-12, db-3
@@ -163,8 +164,8 @@ impl<'p> FromIterator<&'p ObjectPath> for Cover {
     }
 }
 
-/// A hash of the names and sizes of a set of objects, which shows that one has been lost or rewritten. The hash uses
-/// neither ETags nor times, so it survives copying the warehouse to another store.
+/// A hash of the names and sizes of a set of objects, which changes if an object is lost, or rewritten with another
+/// size. The hash uses neither ETags nor times, so it survives copying the warehouse to another store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fingerprint {
     /// The number of objects.

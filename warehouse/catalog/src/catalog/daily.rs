@@ -3,8 +3,8 @@
 //! A quiet day has many small merged objects, and opening each would take most of a query's time. A daily object
 //! repeats the rows of these objects, its *parts*, in a single file.
 //!
-//! Each part has a *mark* in the manifest: an entry of size 0 among the part's side objects, with the daily object's
-//! ID. Every release drops a merged object's side entries when the object changes, and so drops the mark too.
+//! Each part has a *mark* in the manifest: an entry of size 0 among the part's [side objects](Side), with the daily
+//! object's ID. Every release drops a merged object's side entries when the object changes, and so drops the mark too.
 //!
 //! **Invariant.** A daily object stays in the manifest only while every part has its mark. The exception is a daily
 //! object that holds the rows of a lost part: that object is kept for a repair, and no query reads it.
@@ -82,7 +82,8 @@ impl Merged {
 }
 
 impl HourState {
-    /// The merged objects that belong in a daily object of this kind, once the hour needs no more work.
+    /// The merged objects that belong in a daily object of this kind, once the hour needs no more work: those that are
+    /// small, and not in the middle of replacing their inputs. An hour with too many merged objects has no candidates.
     pub fn daily_candidates(&self, kind: DailyKind) -> impl Iterator<Item = &Merged> {
         let is_quiet = self.merged.len() <= HOUR_PARTS_MAX;
         self.merged.iter().filter(move |merged| {
@@ -118,7 +119,8 @@ impl Manifest {
         self.hour(hour).totals(Table::Messages, hour).is_some_and(|totals| totals.digest == tallied.digest)
     }
 
-    /// Forgets the daily objects that have lost a part, and the tallies of hours that have changed.
+    /// Forgets the daily objects of which a part has changed or gone, and the tallies of hours that have changed. A
+    /// daily object that holds the rows of a lost part is kept for a repair.
     pub(super) fn drop_stale_daily(&mut self, table: Table) {
         let tallies = std::mem::take(&mut self.tallies).into_iter();
         self.tallies = tallies.filter(|tally| tally.hours.iter().all(|hour| self.is_as_tallied(*hour))).collect();

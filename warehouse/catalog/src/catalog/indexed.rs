@@ -1,11 +1,12 @@
 //! Records which segments the trace index must cover. A lookup that finds a gap searches all spans instead.
 //!
 //! Listeners write and merge the index without the catalog, so a missing index object would otherwise look just like
-//! segments without spans. Passes therefore record the segments that they have seen in the index. The record is in the
-//! manifest of the unknown partition of `spans`.
+//! segments without spans. The compactor's passes therefore record the segments that they have seen in the index. The
+//! record is in the manifest of the unknown partition of `spans`.
 //!
 //! For example, if segments 1 to 9 of `web` are expected, and the index objects cover only 1 to 4 and 7 to 9, then
-//! segments 5 and 6 are a gap. Each object of a shard is recorded in the same way, as a single segment.
+//! segments 5 and 6 are a gap. Each object of a [`Shard`], into which a compactor merges the listeners' objects, is
+//! recorded in the same way, as a single segment.
 use super::Cover;
 use super::shard::{IndexScope, Shard, needs_sharding};
 use crate::error::{Error, Result};

@@ -1,4 +1,5 @@
-//! The objects that an hour should hold, but that are missing, damaged or doubled.
+//! The objects that an hour should hold, but that are missing or damaged, and the *doubled* objects, which repeat some
+//! rows of another object.
 //!
 //! A manifest keeps a loss until the object is back, or the operator accepts the loss.
 use super::{Cover, Manifest, Merged, version_of};
@@ -18,8 +19,8 @@ pub struct Losses {
     pub missing: Cover,
     /// The damaged objects by key, each with the [version](super::version_of) that is damaged.
     pub damaged: BTreeMap<String, u32>,
-    /// Replacements that share some, but not all, of their originals with another replacement. Queries skip such an
-    /// object to avoid duplicate rows, and so miss the rows that only this object has.
+    /// Merged objects in the table that share some, but not all, of their inputs with another such object. Queries skip
+    /// such an object to avoid duplicate rows, and so miss the rows that only this object has.
     pub doubled: Cover,
     /// The merged objects that are lost, or whose inputs are lost. The entries are kept because a copy or a daily
     /// object may still have the rows.

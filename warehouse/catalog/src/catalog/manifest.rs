@@ -8,6 +8,9 @@
 //! | `Replacing` | outside the table, and then also inside | being deleted |
 //! | `Replaced` | in the table | gone |
 //!
+//! An *original* is an object that a listener has stored. A merged object is called a *copy* while it lies outside the
+//! table, and a *replacement* once it takes the place of its inputs. Its *cover* is the set of those inputs.
+//!
 //! An hour that needs no more work is *sealed*: the manifest names all its objects, so readers need not list the hour.
 use super::cover::{Cover, Fingerprint};
 use super::daily::StoredDaily;
@@ -32,7 +35,7 @@ pub(crate) const FORMAT: u32 = 1;
 pub const CLOSED_AFTER_MICROS: i64 = LATE_AFTER_MICROS + 10 * 60 * SECOND;
 /// Readers trust a seal for this many µs, which bounds how long an unannounced change stays unnoticed.
 pub const TRUST_MICROS: i64 = 24 * HOUR;
-/// A compactor's clock may be this many µs ahead of the store's or a reader's before its seals are distrusted.
+/// A compactor's seals are distrusted if its clock is more than this many µs ahead of the store's or a reader's.
 pub const CLOCK_LEAD_MICROS: i64 = 2 * 60 * SECOND;
 
 /// One version of the state of one day of a table.
@@ -189,7 +192,7 @@ pub struct HourState {
     /// copies of a busy hour.
     #[serde(default, skip_serializing_if = "is_default")]
     pub checked: BTreeMap<String, Checked>,
-    /// True if the hour is busy, and `checked` has the row counts and times of all its objects.
+    /// True if the hour has many objects, and `checked` has the row counts and times of all its objects.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_described: bool,
     /// The objects that are missing, damaged or doubled.
@@ -207,7 +210,7 @@ pub struct HourState {
     /// When the hour's local directory had last changed before the listing, in µs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub modified_at: Option<i64>,
-    /// The checksum of the list of the hour's objects that is stored in [`layout::history`].
+    /// The checksum of the list of the hour's objects that is stored in the directory [`layout::history`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub inventory: Option<u32>,
     /// Only for the unknown partition: the objects that may be gone, because they have expired or were given up.

@@ -51,7 +51,8 @@ use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::BTreeMap;
 
-/// A listing of a table's manifests, by day and version, and of their splits.
+/// A listing of a table's manifests, by day and version, and of their *splits*: the files from which readers fetch
+/// single hours of a large manifest.
 #[derive(Debug, Default)]
 pub struct Versions {
     manifests: BTreeMap<Day, BTreeMap<u64, ObjectMeta>>,
@@ -99,7 +100,7 @@ impl Versions {
     }
 }
 
-/// Lists the markers of late objects, by hour.
+/// Lists the markers with which writers announce objects that they have stored long after their hour, by hour.
 pub async fn late_markers(storage: &Storage, table: Table) -> Result<BTreeMap<Hour, Vec<Path>>> {
     let mut markers: BTreeMap<Hour, Vec<Path>> = BTreeMap::new();
     for meta in storage.list(&late::directory(table)).await? {

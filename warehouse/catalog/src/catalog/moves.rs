@@ -9,7 +9,7 @@
 //! | finished | the pieces | the sources |
 //!
 //! **Invariant.** Each row counts once under every version of the manifest, provided that all listings were made in
-//! that version's epoch.
+//! that version's [epoch](Moves::epoch).
 use super::cover::Cover;
 use crate::layout::{Kind, MergedId};
 use metlog_model::object_path::ObjectPath;
@@ -26,14 +26,14 @@ pub struct Moves {
     /// The sources of all finished moves. The set is kept for ever, since a listener or a restore can bring a source
     /// back.
     pub finished: Cover,
-    /// The objects that were found to have no row that may move. Passes do not read these objects again.
+    /// The objects that were found to have no row that can be moved. The compactor does not read these objects again.
     pub staying: Cover,
 }
 
 /// A move that has begun. A move is never rolled back, and any compactor may finish it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Move {
-    /// The ID in the file names of the pieces and guards.
+    /// The ID in the file names of the pieces, and of the guards that make other engines fail during the move.
     pub id: MergedId,
     /// Identifies the latest attempt to carry out the move. Only that attempt may finish the move.
     pub attempt: MergedId,

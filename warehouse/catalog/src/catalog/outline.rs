@@ -1,7 +1,7 @@
 //! The *outline* of a manifest: totals for each hour, in place of the lists of objects.
 //!
-//! An outline's size does not grow with the number of objects. A compactor therefore keeps only the outline of each day
-//! in memory, and a reader uses the outline to decide which hours to load.
+//! Unless objects are lost, an outline's size does not grow with their number. A compactor therefore keeps only the
+//! outline of each day in memory, and a reader uses the outline to decide which hours to load.
 use super::contents::HourTotals;
 use super::cover::Cover;
 use super::daily::DailyKind;
@@ -14,11 +14,11 @@ use metlog_model::time::{Hour, SECOND};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The coarsest resolution of file times.
+/// The coarsest resolution with which file systems record modification times.
 const FILE_TIME_MICROS: i64 = 2 * SECOND;
 /// An outline names at most this many of an hour's objects.
 const FILES_MAX: usize = 8;
-/// An original of this size or more is never merged if it has a search index.
+/// An original (an object that a listener has stored) of this size or more stays unmerged if it has a search index.
 pub const STAYING_BYTES_MIN: u64 = 8 << 20;
 
 /// One version of a day's manifest, with totals in place of its lists of objects.

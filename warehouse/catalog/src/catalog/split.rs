@@ -7,7 +7,8 @@
 //! 24 parts   each hour's whole state, with covers
 //! ```
 //!
-//! The root and each part are JSON in a zstd frame.
+//! The root and each part are JSON in a zstd frame. The [`Outline`] has the totals of each hour, and a [`Cover`] is the
+//! set of a merged object's inputs.
 //!
 //! **Invariant.** A split is made from one stored manifest alone, and the split's name has the version of that file. So
 //! a split cannot disagree with the manifest that a listing shows. If the split is missing or damaged, readers use the
@@ -28,7 +29,7 @@ use std::io;
 use std::ops::Range;
 use twox_hash::XxHash64;
 
-/// zstd's fastest usual level, because a busy day's split is written again after each round of merging.
+/// zstd's fastest usual level, because a busy day's split is written again each time that objects have been merged.
 const COMPRESSION_LEVEL: i32 = 1;
 
 /// How much of an hour's state is needed.

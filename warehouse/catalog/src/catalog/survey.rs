@@ -1,8 +1,9 @@
 //! Reconciles an hour's manifest with a listing of the hour, for readers and compactors alike.
 //!
 //! After a restore, either the manifest or the table may be the newer one, and the table may hold objects from both
-//! before and after a replacement. So each replacement records its cover in its own footer, from which a missing entry
-//! can be rebuilt. For a merged object M whose inputs are `web-7` and `web-8`:
+//! before and after a replacement. So each *replacement* (a merged object that takes the place of its inputs) records
+//! its *cover* (the set of those inputs) in its own footer, from which a missing entry can be rebuilt. For a merged
+//! object M whose inputs are `web-7` and `web-8`:
 //!
 //! | the manifest has | the listing has | outcome |
 //! |---|---|---|
@@ -93,7 +94,8 @@ impl HourState {
     }
 
     /// Brings the entries and losses up to date with `listing`, which must include empty objects, and removes the
-    /// damaged objects from the listing. `unknown` is from [`HourState::find_unknown`].
+    /// damaged objects from the listing. `unknown` is from [`HourState::find_unknown`], and `has_copy` tells whether a
+    /// merged object's copy outside the table exists.
     pub fn survey(
         &mut self,
         (table, hour): (Table, Hour),
@@ -220,8 +222,8 @@ impl HourState {
         // count if they return.
         let own = self.merged.iter().fold(new.cover.without(listed), |own, old| own.without(&old.cover));
         if let Some(rival) = self.merged.iter_mut().find(is_rival) {
-            // Only extend the cover of a finished replacement. While a rival is still replacing, everything in its
-            // cover is deleted without being read.
+            // Only extend the cover of a finished replacement. While the overlapping object is still replacing its
+            // inputs, everything in its cover is deleted without being read.
             if rival.state == State::Replaced {
                 rival.cover = rival.cover.union(&name(&new)).union(&own);
             }

@@ -1,8 +1,8 @@
-//! What a manifest records about its day's [tallies](crate::tally).
+//! What a manifest records about its day's [tallies](crate::tally), which hold message counts for whole hours.
 //!
-//! **Invariant.** A tally stays in the manifest only while each of its hours is sealed with the objects that were
-//! counted. A tally's file is named like a daily object, so the same code deletes both, and does so at once after an
-//! erasure.
+//! **Invariant.** A tally stays in the manifest only while each of its hours is sealed (the manifest names all the
+//! hour's objects), with exactly the objects that were counted. A tally's file is named like a daily object, so the
+//! same code deletes both, and does so at once after an erasure.
 use crate::layout::{Day, MergedId};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;

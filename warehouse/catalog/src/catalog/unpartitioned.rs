@@ -19,7 +19,8 @@ impl Manifest {
     }
 
     /// True if `path` is the guard of a move that this manifest cannot know of, because the manifest is older than the
-    /// move or was started afresh.
+    /// move or was started afresh. A *move* takes rows from this partition to their hours, and its *guards* are files
+    /// that mark it as unfinished.
     pub(crate) fn is_unknown_guard(&self, path: &ObjectPath) -> bool {
         matches!(Kind::from(path), Kind::Guard(id) if id.version() > self.version || self.moves.epoch == 0)
     }

@@ -1,6 +1,8 @@
-//! Methods with which a program can check sealed hours for lost objects.
+//! Methods with which a program can check for lost objects in *sealed* hours, which readers do not list because the
+//! manifest names all their objects.
 //!
-//! These methods are part of the public API. metlog itself does not call them, because its passes notice such losses.
+//! These methods are part of the public API. metlog itself does not call them, because the compactor's passes notice
+//! such losses.
 use super::{Catalog, TableView};
 use crate::catalog::fingerprint;
 use crate::error::Result;

@@ -60,7 +60,7 @@ impl DailyPart {
 }
 
 /// Removes from `objects` the parts that are cheaper to read from daily objects, and returns the daily objects to read
-/// instead.
+/// instead. `part_of` tells whether an object is a part, and of which daily object.
 pub fn substitute_daily<'p, O: Borrow<Object>>(
     objects: &mut Vec<O>,
     part_of: impl Fn(&Object) -> Option<&'p DailyPart>,
@@ -166,8 +166,9 @@ impl TableView {
 
     /// True if the day has daily objects, and all their files exist in the local directory.
     ///
-    /// The query then probably reads no copies, and the directory of copies has not been deleted as a whole. Checking
-    /// each copy would take longer than the query, which starts again if a copy is missing after all.
+    /// The query then probably reads no copies (merged objects outside the table), and the directory of copies has not
+    /// been deleted as a whole. Checking each copy would take longer than the query, which starts again if a copy is
+    /// missing after all.
     pub(super) fn has_daily_objects(&self, manifest: &Manifest, day: Day) -> bool {
         !manifest.daily.is_empty()
             && manifest.daily_files(self.table, day).all(|(key, size)| self.storage.file_size(&key) == Some(size))

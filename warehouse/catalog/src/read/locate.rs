@@ -1,5 +1,7 @@
-//! Finds the objects that hold the rows of given originals, for lookups through the trace index. An hour is listed only
-//! if its manifest cannot explain where an original has gone.
+//! Finds the objects that hold the rows of given originals, for lookups through the trace index.
+//!
+//! The index names *originals*, the objects that listeners have stored, but an original may have been merged since. An
+//! hour is listed only if its manifest cannot explain where an original has gone.
 use super::{Catalog, FoundObjects, Hot, Object, Resolver};
 use crate::catalog::{Detail, HourState, State, Versions};
 use crate::error::{Error, Result};
@@ -27,8 +29,9 @@ impl Catalog {
         Ok(self.find_originals(store, paths, hot).await?.objects)
     }
 
-    /// Returns the objects that hold the rows of these originals, which must be of one table. Hot and expired originals
-    /// are left out, and the objects may hold other rows too.
+    /// Returns the objects that hold the rows of these originals, which must be of one table. Expired originals are
+    /// left out, and so are those whose rows the query has from a listener, as `hot` says. The objects may hold other
+    /// rows too.
     ///
     /// # Errors
     /// If the store fails, or a manifest cannot be read.

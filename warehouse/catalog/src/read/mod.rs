@@ -2,13 +2,15 @@
 //!
 //! Readers take no locks, so correctness rests on the order of their requests:
 //!
-//! 1. List the markers of late objects.
+//! 1. List the markers with which writers announce *late* objects, which were stored long after their hour.
 //! 2. List and read the manifests. A compactor deletes a marker only after committing the late object, so the reader
 //!    sees either the marker or the commit.
-//! 3. List the objects of the hours that have no trusted seal.
-//! 4. List the manifests again. If a replacement has started since step 2, the listing is invalid, and is repeated.
+//! 3. List the objects of the hours that have no trusted seal. An hour is *sealed* if the manifest names all its
+//!    objects.
+//! 4. List the manifests again. If a merged object has started to replace its inputs since step 2, the listing is
+//!    invalid, and is repeated.
 //!
-//! No step depends on timing: a slow reader can fail, but not be wrong.
+//! No step depends on timing: a slow reader can get an error, but not a wrong result.
 mod compat;
 mod daily;
 mod locate;
@@ -46,7 +48,8 @@ use std::time::{Duration, Instant};
 const FEW_HOURS: usize = 12;
 /// The most attempts at a listing that concurrent replacements or moves keep invalidating.
 const ATTEMPTS_MAX: usize = 6;
-/// After an object was found missing, readers check for this long that copies exist.
+/// After an object was found missing, readers check for this long that *copies*, the merged objects outside the table,
+/// exist.
 const DISTRUST_TIME: Duration = Duration::from_secs(60);
 
 /// The catalog of a warehouse, for readers. A `Catalog` caches manifests, so keep one per process.
@@ -56,7 +59,8 @@ pub struct Catalog {
     directory: Option<PathBuf>,
     manifests: Arc<ManifestCache>,
     invalidated_at: Mutex<Option<Instant>>,
-    /// The epoch of each table's moves, as last seen.
+    /// The epoch of each table's moves, as last seen. A *move* takes rows from the unknown partition to their hours,
+    /// and the epoch grows whenever a move begins or finishes.
     epochs: Mutex<TableMap<u64>>,
 }
 
@@ -91,7 +95,8 @@ impl Catalog {
         invalidated_at.is_some_and(|at| at.elapsed() < DISTRUST_TIME)
     }
 
-    /// Returns a view of a table as of `now`, in µs. The caller must have taken the `hot` rows before this call.
+    /// Returns a view of a table as of `now`, in µs. `hot` names the rows that the query has from running listeners,
+    /// and the caller must have taken those rows before this call.
     ///
     /// # Errors
     /// If the store fails.
@@ -258,7 +263,8 @@ impl TableView {
             && !outline.is_modified(&self.storage, self.table, hour)
     }
 
-    /// True if a hot segment may be in one of a day's merged or sealed objects. Finding out in which takes the covers.
+    /// True if a hot segment may be in one of a day's merged or sealed objects. The outline cannot tell in which
+    /// object: that needs the list of each merged object's inputs.
     fn may_have_hot_rows(&self, outline: &Outline) -> bool {
         let Some(hot) = &self.hot else { return false };
         outline.last_segments.iter().any(|(listener, last)| hot.contains(listener, *last))
@@ -331,6 +337,7 @@ impl TableView {
         Err(Error::Conflict)
     }
 
+    /// True if a draft still holds under the manifests in `versions`, which were listed after the draft was made.
     async fn is_current(&self, draft: &Draft, versions: &Versions) -> Result<bool> {
         let newest = versions.newest(draft.day);
         if matches!(draft.found, Err(Error::Conflict)) {
@@ -351,6 +358,7 @@ impl TableView {
             && draft.found.iter().flat_map(|found| &found.losses).all(is_known))
     }
 
+    /// Finds the objects of some hours of a day: from the manifest if an hour's seal is trusted, or else by listing.
     async fn draft(&self, versions: &Versions, day: Day, hours: Vec<Hour>) -> Result<Draft> {
         let stored = self.open(versions, day).await?;
         let outline = &stored.outline;

@@ -1,6 +1,10 @@
 //! Chooses the objects to read for one hour, from the manifest, the listing and the hot rows, so that each row is read
 //! exactly once.
 //!
+//! *Hot* rows are those that the query has from a running listener. An *original* is an object that a listener has
+//! stored, and a *copy* is a merged object that still lies outside the table. A merged object's *cover* is the set of
+//! its inputs. A *guard* is a file that marks an unfinished replacement of those inputs.
+//!
 //! | object | is read |
 //! |---|---|
 //! | a copy | if all its inputs are listed unchanged, and none is hot |
@@ -123,7 +127,7 @@ impl Resolver<'_> {
         self.stored_at(hour, merged, self.meta(merged.created_at, &merged.id.copy_key(self.table, hour), merged.size))
     }
 
-    /// The objects of a sealed hour.
+    /// The objects of a sealed hour, which the manifest names so that no listing is needed.
     pub(super) fn sealed(&self, hour: Hour, state: &HourState) -> FoundObjects {
         let mut objects = Vec::new();
         let replacements = state.sealed_versions();
@@ -172,7 +176,8 @@ impl Resolver<'_> {
     }
 
     /// Returns the objects and losses of an hour, given its `state` in the manifest `version`, and a listing that
-    /// includes empty objects. The epoch must not have changed between reading the manifest and the end of the listing.
+    /// includes empty objects. The hour's epoch, which counts its replacements, must not have changed between reading
+    /// the manifest and the end of the listing.
     pub(super) fn find(
         &self,
         (hour, version): (Hour, u64),

@@ -1,4 +1,5 @@
-//! The busy hours of a day, and the [tallies](crate::tally) that a query may count in place of their objects.
+//! The busy hours of a day, and the [tallies](crate::tally) from which a query can take message counts without opening
+//! those hours' objects. An hour is *busy* if it has at least [`BUSY_OBJECTS_MIN`] objects.
 use super::{Object, TableView};
 use crate::catalog::{HourTotals, StoredTally, TalliedHour};
 use crate::error::Result;
@@ -14,9 +15,9 @@ use std::sync::Arc;
 /// What can be counted of a day without looking at its objects.
 #[derive(Debug, Default)]
 pub struct BusyHours {
-    /// The busy hours whose seals the reader trusts.
+    /// The totals of the busy hours for which the reader trusts the manifest to name all objects.
     pub totals: Vec<HourTotals>,
-    /// The day's up-to-date tallies, with the longest first. An hour may be in two tallies.
+    /// The day's up-to-date tallies, starting with the one that has the most hours. An hour may be in two tallies.
     pub tallies: Vec<Tally>,
 }
 

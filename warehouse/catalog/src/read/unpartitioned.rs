@@ -1,7 +1,7 @@
 //! Reads the unknown partition, and keeps a reader's result exact while rows move from there to their hours.
 //!
-//! A view belongs to one epoch of the table's moves. After each listing of objects, the view reads the catalog again,
-//! and fails if the epoch has changed. The query then starts afresh.
+//! A table's *epoch* grows whenever such a move begins or finishes, and a view belongs to one epoch. After each listing
+//! of objects, the view reads the catalog again, and fails if the epoch has changed. The query then starts afresh.
 use super::resolve::LOSSES_MAX;
 use super::{ATTEMPTS_MAX, Catalog, FoundObjects, Object, TableView};
 use crate::catalog::{Cover, IndexedSegments, Manifest, ManifestCache, Moves, Versions};
@@ -52,7 +52,7 @@ impl Catalog {
 }
 
 /// Loads the manifest of the unknown partition. A damaged manifest counts as empty until the next pass rebuilds it.
-/// That is safe because results depend on the manifest only during a move, and the move's guards then make readers
+/// That is safe because results depend on the manifest only during a move, and the move's guard files then make readers
 /// fail.
 pub(super) async fn load(manifests: &ManifestCache, storage: &Storage, versions: &Versions) -> Result<Arc<Manifest>> {
     match manifests.load(storage, versions.newest(Day::UNPARTITIONED)).await {
@@ -67,13 +67,13 @@ impl TableView {
         self.unpartitioned.moves.epoch
     }
 
-    /// True while a move has pieces that this view leaves out.
+    /// True while a move is under way. The view leaves out the move's *pieces*, the new objects with the moved rows.
     pub fn is_moving(&self) -> bool {
         self.unpartitioned.moves.current.is_some()
     }
 
-    /// Fails if the rows of a hot segment have been moved. The moved rows could not be told from the other rows of
-    /// their pieces, and would count twice.
+    /// Fails if rows that the query has from a running listener have also been moved. The moved rows could not be told
+    /// from the other rows of their pieces, and would count twice.
     pub(super) fn check_hot_sources(&self) -> Result<()> {
         let mut sources = self.unpartitioned.moves.finished.listeners();
         match sources.any(|(listener, last)| self.hot.as_ref().is_some_and(|hot| hot.contains(listener, last))) {
@@ -97,7 +97,8 @@ impl TableView {
         Err(Error::Conflict)
     }
 
-    /// Returns the sources of finished moves, according to `history/`. A damaged record counts as empty.
+    /// Returns the *sources* of finished moves, the objects whose rows have been moved, according to `history/`. A
+    /// damaged record counts as empty.
     async fn recorded_sources(&self) -> Result<Cover> {
         let mut records =
             self.storage.list(&layout::directory(&layout::history(self.table), Partition::Unknown)).await?;

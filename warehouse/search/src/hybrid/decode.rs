@@ -1,6 +1,7 @@
 //! Reads levels and dictionary indices from a page.
 //!
-//! Each function decodes `count` numbers of `width` bits, and returns `None` if the bytes are too short or malformed.
+//! Each public function decodes `count` numbers of the same width in bits, and returns `None` if the bytes are too
+//! short or malformed.
 use metlog_model::wire::varint;
 
 enum Run<'b> {

@@ -1,7 +1,8 @@
 //! Writes levels and dictionary indices into a page.
 use metlog_model::wire::varint;
 
-/// The lengths of a page's lists, as pairs of a length and its number of consecutive rows.
+/// The lengths of a page's lists, as pairs of a length and its number of consecutive rows. For example, the lengths 2,
+/// 2, 2, 0 are kept as `(2, 3), (0, 1)`.
 #[derive(Default)]
 pub struct Lengths(Vec<(usize, usize)>);
 

@@ -7,7 +7,8 @@
 //!
 //! A pattern depends on its message alone, unlike the templates that the Drain algorithm learns as it reads. A message
 //! therefore has the same pattern in every time range, on every server and for every reader, and a filter can name the
-//! pattern. Patterns are made from shapes, so an index that has the shapes has the patterns too.
+//! pattern. Patterns are made from [shapes](crate::shape), so nearly all of them can be computed from an index that has
+//! the shapes.
 #[cfg(test)]
 mod tests;
 

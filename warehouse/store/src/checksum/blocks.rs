@@ -82,7 +82,7 @@ fn ends_in_mark(bytes: &[u8]) -> bool {
 }
 
 impl Checksums {
-    /// Checks the last bytes of an object of this size, which must begin at a [`tail_start`].
+    /// Checks the last bytes of an object of this size. `tail` must begin at an offset that [`tail_start`] has given.
     ///
     /// # Errors
     /// If the bytes are damaged.
@@ -136,7 +136,7 @@ impl Checksums {
         }
     }
 
-    /// Checks the bytes of a [`Checksums::cover`], which start at `start`.
+    /// Checks the bytes of a range that [`Checksums::cover`] has returned. `start` is the range's offset in the object.
     ///
     /// # Errors
     /// If the bytes are damaged.

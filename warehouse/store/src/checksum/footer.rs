@@ -4,6 +4,7 @@
 //! a whole footer anew, drops unknown fields, and panics on some damaged footers.
 use metlog_model::wire::varint;
 
+// The codes with which the compact protocol marks the end of a struct, and the kinds of values.
 const STOP: u8 = 0;
 const TRUE: u8 = 1;
 const FALSE: u8 = 2;
@@ -19,13 +20,15 @@ const STRUCT: u8 = 12;
 /// The IDs and kinds of the required fields: the version, the schema, the number of rows and the row groups. IDs are
 /// stored as differences, so a footer that has lost its first field has valid IDs, and only the kinds reveal the loss.
 const REQUIRED: [(i16, u8); 4] = [(1, I32), (2, LIST), (3, I64), (4, LIST)];
-/// The field `key_value_metadata` of `FileMetaData`, and the fields of each of its items.
+/// The ID of the field `key_value_metadata` of `FileMetaData`.
 const KEY_VALUES: i16 = 5;
+/// The ID of the key in an item of `key_value_metadata`.
 const KEY: i16 = 1;
+/// The ID of the value in an item of `key_value_metadata`.
 const VALUE: i16 = 2;
 /// A list with this size in its first byte has its real size after it.
 const LONG_LIST: u8 = 15;
-/// Footers nest about eight deep.
+/// Deeper nesting counts as malformed. Real footers nest about eight deep.
 const DEPTH_MAX: usize = 32;
 
 struct Field<'b> {

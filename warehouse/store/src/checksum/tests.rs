@@ -1,4 +1,4 @@
-//! Every flipped bit is noticed, and readers that know nothing of checksums find the same content.
+//! Tests that every flipped bit is noticed, and that readers that know nothing of checksums find the same content.
 use super::*;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
 use bytes::Bytes;

@@ -14,13 +14,14 @@ use parquet::schema::types::{ColumnPath, SchemaDescriptor};
 pub const ORDER: SortOptions = SortOptions { descending: false, nulls_first: false };
 /// Maximum length in bytes of a string column's minimum or maximum; longer ones are truncated but remain valid bounds.
 const BOUND_BYTES_MAX: usize = 64;
-/// Bytes of distinct values at which a column stops keeping a dictionary.
+/// A column stops using a dictionary once its distinct values take this many bytes.
 const DICTIONARY_BYTES_MAX: usize = 256 * 1024;
 /// The Bloom filter false positive rate.
 const BLOOM_FALSE_SHARE: f64 = 0.01;
 /// Initial capacity of a label's Bloom filter, in distinct values. The filter is later folded down to the size needed.
 const LABEL_VALUES_MAX: u64 = 16 * 1024;
-/// Rows per page in multi-hour objects, so that readers can skip most of the object by time.
+/// Rows per page in the objects of the unknown partition, which span many hours, so that readers can skip most of the
+/// object by time.
 const STRAY_PAGE_ROWS: usize = 1_024;
 /// Rows per page in a table with a key column. Pages are small because the rows of one key are scattered, and a lookup
 /// decodes a page of every column for each row.
@@ -68,7 +69,7 @@ pub fn object_properties(
         .build())
 }
 
-/// The writer properties for an object of summaries.
+/// The writer properties for an object of trace summaries.
 ///
 /// # Errors
 /// If zstd does not support the compression level.

@@ -20,8 +20,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most keys that S3 takes in one bulk delete, and the number of such deletes at a time.
+/// The most keys that S3 takes in one bulk delete.
 const BULK_KEYS: usize = 1_000;
+/// The most bulk deletes that are in flight at a time.
 const CONCURRENT_BULKS: usize = 20;
 /// How S3 and Azure say, within a successful bulk delete, that one key should be tried again.
 const TRANSIENT_CODES: [&str; 6] =

@@ -41,7 +41,8 @@ impl Offsets {
         listing.try_filter(move |object| ready(object.location > offset)).boxed()
     }
 
-    /// Lists the objects after `offset`, and perhaps others.
+    /// Lists the objects after `offset`, and perhaps others. First probes the directory, unless a verdict on it is
+    /// known.
     async fn list_at_least(
         self: Arc<Self>,
         client: Arc<dyn ObjectStore>,

@@ -21,7 +21,8 @@ tokio::task_local! {
     static IS_IN_DOUBT: Cell<bool>;
 }
 
-/// Like [`tokio::time::timeout`], but the requests that `future` makes of a remote store also stop retrying in time.
+/// Like [`tokio::time::timeout`], but the requests that `future` makes of a remote store also stop retrying shortly
+/// before `limit`.
 ///
 /// # Errors
 /// If `future` takes longer than `limit`.

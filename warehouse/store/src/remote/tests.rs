@@ -1,4 +1,4 @@
-//! The stores that `open_store` returns, against servers on loopback that have the habits of real stores.
+//! Tests the stores that `open_store` returns, against servers on loopback that have the habits of real stores.
 use crate::{Address, ErrorClass, Store, open_store};
 use axum::Router;
 use axum::extract::Request;

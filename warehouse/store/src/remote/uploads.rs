@@ -1,4 +1,4 @@
-//! Sends requests with a large body, and limits only how long they may stall.
+//! Sends requests with a large body, and gives them up only when they stall.
 //!
 //! The client of `object_store` limits the total time of a request, and does not show how much of a body has been sent.
 //! So a large request is signed by `object_store`, and then sent through a second client with the same connection
@@ -13,8 +13,8 @@ use std::io;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// A body of this size or more has no limit on its total time. A smaller body meets the default limit at about a
-/// kilobyte a second.
+/// A body of this size or more has no limit on its total time. A smaller body is sent within the default timeout even
+/// at about a kilobyte a second.
 pub const UNHURRIED_BYTES_MIN: usize = 32 << 10;
 
 #[derive(Debug)]

@@ -16,9 +16,10 @@ use parquet::file::statistics::{Statistics, ValueStatistics};
 use parquet::file::writer::{SerializedPageWriter, TrackedWrite};
 use parquet::schema::types::ColumnDescPtr;
 
-/// Enough for a page header without statistics.
+/// The bytes to reserve for a page header, which is enough for a header without statistics.
 const PAGE_HEADER_BYTES: usize = 32;
-/// Indices are packed into bits unless their runs have at least this many rows on average.
+/// A writer that records details stores indices as runs if the runs have at least this many rows on average. In all
+/// other cases, indices are packed into bits.
 const RUN_ROWS_MIN: usize = 4;
 
 /// The page being filled.

@@ -6,8 +6,8 @@ use metlog_model::streams::TextColumn;
 use metlog_model::wire::short::equal;
 use std::ops::Range;
 
-/// If a batch has less than one row for this many shared strings, visiting the rows is quicker than scanning all
-/// strings.
+/// If a batch has over this many times more shared strings than rows, visiting the rows is quicker than scanning all
+/// the strings.
 const FEW_ROWS_NTH: usize = 4;
 
 /// The strings of one Parquet leaf in one batch.

@@ -52,7 +52,8 @@ pub fn is_supported(column: &ColumnDescPtr, batches: &[Leaf<'_>], properties: &W
     }
 }
 
-/// Encodes the rows of `runs`, which index `batches`. `is_detailed` is explained by [`crate::Writer::with_details`].
+/// Encodes one leaf column of strings. `runs` say which rows of `batches` are written, and in what order. `is_detailed`
+/// is explained by [`crate::Writer::with_details`].
 ///
 /// # Errors
 /// If the codec or Parquet refuses a page, which would be a bug.

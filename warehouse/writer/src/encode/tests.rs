@@ -15,8 +15,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use std::sync::Arc;
 
-/// Builds a batch that holds each row's strings in five ways: joined, as a list, as a map, and counted in two integer
-/// types.
+/// Builds a batch that holds each row's strings in five columns: joined, as a list, as a map, and their count in each
+/// of two integer types.
 fn batch(rows: &[Vec<String>], is_nullable: bool) -> RecordBatch {
     let mut lists = ListBuilder::new(StringBuilder::new());
     let mut maps = MapBuilder::new(None, StringBuilder::new(), StringBuilder::new());

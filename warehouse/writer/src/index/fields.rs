@@ -1,7 +1,8 @@
 //! Indexes a column of maps.
 //!
-//! Every field gets postings, which say in which blocks the field occurs. A key also gets a column in the index if it
-//! has few distinct values, only numbers, or the names of users. The rows' exception texts get one more column.
+//! Every *field*, a pair of a key and a value, gets postings, which say in which blocks the field occurs. A key also
+//! gets a column in the index if it has few distinct values, only numbers, or the names of users. The rows' exception
+//! texts get one more column.
 use super::streams::InferredStreams;
 use super::texts::Coded;
 use crate::maps::Maps;
@@ -17,9 +18,9 @@ use std::collections::BTreeSet;
 const COLUMNS_MAX: usize = 64;
 /// A key gets a column only if at least one in this many rows has a value.
 const ROWS_PER_VALUE_MAX: usize = 128;
-/// The limits for a column of texts, which must not duplicate the object: the number of distinct values, and the
-/// dictionary's bytes for each occurrence of the key.
+/// The most distinct values in a column of texts, except for the keys of users.
 const DISTINCT_MAX: usize = 4_096;
+/// The limit on the dictionary's bytes for each occurrence of the key, so that a column does not duplicate the object.
 const DICTIONARY_BYTES_PER_VALUE: usize = 4;
 /// Charts count users over all rows, so these keys get a column however many values they have. Doing the same for every
 /// key would store each request's ID twice.
@@ -40,7 +41,8 @@ struct Chosen {
     codes_of: CodesOf,
 }
 
-/// Indexes the column of maps called `name`. The rows of `maps` and `streams` must be in their final order.
+/// Indexes the column of maps called `name`. `streams` says which rows share fields, such as a pod's labels. The rows
+/// of `maps` and `streams` must be in their final order.
 pub fn add(
     name: &str,
     maps: &Maps<'_>,

@@ -1,8 +1,9 @@
 //! Builds the section of the search index for one row group, and sorts messages by the shapes and streams that are
 //! found on the way.
 //!
-//! [`texts`] finds shapes and IDs, [`streams`] finds the fields that rows share, and [`fields`] decides which keys get
-//! a column. [`tally`] counts the rows by minute and service.
+//! [`texts`] finds IDs and *shapes*, the texts without their numbers. [`streams`] finds *streams*, the sets of rows
+//! that share some fields, and [`fields`] decides which keys get a column. [`tally`] counts the rows by minute and
+//! service.
 mod fields;
 mod streams;
 mod tally;

@@ -1,4 +1,5 @@
-//! Reads each payload once, for its shape and for the keys of its IDs.
+//! Reads each payload once, for its *shape* (the text with 0 in place of each number) and for the index keys of its
+//! IDs.
 use crate::dictionary::Dictionary;
 use crate::maps::Lists;
 use crate::rows::Rows;
@@ -8,10 +9,10 @@ use metlog_search::keys::Keys;
 use metlog_search::{Postings, TEXT};
 use parquet::errors::Result;
 
-/// Shapes are worth sorting by and storing if the distinct ones take at most this fraction of the texts.
+/// Shapes are worth sorting by and storing if the texts are at least this many times as large as their distinct shapes.
 const SHAPES_FRACTION: usize = 8;
-/// The first shapes are all new, so collecting shapes is abandoned early only once they exceed their fraction by this
-/// many bytes.
+/// The first shapes are all new, so collecting shapes is abandoned early only once the shapes exceed the size that
+/// `SHAPES_FRACTION` allows by this many bytes.
 const EXCESS_BYTES_MAX: usize = 1 << 20;
 
 /// Texts as a dictionary and a code for each row.
