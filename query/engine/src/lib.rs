@@ -1,4 +1,5 @@
-//! The engine: SQL over hot and stored rows.
+//! The query engine, which runs SQL over stored rows and over *hot* rows: those that have arrived, but are not stored
+//! yet.
 //!
 //! An [`Engine`] plans a query against one snapshot: the rows that a running listener still holds ([`Hot`]), those of
 //! its [`peers`], and the warehouse's objects. A [`Pool`] runs engines in separate processes ([`run_worker`]), which
@@ -7,8 +8,8 @@
 //! Each module imports only from modules that come later in this list: `api`, `worker`, `engine`, `plan`, `scan`,
 //! `functions`, `trace`, `memory`, `output`, `walk`. Permissions, filters and errors are in `metlog-read`.
 //!
-//! **Invariants.** Queries are read-only. The engine opens only the given object store, and never a file, environment
-//! variable or URL that a query names. Each query is bounded in time, memory and disk space.
+//! **Invariants.** Queries are read-only. The engine opens no object store but the given one, and never a file,
+//! environment variable or URL that a query names. Each query is bounded in time, memory and disk space.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod api;

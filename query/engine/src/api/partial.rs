@@ -1,8 +1,8 @@
-//! Marks a response as partial, over HTTP and gRPC.
+//! Marks an HTTP or gRPC response as *partial*: it may lack rows, because part of the store was unreadable.
 //!
-//! A response is marked if its readers are shown the reason (SQL, PromQL, Jaeger's envelope), or lose nothing by
-//! overlooking the mark (lists of names). Every other endpoint fails with 503 instead, unless the request allows
-//! partial results.
+//! An endpoint sends a marked response if its readers are shown the reason, as with SQL, PromQL and Jaeger's API. It
+//! also does so if readers lose nothing by overlooking the mark, as with lists of names. Every other endpoint fails
+//! with 503 instead, unless the request allows partial results.
 use crate::output::{MaybePartial, harmless};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};

@@ -1,5 +1,5 @@
-//! Response handling that all APIs share. A buffered body counts against the memory budget until it is sent, and a
-//! streamed body that fails ends with the error.
+//! Response handling that all APIs share. A large buffered body counts against the memory budget until it is sent, and
+//! a streamed body that fails ends with the error.
 use crate::error::{Error, ErrorKind};
 use crate::memory::results::ResultBudget;
 use axum::body::{Body, Bytes, HttpBody};
@@ -18,8 +18,9 @@ const COUNTED_BYTES_MIN: u64 = 1 << 20;
 /// A counted body is handed to the connection in pieces of this size.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// How long an abort waits at most for the connection to take the error line, and how long it then allows for sending.
+/// The longest wait for the connection to take the error line of a failed stream, before the transfer is aborted.
 const TAKE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The time that the connection then gets to send the error line.
 const SEND_WAIT: Duration = Duration::from_millis(100);
 
 /// Bytes that keep another value alive until the connection drops the bytes.

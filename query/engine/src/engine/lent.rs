@@ -1,4 +1,7 @@
-//! Runs parts of a distributed query for the server that coordinates the query and has borrowed this engine.
+//! Runs parts of another server's distributed query.
+//!
+//! The server that coordinates a query *borrows* workers, and their engines, from other servers. One such borrowing is
+//! a *loan*, and has an ID.
 use super::run::Run;
 use super::{Engine, Statement};
 use crate::error::{Error, ErrorKind};
@@ -9,7 +12,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 impl Engine {
-    /// Lets queries run on several servers.
+    /// Lets queries run on the several servers of `cluster`, if there is one.
     pub fn with_cluster(mut self, cluster: Option<Arc<dyn Cluster>>) -> Engine {
         self.cluster = cluster;
         self

@@ -63,10 +63,12 @@ const PLANS_FRACTION: usize = 4;
 /// How many times a query may restart because a listed object is gone, or a rollup or summary is unreadable.
 const RESTARTS_MAX: usize = 2;
 
-/// A query uses only as many partitions as can each have this much of the query's memory, but at least two.
+/// DataFusion runs a plan in parallel streams, called partitions. A query uses only as many as can each have this much
+/// of the query's memory, but at least two.
 const PARTITION_BYTES_MIN: usize = 32 << 20;
 
-/// A sort reserves a partition's memory divided by this number for merging, but no more than DataFusion's default.
+/// A sort sets memory aside for merging: a partition's memory divided by this number, but no more than DataFusion's
+/// default.
 const MERGE_FRACTION: usize = 32;
 
 /// The limits on each query's memory, rows and time, and on the number of concurrent queries.
@@ -137,7 +139,8 @@ impl Engine {
         Engine::with_source(config, store, prefix, source)
     }
 
-    /// Creates an engine whose hot rows come from any source, such as the server of a worker process.
+    /// Creates an engine that gets the rows that are not stored yet from `source`. In a worker process, the source is
+    /// the server.
     pub(crate) fn with_source(
         config: Config,
         store: Arc<dyn ObjectStore>,
@@ -275,6 +278,8 @@ impl Engine {
         Run::new(self.clone(), statement, permissions.clone(), Gaps::new(is_strict), until).into_rows().await
     }
 
+    /// Runs a statement to the end and collects its rows. Unreadable parts of the store are skipped, and reported in
+    /// the result.
     async fn whole_result(&self, statement: Statement, permissions: Permissions) -> Result<Batches, Error> {
         let rows = self.start_boxed(statement, &permissions, self.config.time_max, false).await?;
         let schema = rows.schema();
@@ -284,8 +289,9 @@ impl Engine {
         Ok(Batches { schema, batches, partial: gaps.reason() })
     }
 
-    /// Uses up one of `restarts` if an object is gone, or a rollup or summary has failed. Returns `error` if it has
-    /// another cause, or if no restart is left.
+    /// Prepares to run a query again after an object has vanished, or a rollup or summary was unreadable. This uses up
+    /// one of `restarts`, and a vanished object also invalidates the cached listings. Returns `error` if it has another
+    /// cause, or if no restart is left.
     fn prepare_restart(
         &self,
         error: DataFusionError,

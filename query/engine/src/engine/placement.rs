@@ -18,11 +18,14 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// The `plan_type` of the row that EXPLAIN gains.
 const PLACEMENT: &str = "placement";
 
+/// The text of the added row for a reader who may see only some loggers. Such a reader's queries are not distributed.
 const RESTRICTED: &str = "on this server: the reader is restricted to some loggers";
+/// The last line of the added row for a query that [`newest_first`] rewrites.
 const NEWEST_FIRST: &str = "the newest hours are read first, and each run of hours is placed by its own size";
 
 /// Distributes `plan`, or describes its placement if the statement is an `EXPLAIN`. `written` is the statement before
-/// optimisation. `optimized` is the source of `plan`: either the whole statement or one of its shared steps.
+/// optimisation. `optimized` is the source of `plan`: either the whole statement or one of the `WITH` steps that get a
+/// plan of their own.
 pub(super) async fn place(
     plan: Plan,
     optimized: &LogicalPlan,
@@ -46,6 +49,7 @@ pub(super) async fn place(
     }
 }
 
+/// Plans `query` without running it, and returns the lines that say where it would run.
 async fn describe(
     query: &LogicalPlan,
     coordinator: &dyn Coordinator,

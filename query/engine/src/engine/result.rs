@@ -1,4 +1,7 @@
 //! Streams a result's rows within the query's limits.
+//!
+//! A result that is passed on while the query still runs is an *export*. Its time limit is renewed as long as the query
+//! makes progress: see [`ResultRows::into_export`].
 use super::Config;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::memory::pool::QueryMemory;
@@ -29,7 +32,7 @@ pub(crate) struct CurrentPlan(Arc<Mutex<Current>>);
 #[derive(Clone, Default)]
 struct Current {
     plan: Option<Arc<dyn ExecutionPlan>>,
-    /// Set in an attempt that may run on several servers.
+    /// Present only if the current attempt at the query is allowed to use other servers.
     coordinator: Option<Arc<dyn Coordinator>>,
 }
 
@@ -50,7 +53,8 @@ impl CurrentPlan {
         self.0.lock().coordinator = Some(coordinator);
     }
 
-    /// Drops the current attempt, which frees its memory and its borrowed workers.
+    /// Drops the current attempt at the query. This frees the attempt's memory, and the workers that it uses on other
+    /// servers.
     pub(super) fn clear(&self) {
         *self.0.lock() = Current::default();
     }
@@ -64,8 +68,8 @@ impl CurrentPlan {
         sum
     }
 
-    /// Returns the bytes that the attempt has read from objects and spilled, or `None` if the plan does more than list
-    /// rows.
+    /// Returns the bytes that the attempt has read from objects and spilled, or `None` if there is no plan, or the plan
+    /// has a limit, an aggregate or a recursion.
     fn export_work(&self) -> Option<u64> {
         Some(spilled_by_export(&self.get()?)? as u64 + self.scanned().bytes)
     }
@@ -91,7 +95,8 @@ pub struct ResultRows {
 
 /// The progress of an export, which is a result that is passed on while the query still runs.
 struct Export {
-    /// The bytes returned since returned rows last renewed the time limit.
+    /// The bytes of rows returned so far. On reaching [`PROGRESS_BYTES`], this count renews the time limit and restarts
+    /// at 0.
     bytes: usize,
     /// When the reader got the last batch.
     returned_at: Instant,

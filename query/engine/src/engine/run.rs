@@ -8,8 +8,10 @@
 //! - The query has run out of memory. The second plan is slower, but [can spill](spilling).
 //! - A part has failed on [another server](crate::plan::distribution). The next attempt does without that server, or
 //!   runs locally.
-//! - A value has failed in a query with a shared `WITH` step. The next attempt copies the [steps] that only aggregate.
-//! - A join without an equality cannot hold the side that seemed smaller. The next attempt holds the other side.
+//! - An expression such as a cast has failed in a query that computes a `WITH` step once for all uses. The next attempt
+//!   computes the [steps] that only aggregate separately for each use.
+//! - A join without an equality cannot hold the side that seemed smaller in memory. The next attempt holds the other
+//!   side.
 use super::result::{Bounds, CurrentPlan, ResultRows};
 use super::{Engine, RESTARTS_MAX, Statement, placement};
 use crate::error::message::root_of;
@@ -45,12 +47,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The batch size of the last attempt. Tiny batches help when aggregates have large states, or when a sort has brought
-/// long rows together.
+/// The rows per batch in a last attempt, after a query has run out of memory even though it spilled. Tiny batches help
+/// when aggregates have large states, or when a sort has brought long rows together.
 const LAST_BATCH_ROWS: usize = 16;
 
-/// How often, and how many times, a query checks whether the previous attempt's tasks have released their memory.
+/// How often a query checks whether the previous attempt's tasks have released their memory.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(2);
+/// After this many checks, the next attempt starts anyway.
 const RELEASE_CHECKS_MAX: usize = 1_000;
 
 /// After this many attempts have each lost a server, a query runs only on the server that received it.
@@ -148,6 +151,8 @@ impl Run {
         Ok(ResultRows::new(Box::pin(RecordBatchStreamAdapter::new(schema, rows)), bounds, gaps, plan))
     }
 
+    /// Plans the statement and starts one attempt. If SQL text cannot be optimised, it is planned once more,
+    /// cautiously.
     async fn start(&self) -> Result<SendableRecordBatchStream, Error> {
         let Run { engine, statement, permissions, .. } = self;
         let mut is_cautious = false;
@@ -254,6 +259,8 @@ impl Run {
         Ok((state, logical))
     }
 
+    /// Optimises a logical plan and each of its shared `WITH` steps, makes their physical plans, and starts the main
+    /// one.
     async fn start_plan(
         &self,
         logical: LogicalPlan,
@@ -295,8 +302,8 @@ impl Run {
         if is_cautious {
             workarounds::after_failed_planning(state.config_mut().options_mut());
         }
-        // The plan cache serves only ordinary first attempts. A restricted reader's tables accept different filters,
-        // and later attempts use different rules.
+        // Three cases bypass the plan cache. A restricted reader's tables accept different filters, and both the plan
+        // that spills and the cautious plan use different rules.
         let optimized = match self.permissions.is_restricted() || self.prefers_spilling || is_cautious {
             true => state.optimize(written),
             false => self.engine.plans.optimize(written, state),
@@ -306,6 +313,8 @@ impl Run {
         Ok(optimized)
     }
 
+    /// Turns an optimised plan into one that is ready to run, with metlog's rewrites before and after DataFusion's
+    /// physical planner.
     async fn physical_plan(
         &self,
         optimized: LogicalPlan,

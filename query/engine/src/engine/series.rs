@@ -1,4 +1,5 @@
-//! Runs scans of series, for an evaluator that gathers all their rows before it uses any.
+//! Scans the rows of time series without SQL. This serves the PromQL evaluator, which gathers all rows before it uses
+//! any.
 use super::{Engine, RESTARTS_MAX};
 use crate::error::{Error, too_late};
 use crate::output::MaybePartial;
@@ -67,7 +68,8 @@ impl Engine {
         tokio::time::timeout_at(deadline.into(), gather).await.map_err(|_| too_late(self.config.time_max))?
     }
 
-    /// Keeps the scans from being compiled again in each caller of the generic [`Engine::gather_series`].
+    /// Boxes the future of `start_scans`, so that it is not compiled again in each caller of the generic
+    /// [`Engine::gather_series`].
     #[inline(never)]
     fn start_scans_boxed<'a>(
         &'a self,

@@ -16,26 +16,29 @@ pub(super) fn pattern() -> ScalarUDF {
     })
 }
 
+/// `exception_of(payload, fields)`: the type and place of a message's exception, or an empty text if it has none.
 pub(super) fn exception() -> ScalarUDF {
     simple::function("exception_of", vec![Utf8, map_type()], Utf8, |arguments| {
         Ok(Arc::new(exception::of_messages(as_string_array(&arguments[0])?, &arguments[1])?))
     })
 }
 
-/// `service_of` takes the value of one field rather than the whole map, so that a scan can get the value from the
-/// search index.
+/// `service_of(logger, fields['service.name'])`: the service of a message. The function takes the value of one field
+/// rather than the whole map, so that a scan can get the value from the search index.
 pub(super) fn service() -> ScalarUDF {
     simple::function("service_of", vec![Utf8, Utf8], Utf8, |arguments| {
         Ok(Arc::new(service::of_messages(as_string_array(&arguments[0])?, as_string_array(&arguments[1])?.iter())))
     })
 }
 
+/// `services_of(name, tags)`: the services that a series belongs to, as a list.
 pub(super) fn services() -> ScalarUDF {
     simple::function("services_of", vec![Utf8, map_type()], list_type(), |arguments| {
         Ok(Arc::new(service::of_all_series(as_string_array(&arguments[0])?, &arguments[1])?))
     })
 }
 
+/// `request_failed(name, tags)`: whether the requests of a series failed, or null if that is unknown.
 pub(super) fn request_failed() -> ScalarUDF {
     simple::function("request_failed", vec![Utf8, map_type()], Boolean, |arguments| {
         Ok(Arc::new(conventions::have_failed(as_string_array(&arguments[0])?, &arguments[1])?))

@@ -1,7 +1,7 @@
 //! SQL functions for durations.
 //!
-//! - `duration_bucket(nanos)` rounds a duration down to the buckets of the search index's tallies, so that the index
-//!   can answer a latency histogram.
+//! - `duration_bucket(nanos)` rounds a duration down to the buckets by which the search index counts rows, so that the
+//!   index can answer a latency histogram.
 //! - `unit_ms(unit)` returns the length in milliseconds of the unit that a timer's tag names.
 use super::simple;
 use arrow::array::{Float64Array, Int64Array};

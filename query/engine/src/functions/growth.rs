@@ -32,7 +32,7 @@ const MADE_BYTES_MAX: usize = 256 << 20;
 const FACTOR: usize = 4;
 
 /// The functions that return a part of a text, or a short value for it. A long argument says nothing about the size of
-/// their result, so the result itself is charged.
+/// their result, so the actual result is checked against the limit instead.
 #[rustfmt::skip]
 const SHORTENING: [&str; 13] = [
     "btrim", "left", "locate", "ltrim", "md5", "parse_url", "regexp_extract", "right", "rtrim", "sha2", "split_part",
@@ -142,8 +142,8 @@ impl ScalarUDFImpl for Guarded {
     }
 }
 
-/// Calls one of the [`SHORTENING`] functions. The columns are in memory already, but a constant is first repeated for
-/// each row.
+/// Calls one of the [`SHORTENING`] functions, and checks the size of the result. Constant arguments are checked
+/// beforehand, because the function first repeats them for each row. Columns are in memory already.
 fn shorten(function: &ScalarUDF, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
     let rows = call.number_rows;
     for constant in call.args.iter().filter(|value| matches!(value, ColumnarValue::Scalar(_))) {
@@ -232,7 +232,8 @@ impl Given {
     }
 }
 
-/// Returns an upper bound on the bytes that a call produces, or on the steps that it takes.
+/// Returns a generous estimate of the bytes that a call produces. For a function that compares all pairs of items, the
+/// estimate also covers the steps that the call takes.
 fn made(function: &str, growth: Growth, given: &[Given], rows: usize) -> usize {
     let all = given.iter().fold(0usize, |sum, given| sum.saturating_add(given.bytes)).saturating_mul(FACTOR);
     match (function, given) {
@@ -329,12 +330,12 @@ impl ExprPlanner for Operators {
         }
     }
 
-    /// `[a, b]`.
+    /// Plans the list literal `[a, b]`.
     fn plan_array_literal(&self, items: Vec<Expr>, _: &DFSchema) -> Result<PlannerResult<Vec<Expr>>> {
         Ok(PlannerResult::Planned(self.list.call(items)))
     }
 
-    /// `MAP {a: b}`.
+    /// Plans the map literal `MAP {a: b}`.
     fn plan_make_map(&self, arguments: Vec<Expr>) -> Result<PlannerResult<Vec<Expr>>> {
         let (keys, values): (Vec<_>, Vec<_>) = arguments.into_iter().enumerate().partition(|(at, _)| at % 2 == 0);
         let list = |items: Vec<(usize, Expr)>| self.list.call(items.into_iter().map(|(_, item)| item).collect());

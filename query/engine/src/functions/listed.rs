@@ -1,10 +1,12 @@
 //! Every function in DataFusion's registry: allowed, or refused with a reason.
 //!
-//! A function is refused if its output can grow without bound, it reads anything but its arguments, or it describes
-//! DataFusion rather than the data.
+//! The main reasons to refuse a function are that its output can grow without bound, that it exposes the stored files,
+//! or that it describes DataFusion rather than the data. Others are refused because they need lambdas or union types,
+//! or because `CAST` does the same.
 use Growth::{Fixed, Pairs, Text};
 
-/// How large a call's output can be relative to its input.
+/// How large a call's output can be relative to its input. Only scalar functions get a guard, so all other allowed
+/// functions are listed as `Fixed`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Growth {
     /// The function returns fixed-size values or an unchanged argument, so no guard is needed.

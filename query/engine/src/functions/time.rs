@@ -1,7 +1,7 @@
 //! `time_bucket(interval, timestamp[, origin])`: the start of the interval that a time is in.
 //!
-//! The function is `date_bin` with intervals counted from a Monday, so that weeks start on Mondays. Days, hours and
-//! shorter intervals are unaffected. Months and years count from January 1970.
+//! The function is `date_bin` with intervals counted from a Monday, so that weeks start on Mondays. An interval that
+//! divides a day, such as an hour, is unaffected. Months and years count from January 1970.
 pub(crate) mod calendar;
 
 use super::documents;

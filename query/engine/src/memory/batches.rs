@@ -21,12 +21,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
+/// The most rows in a batch, however short they are.
 const ROWS_MAX: usize = 8 * 1024;
 
 /// The target size of a batch is a partition's memory divided by this number, so that a sort can merge many runs at a
 /// time.
 const MEMORY_FRACTION: usize = 64;
+/// The smallest target size of a batch.
 const BYTES_MIN: usize = 128 << 10;
+/// The largest target size of a batch.
 const BYTES_MAX: usize = 16 << 20;
 
 /// The size that is assumed for a row until rows have been measured.
@@ -35,10 +38,12 @@ const USUAL_ROW_BYTES: usize = 128;
 /// A restart is worthwhile only if batches are at least this many times too large.
 const TOLERANCE: usize = 2;
 
-/// A few long rows must not slow down a query over millions of short ones. So batches shrink only by the mean length of
-/// `SAMPLE_ROWS` rows, and not below `FAST_ROWS_MIN` rows, unless a batch is `BURST_TOLERANCE` times too large.
+/// Batches normally shrink only once this many rows, or a whole batch's worth, have been measured. A few long rows must
+/// not slow down a query over millions of short ones.
 const SAMPLE_ROWS: usize = 1_024;
+/// Batches normally keep at least this many rows, because smaller batches are slow.
 const FAST_ROWS_MIN: usize = 128;
+/// Once the measured rows take this many times the target size, batches shrink regardless of the two limits above.
 const BURST_TOLERANCE: usize = 32;
 
 /// A scan decodes at most this multiple of a batch's target size at once.

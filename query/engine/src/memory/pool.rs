@@ -3,7 +3,8 @@
 //! A sort or an aggregate spills when it is refused memory. But such an operator fails if the refusal comes while it
 //! holds nothing, or while it merges spilled data. DataFusion's own pools let one operator take the memory that another
 //! needs for these steps. This pool guarantees each operator a small share, even if the total then exceeds the limit
-//! for a while. The total never exceeds twice the limit, which a worker is allowed to use.
+//! for a while. Even that share is refused if the total would exceed twice the limit, which is what a worker is allowed
+//! to use.
 use super::size_text;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
@@ -19,7 +20,7 @@ pub(crate) const WINDOW: &str = "window function";
 enum Consumer {
     /// The operator writes what it holds to disk.
     Spilling,
-    /// A sort that is merging its runs. If the runs are on disk, the sort reads fewer of them at a time.
+    /// A sort that is merging its sorted runs of rows. If the runs are on disk, the sort reads fewer of them at a time.
     Merging,
     /// The operator fails. Such an operator also copies all its data into one batch, without reserving memory for the
     /// copy.
@@ -39,6 +40,7 @@ impl Consumer {
         }
     }
 
+    /// True if the operator can make do with less memory after a refusal.
     fn yields(self) -> bool {
         matches!(self, Consumer::Spilling | Consumer::Merging)
     }
@@ -56,7 +58,7 @@ struct State {
     has_spilled: bool,
     /// True once a join without an equality has been refused.
     has_refused_loop: bool,
-    /// True if the plan has groups that each hold a set of values.
+    /// True if the plan keeps a set of values for each group, as `count(DISTINCT x)` can.
     has_sets: bool,
 }
 
@@ -106,6 +108,8 @@ impl QueryMemory {
         self.state.lock().has_refused_loop
     }
 
+    /// Decides whether an operator that `has` so many bytes gets `more`. Until the plan is final, hash joins and
+    /// windows get only half of the limit, because they copy their data.
     fn allows(&self, state: &State, consumer: Consumer, has: usize, more: usize) -> bool {
         let total = state.total.saturating_add(more);
         if !self.can_spill {

@@ -7,24 +7,29 @@ use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
-/// All results together may take the budget divided by this number, which leaves room for intake.
+/// All results together may take the budget divided by this number, which leaves room for incoming data.
 const BUDGET_FRACTION: u64 = 2;
 
 /// A result up to this size is covered by the general allowance for buffers, and never waits for memory.
 const SMALL_BYTES: u64 = 1 << 20;
 
-/// How long a result waits for others to release memory, and how often it retries.
+/// How long a result waits for others to release memory.
 const WAIT_MAX: Duration = Duration::from_secs(10);
+/// How often a waiting result asks for the memory again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long a result waits for its turn to grow, while earlier results are being read.
+/// How long a result waits for its turn, while earlier results are being read. Results that grow in several steps do so
+/// one at a time: see [`ResultMemory::take_turn`].
 const TURN_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The share of the server's memory budget that results may take. Clones use the same share. The default has no limit.
 #[derive(Debug, Clone, Default)]
 pub struct ResultBudget {
+    /// The server's whole budget. A result is counted both here and in `part`.
     whole: Budget,
+    /// The share that results may take.
     part: Budget,
+    /// Locked by the one result that is growing in several steps.
     turn: Arc<Mutex<()>>,
 }
 

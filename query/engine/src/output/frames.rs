@@ -1,4 +1,5 @@
-//! Encodes the schema and the rows of a framed result as JSON lines, with each row as an array.
+//! Encodes a result's schema and rows as JSON lines, with each row as an array. These lines belong to the `frames`
+//! format of `/api/sql`, which `api/sql/frames.rs` describes.
 //!
 //! 64-bit integers and decimals are written as strings, since JSON readers keep only 53 bits. Floats that JSON cannot
 //! represent, such as infinity, are strings too.

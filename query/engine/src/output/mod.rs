@@ -1,5 +1,6 @@
-//! Result formats for people, programs, spreadsheets and archiving, shared by the server and the command line. Times
-//! are RFC 3339 in UTC; nulls are explicit in JSON.
+//! Result formats for people, programs, spreadsheets and archiving, shared by the server and the command line. Text
+//! formats write times as in RFC 3339, in UTC unless the query has chosen another zone. JSON has an explicit `null` for
+//! each null value.
 //!
 //! **Invariant.** A writer buffers only what its format needs: at most the rows that determine a table's widths, or one
 //! Parquet row group. So results of any length can be streamed.

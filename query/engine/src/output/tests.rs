@@ -1,4 +1,5 @@
-//! Tests each format's output for the same rows, and that no format buffers more than it must.
+//! Tests the result formats: the exact text of JSON, NDJSON, CSV and tables, reading Parquet back, and that no format
+//! buffers a long result.
 use super::*;
 use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use arrow::array::ArrayRef;

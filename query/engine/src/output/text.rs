@@ -43,12 +43,16 @@ pub(super) struct Cells<'a> {
 }
 
 impl<'a> Cells<'a> {
+    /// Prepares to format the cells of `column`.
+    ///
     /// # Errors
     /// If the column has a type that cannot be shown.
     pub(super) fn new(column: &'a ArrayRef, options: &'a FormatOptions<'a>) -> Result<Cells<'a>, ArrowError> {
         Ok(Cells { column, formatter: ArrayFormatter::try_new(column, options)? })
     }
 
+    /// Returns the text of one cell, which is safe to print on a terminal.
+    ///
     /// # Errors
     /// If the value cannot be formatted, such as an out-of-range time.
     pub(super) fn text(&self, row: usize) -> Result<String, ArrowError> {

@@ -44,8 +44,9 @@ struct Level {
     is_from: bool,
     /// The depth that set operations such as `UNION` add, since they chain across the whole level.
     links: usize,
-    /// The number of tokens since the last separator, and the depth of the deepest nested level among them.
+    /// The length of the current *run*: the tokens since the last separator.
     run: usize,
+    /// The depth of the deepest level that is nested in the current run.
     below: usize,
     /// The depth of the deepest finished run.
     deepest: usize,
@@ -132,7 +133,8 @@ pub(crate) fn check_plan(plan: &LogicalPlan) -> Result<(), Error> {
     }
 }
 
-/// Recursion is bounded by the plan depth limit.
+/// True if `plan`, which lies at `depth`, stays within both limits. Adds the visited operators to `nodes`. The depth
+/// limit bounds this function's recursion.
 fn is_within(plan: &LogicalPlan, depth: usize, nodes: &mut usize) -> DataFusionResult<bool> {
     *nodes += 1;
     if *nodes > PLAN_NODES_MAX || depth > PLAN_DEPTH_MAX {

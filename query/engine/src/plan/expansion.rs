@@ -124,7 +124,7 @@ fn product(exprs: &[Expr]) -> usize {
     exprs.iter().map(sets_of).fold(1, usize::saturating_mul)
 }
 
-/// Recursion is bounded by the text depth limit.
+/// Counts the grouping sets that one item of `GROUP BY` stands for. Recursion is bounded by the text depth limit.
 fn sets_of(expr: &Expr) -> usize {
     match expr {
         Expr::Cube(columns) => cube(columns.len()),

@@ -47,8 +47,9 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
     builder.with_optimizer_rules(rules).with_physical_optimizer_rule(Arc::new(GuardsFirst))
 }
 
-/// Gives short circuits to the expressions of an optimised plan. Filters are left until physical planning, so that
-/// scans can still inspect the conditions.
+/// Gives short circuits to the expressions of an optimised plan, and then applies [`workarounds::keys`]. Filters are
+/// left until physical planning, so that scans can still inspect the conditions. Also turns off the joins' dynamic
+/// filters in `state` where these would break the invariant.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
@@ -180,7 +181,8 @@ fn conditions_of(filter: &Filter) -> Result<(Vec<Expr>, Arc<LogicalPlan>)> {
         LogicalPlan::Filter(lower) => conditions_of(lower)?,
         _ => (Vec::new(), Arc::clone(&filter.input)),
     };
-    // A range cannot fail as `date_trunc` can, so it may pass below joins and aggregates.
+    // Turn comparisons of `date_trunc` into time ranges. A range cannot fail, so it is free to move below joins and
+    // aggregates.
     let predicate = as_ranges(filter.predicate.clone(), input.schema())?;
     for condition in split_conjunction(&predicate) {
         let condition = workarounds::condition(condition.clone(), input.schema())?;

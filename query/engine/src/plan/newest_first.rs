@@ -53,9 +53,11 @@ const DAYS_BY_HOUR: usize = 2;
 /// Matches may come in bursts, so growth is limited. A window has at most this multiple of the hours of all earlier
 /// windows, or [`SHORT_HOURS`] if that is more.
 const GROWTH_MAX: usize = 4;
+/// [`GROWTH_MAX`] does not limit a window of up to this many hours.
 const SHORT_HOURS: usize = 32;
 
-/// A window without stored hours, for reading only the rest of the peers' rows.
+/// A window without stored hours. The first window asks other listeners, the peers, for only the newest of their
+/// unstored rows. This window reads the rest of those rows, if they turn out to be needed.
 const NO_HOURS: HourWindow = HourWindow { from: None, before: Some(Hour(0)) };
 
 /// Rewrites the sorts of an optimised plan that want the newest rows of a table.
@@ -198,7 +200,7 @@ impl Windows {
     }
 
     /// Returns the next window, or `None` if the rows found so far, which have these `times`, are enough. Each window
-    /// costs a plan and a round of requests, so the window is sized to be the last.
+    /// costs a plan and a round of requests, so the window aims to find all the rows that are still missing.
     fn after(&mut self, times: &[i64], limit: usize) -> Option<HourWindow> {
         let start = self.from?.start();
         let found = times.iter().filter(|at| **at >= start).count();

@@ -42,7 +42,8 @@ pub(crate) fn rules() -> Vec<Rule> {
     rules
 }
 
-/// Makes a session hold `sides` in the joins without an equality, after the first choice did not fit into memory.
+/// Makes the session's joins without an equality keep `sides` in memory. This is for a retry, after the sides that were
+/// chosen first did not fit.
 pub(crate) fn hold_sides(builder: &mut SessionStateBuilder, sides: HeldSides) {
     let rules = &mut builder.physical_optimizers().get_or_insert_default().rules;
     if let Some(at) = rules.iter().position(|rule| rule.name() == RemoveEstimates.name()) {

@@ -1,4 +1,4 @@
-//! A cache of optimised logical plans. Once a page's aggregates are cached, optimising its queries is most of the
+//! A cache of optimised logical plans. Once a dashboard's aggregates are cached, optimising its queries is most of the
 //! remaining cost.
 //!
 //! The bounds of a time range differ from one reload to the next. So a plan is first turned into a *template*, in which
@@ -100,6 +100,7 @@ fn is_uncacheable(node: &LogicalPlan) -> bool {
     }
 }
 
+/// True if a placeholder in this node could become part of a column's name.
 fn has_named_placeholder(node: &LogicalPlan) -> bool {
     let is_placeholder = |expr: &Expr| matches!(expr, Expr::Placeholder(_));
     match node {
@@ -190,6 +191,7 @@ impl Arguments {
         }
     }
 
+    /// Puts this query's times and tables into an optimised template.
     fn bind(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
         let bind_time = |expr: Expr| {
             Ok(match if let Expr::Placeholder(it) = &expr { self.times.get(&it.id) } else { None } {

@@ -14,7 +14,8 @@ pub const SQL_BYTES_MAX: usize = 64 * 1024;
 /// Parses and checks a query, and returns the unoptimised logical plan with the dialect's rules applied.
 ///
 /// # Errors
-/// [`ErrorKind::Sql`] with the position, [`ErrorKind::ReadOnly`], or [`ErrorKind::Limit`] if the text is too long.
+/// [`ErrorKind::Sql`] with the position, [`ErrorKind::ReadOnly`], or [`ErrorKind::Limit`] if the query is too long, too
+/// deep or too large.
 pub(crate) async fn plan(state: &SessionState, sql: &str) -> Result<LogicalPlan, Error> {
     if sql.len() > SQL_BYTES_MAX {
         return Err(Error::new(ErrorKind::Limit, format!("the query is longer than {SQL_BYTES_MAX} bytes")));

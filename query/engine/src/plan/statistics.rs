@@ -51,8 +51,8 @@ pub(crate) fn scanned(plan: &Arc<dyn ExecutionPlan>) -> Scanned {
     sum
 }
 
-/// Returns the bytes that a plan has spilled, or `None` if the plan has a limit, an aggregate or a recursion, and so is
-/// no plain export.
+/// Returns the bytes that a plan has spilled, if the plan merely lists rows, as for an export. Returns `None` if the
+/// plan has a limit, an aggregate or a recursion.
 pub(crate) fn spilled_by_export(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
     let is_listing = plan.fetch().is_none() && !plan.is::<AggregateExec>() && !plan.is::<RecursiveQueryExec>();
     let own = plan.metrics().and_then(|metrics| metrics.spilled_bytes()).unwrap_or(0);

@@ -32,7 +32,7 @@ pub(crate) fn count_windows(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Exec
     counted.map(|counted| counted.data)
 }
 
-/// Passes batches on, and reserves their memory until the query ends.
+/// Passes batches on, and reserves their memory until the stream is dropped.
 fn reserve(input: SendableRecordBatchStream, context: &TaskContext) -> SendableRecordBatchStream {
     let reserved = MemoryConsumer::new(WINDOW).register(context.memory_pool());
     let schema = input.schema();

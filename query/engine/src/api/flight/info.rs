@@ -13,6 +13,7 @@ use tonic::Status;
 /// The Arrow columnar format version.
 const ARROW_FORMAT: &str = "1.5";
 
+/// The flags that are reported as true.
 const TRUE: [SqlInfo; 17] = [
     SqlInfo::FlightSqlServerReadOnly,
     SqlInfo::FlightSqlServerSql,
@@ -33,6 +34,7 @@ const TRUE: [SqlInfo; 17] = [
     SqlInfo::SqlSupportedConcurrenciesForResultSetUnspecified,
 ];
 
+/// The flags that are reported as false.
 const FALSE: [SqlInfo; 17] = [
     SqlInfo::FlightSqlServerSubstrait,
     SqlInfo::FlightSqlServerBulkIngestion,
@@ -86,7 +88,7 @@ const TEXTS: [(SqlInfo, &str); 8] = [
     (SqlInfo::SqlCatalogTerm, "catalog"),
 ];
 
-/// Enums and masks, using the protocol's numbers.
+/// The codes whose value is an enum or a bit mask. The values are the protocol's own numbers.
 const NUMBERS: [(SqlInfo, i32); 18] = [
     // Transactions are not supported.
     (SqlInfo::FlightSqlServerTransaction, 0),
@@ -98,9 +100,9 @@ const NUMBERS: [(SqlInfo, i32); 18] = [
     (SqlInfo::SqlNullOrdering, 0),
     // `GROUP BY` accepts both selected and unselected columns.
     (SqlInfo::SqlSupportedGroupBy, 0b11),
-    // ODBC's minimum and core grammars.
+    // ODBC's minimum and core grammars are supported.
     (SqlInfo::SqlSupportedGrammar, 0b11),
-    // The entry level of SQL-92.
+    // SQL-92 is supported at its entry level.
     (SqlInfo::SqlAnsi92SupportedLevel, 0b1),
     (SqlInfo::SqlOuterJoinsSupportLevel, 0b110),
     (SqlInfo::SqlSchemasSupportedActions, 0),
@@ -108,7 +110,7 @@ const NUMBERS: [(SqlInfo, i32); 18] = [
     (SqlInfo::SqlSupportedPositionedCommands, 0),
     // Subqueries are allowed in comparisons, `EXISTS`, `IN` and quantified expressions.
     (SqlInfo::SqlSupportedSubqueries, 0b1111),
-    // UNION, UNION ALL.
+    // Both `UNION` and `UNION ALL` are supported.
     (SqlInfo::SqlSupportedUnions, 0b11),
     (SqlInfo::SqlSupportedTransactionsIsolationLevels, 0b1),
     // Result sets are forward-only.

@@ -5,7 +5,8 @@ use arrow_flight::sql::{Nullable, Searchable, XdbcDataType};
 use std::sync::OnceLock;
 use tonic::Status;
 
-/// Name, kind, size in digits or bytes, literal delimiters, and radix.
+/// A type's SQL name, its JDBC type, its size, the quote around its literals, and its radix. A number's size is its
+/// count of digits in that radix.
 type Described = (&'static str, XdbcDataType, Option<i32>, Option<&'static str>, Option<i32>);
 
 const TYPES: [Described; 7] = [

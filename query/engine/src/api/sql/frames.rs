@@ -65,8 +65,8 @@ struct Frames {
 }
 
 impl Frames {
-    /// Waits for rows or the next progress tick, and returns the lines to send. The state is `None` after the last
-    /// line.
+    /// Waits for rows or the next progress tick, and returns the lines to send. Also returns `self` for the next call,
+    /// or `None` after the last line.
     async fn next(mut self) -> (Vec<u8>, Option<Frames>) {
         let next = tokio::select! {
             next = self.streamed.next() => next,

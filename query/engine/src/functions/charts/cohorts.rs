@@ -22,9 +22,12 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_uda
 use std::sync::Arc;
 
 const PERIODS_MAX: usize = 128;
-/// A *visit* packs a user's hash with two flags in the lowest bits, which say what the user did in one period.
+/// A *visit* is one number that says what a user did in one period: the user's hash, with two flags in the lowest bits.
+/// This flag is set if the user has a row with `is_first`.
 const IS_FIRST: u64 = 1;
+/// The flag of a visit that is set if the user has a row with `is_again`.
 const IS_AGAIN: u64 = 2;
+/// The bits of a visit that hold the user's hash.
 const USER: u64 = !(IS_FIRST | IS_AGAIN);
 
 fn time_type() -> DataType {

@@ -11,6 +11,7 @@ use datafusion::common::cast::{as_int64_array, as_list_array};
 use datafusion::logical_expr::{ScalarUDF, TypeSignature};
 use std::sync::Arc;
 
+/// The most steps that a funnel can have, and so the number of bits below the time in an event.
 const STEPS: usize = 8;
 
 pub(crate) fn function() -> ScalarUDF {
@@ -33,6 +34,7 @@ pub(crate) fn function() -> ScalarUDF {
     })
 }
 
+/// Returns the most steps that any attempt reached. Sorts `events` on the way.
 fn steps_taken(events: &mut [i64], within: i64, before: i64) -> i64 {
     events.sort_unstable();
     // Events of the same time are taken in the order of their steps.

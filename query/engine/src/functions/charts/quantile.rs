@@ -12,7 +12,8 @@ use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
 use std::sync::Arc;
 
-/// A bin's values share their sign, their exponent and the first eight bits of their mantissa.
+/// The number of low bits of a double that do not affect its bin. A bin's values thus share their sign, their exponent
+/// and the first eight bits of their mantissa.
 const IGNORED_BITS: u32 = 44;
 /// Absorbs rounding errors in the summed weights, which could otherwise push a rank on a bin's edge into the next bin.
 const TOLERANCE: f64 = 1e-10;

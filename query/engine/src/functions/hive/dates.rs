@@ -87,6 +87,7 @@ fn parse_micros(text: &str, needs_day: bool) -> Option<i64> {
     whole.or_else(day).or_else(without_padding).or_else(time_of_day)
 }
 
+/// Parses `text` with a strftime format, and returns the seconds since 1970.
 fn parse_seconds(text: &str, format: &str) -> Option<i64> {
     let mut parts = Parsed::new();
     parse(&mut parts, text, StrftimeItems::new(format)).ok()?;
@@ -100,7 +101,7 @@ fn parse_seconds(text: &str, format: &str) -> Option<i64> {
     Some(parts.to_datetime().ok()?.timestamp())
 }
 
-/// What a date pattern is for. Parsing accepts more than printing gives, such as either name of a month.
+/// What a date pattern is for. Parsing accepts more than printing gives: `MMM` prints `Jan`, but also parses `January`.
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose {
     Parse,

@@ -1,5 +1,5 @@
-//! Hive's scalar functions, for the names that have no other meaning here. As in Hive, text that cannot be parsed gives
-//! null.
+//! Hive's scalar functions, for the names that have no other meaning here, and in place of DataFusion's `lpad`, `rpad`
+//! and `repeat`. As in Hive, text that cannot be parsed gives null.
 //!
 //! The crate `datafusion-spark` is not used, because it has only half of the needed functions and would add 28,000
 //! lines to every build.
@@ -89,6 +89,7 @@ pub(crate) fn join_lists(arguments: &mut [Expr], schema: &DFSchema) -> bool {
     has_lists
 }
 
+/// `size(x)`: the number of items in a list or a map. As in Hive, null gives -1.
 fn size(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     let values = &arguments[0];
     let offsets = match values.data_type() {

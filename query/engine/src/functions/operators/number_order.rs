@@ -10,7 +10,11 @@
 //! | other numbers, and texts that begin with a digit | `9`, `10`, `8a41c07` | by length of first word, then as text |
 //! | texts that sort after the digits | `ann`, `f3e9a01` | as text |
 //!
-//! The third part puts numbers in their own order, and leaves texts whose first words have one length in text order.
+//! A text's *first word* is its leading run of ASCII letters and digits, without leading zeros. So the third part sorts
+//! `9` before `10`, while hashes or dates of equal length stay in text order.
+//!
+//! To use this order, a plan turns each text into a *key*: the text with a prefix, chosen so that keys compare
+//! correctly as plain text.
 use crate::functions::simple;
 use arrow::array::{ArrayRef, AsArray, StringArray, StringBuilder};
 use arrow::datatypes::DataType;
@@ -23,10 +27,13 @@ use std::sync::Arc;
 pub(crate) const TO_KEY: &str = "in_number_order";
 pub(crate) const FROM_KEY: &str = "from_number_order";
 
-/// The first character of a key, for each part of the order.
+/// The first character of a key in the order's first part.
 const BEFORE_DIGITS: char = '0';
+/// The first character of a negative number's key.
 const NEGATIVE: char = '1';
+/// The first character of a key in the order's third part.
 const DIGITS: char = '2';
+/// The first character of a key in the order's last part.
 const AFTER_DIGITS: char = '3';
 
 /// A word of this length or more, such as `123e45`, may be a short hash, and is not read as having an exponent.
@@ -37,7 +44,7 @@ pub(crate) fn functions() -> [Arc<ScalarUDF>; 2] {
     [Arc::new(key_function()), Arc::new(text_function())]
 }
 
-/// Builds a call that turns a text into its key. Keys in text order are in the order of this module.
+/// Builds a call that turns a text into its key. Sorting the keys as text sorts their texts in this module's order.
 pub(crate) fn to_key(text: Expr) -> Expr {
     key_function().call(vec![text])
 }
@@ -79,7 +86,7 @@ fn write_prefix(key: &mut impl Write, text: &str) -> std::fmt::Result {
     if let Some(magnitude) = plain.strip_prefix('-').filter(|_| number(text).is_some()) {
         let mut rank = String::new();
         write_rank(&mut rank, magnitude)?;
-        // Mirror the characters, so that a greater magnitude comes first. The `~` does so for a longer fraction.
+        // Mirror the characters, so that a greater magnitude comes first. The closing `~` puts `-9.55` before `-9.5`.
         let mirrored: String = rank.bytes().map(|byte| char::from(b'~' - byte)).collect();
         return write!(key, "{NEGATIVE}{mirrored}~\0");
     }

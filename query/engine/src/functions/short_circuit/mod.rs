@@ -31,8 +31,8 @@ type Expression = Arc<dyn PhysicalExpr>;
 /// Copying out the undecided rows for an operand pays off if they are at most one row in this many.
 const FEW_ROWS_NTH: usize = 5;
 
-/// Splits a filter's conditions into the guards, which cannot fail, and one protected conjunction of the rest. The
-/// conjunction is meant for the rows that pass the guards.
+/// Splits a filter's conditions into the guards, which cannot fail, and one conjunction of the rest that has been
+/// through [`protect`]. The conjunction is meant for the rows that pass the guards.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt expression, which would be a defect.
@@ -96,7 +96,7 @@ fn tests_truth(parent: &Expression, child: &Expression) -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Logic {
     And,
-    /// `AND` that may give null instead of false.
+    /// `AND` for a filter, where it does no harm to give null instead of false.
     AllTrue,
     Or,
     /// Like [`Logic::AllTrue`], but a failure makes the result true for the whole batch.

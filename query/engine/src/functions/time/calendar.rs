@@ -64,7 +64,7 @@ impl Length {
     }
 
     /// Returns the longest step to which UTC times can be rounded down without changing their bucket, given the zone's
-    /// [`grain`].
+    /// [`grain`]. For example, daily buckets have a step of an hour in Tokyo, and of 15 minutes in Kolkata.
     fn step(self, grain: i64) -> i64 {
         match self {
             Length::Micros(length) => common_divisor(length, grain),
@@ -84,7 +84,7 @@ fn offset(zone: Tz, at: i64) -> Option<i64> {
 }
 
 /// Returns an hour or a quarter of an hour, whichever is the longest that divides all of the zone's UTC offsets from
-/// 1970 to 2100. Returns `None` if neither does.
+/// 1970 to 2100, sampled once a month. Returns `None` if neither does.
 fn grain(zone: Tz) -> Option<i64> {
     let offsets = (0..130 * 12).filter_map(|month| offset(zone, month * 31 * DAY));
     [HOUR, HOUR / 4].into_iter().find(|grain| offsets.clone().all(|offset| offset % grain == 0))
@@ -145,9 +145,9 @@ impl ScalarUDFImpl for CalendarBucket {
         Ok(time_type())
     }
 
-    /// Brings in `time_bucket`, the only bucket function that rollups and indexes can answer. If the zone makes no
-    /// difference, `time_bucket` replaces the call. Otherwise `time_bucket` first rounds each row's time to a step that
-    /// cannot change the result.
+    /// Brings in `time_bucket`, because rollups and indexes can answer that function but not `calendar_bucket`. If the
+    /// zone makes no difference, `time_bucket` replaces the call. Otherwise `time_bucket` first rounds each row's time
+    /// to a step that cannot change the result.
     fn simplify(&self, arguments: Vec<Expr>, _: &SimplifyContext) -> Result<ExprSimplifyResult> {
         let [Expr::Literal(interval, _), time, Expr::Literal(zone, _)] = arguments.as_slice() else {
             return Ok(ExprSimplifyResult::Original(arguments));

@@ -1,8 +1,8 @@
 //! The state of `trace_calls`: spans packed into numbers, and the hash join that finds each span's caller.
 //!
-//! A span is stored as a hash of its trace and span ID, and a `u32` of its service number and flags. A child is also
-//! stored under its parent's hash, so that a child and its parent are always in the same part. Each part is then joined
-//! separately.
+//! A span is stored as a hash of its trace and span ID, and a `u32` of its service number and flags. The hash assigns
+//! the span to one of several *parts*. A child is also stored under its parent's hash, and so in its parent's part.
+//! Each part can then be joined separately.
 use super::State;
 use crate::trace::find::text;
 use arrow::array::{Array, ArrayRef, AsArray, StringArray};
@@ -12,16 +12,19 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::BuildHasher;
 use std::sync::LazyLock;
 
-/// Spans are partitioned by hash, so that one part's table fits in the CPU cache.
+/// The number of parts. Dividing the spans helps each part's hash table to fit in the CPU cache.
 const PARTS: usize = 64;
 
-/// The hash bits that select a part.
+/// The number of a hash's highest bits that select the part.
 const PART_BITS: u32 = PARTS.trailing_zeros();
 
-/// Flags packed with the service number: server span, client span, and error.
+/// The flag of a server span.
 const SERVER: u32 = 1;
+/// The flag of a client span.
 const CLIENT: u32 = 2;
+/// The flag of a span that failed.
 const ERROR: u32 = 4;
+/// The number of low bits that hold the flags. The service number is in the bits above them.
 const FLAGS_BITS: u32 = 3;
 
 /// Marks an empty table slot.
@@ -40,7 +43,7 @@ pub(super) struct Call {
     pub(super) errors: u64,
 }
 
-/// Keyed by caller and callee.
+/// The calls between services, keyed by the names of the caller and the callee.
 pub(super) type Calls = BTreeMap<(String, String), Call>;
 
 /// The arguments of `trace_calls` for one row.
@@ -187,7 +190,7 @@ impl State for Spans {
         let of_part =
             |part: &Part| part.spans.bytes() + part.children.bytes() + part.servers.bytes() + part.own.capacity() * 8;
         let names: usize = self.names.iter().map(|name| 2 * (name.len() + 48)).sum();
-        // Counting calls also needs a table for one part, sized at twice its spans.
+        // Counting calls also needs a table for one part, with up to four slots for each span.
         let table = self.parts.iter().map(|part| part.spans.keys.len()).max().unwrap_or(0) * 4 * 12;
         self.parts.iter().map(of_part).sum::<usize>() + names + table
     }
@@ -256,8 +259,8 @@ impl State for Spans {
             for (key, what) in part.spans.iter().filter(|(_, what)| what & SERVER != 0) {
                 if let Some(client) = table.client(key) {
                     shared.insert(key);
-                    // Milo gives both sides of a shared span the called service's name. That is no call: the real
-                    // caller is the client's parent.
+                    // The Thrift tracer Milo gives both sides of a shared span the called service's name. That is no
+                    // call: the real caller is the client's parent.
                     if client >> FLAGS_BITS != what >> FLAGS_BITS {
                         count(client, what);
                     }
@@ -384,7 +387,7 @@ mod tests {
         out
     }
 
-    /// Trace, id, parent, service, kind, whether it is an error.
+    /// A span's trace ID, own ID, parent ID, service and kind, and whether the span failed.
     type Row = (String, String, String, String, &'static str, bool);
 
     fn of(rows: &[Row]) -> Spans {
@@ -411,7 +414,7 @@ mod tests {
         fn calls_are_those_of_every_pair(rows in prop::collection::vec(row(), 0..60), cut in 0..60_usize) {
             let expected = slowly(&rows);
             prop_assert_eq!(of(&rows).calls(), expected.clone());
-            // As if from two partitions.
+            // Merging the states of two partitions must give the same calls.
             let (first, second) = rows.split_at(cut.min(rows.len()));
             let mut both = of(first);
             both.read(&of(second).written()).unwrap();

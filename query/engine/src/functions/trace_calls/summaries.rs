@@ -192,8 +192,8 @@ fn count<Id: Ord + Copy>(spans: &mut [Span<Id>], times: u64, counted: &mut HashM
     for same in spans.chunk_by(|a, b| a.id == b.id) {
         for span in same {
             let client = same.last().filter(|last| span.flags & SERVER != 0 && last.flags & CLIENT != 0);
-            // Milo gives both sides of a shared span the called service's name. That is no call: the real caller is the
-            // client's parent.
+            // The Thrift tracer Milo gives both sides of a shared span the called service's name. That is no call: the
+            // real caller is the client's parent.
             if client.is_some_and(|client| client.service == span.service) {
                 continue;
             }

@@ -1,8 +1,8 @@
 //! Cuts the [parts](super::part) of a scan into chunks, the unit of both caching and parallelism.
 //!
-//! A chunk never spans two days, and each day is cut starting from its oldest object. New objects therefore change only
-//! the last chunk, and a sliding time range changes only the chunks of its first day. Daily objects, which each hold a
-//! whole day, are grouped by longer periods.
+//! Each day is cut separately, starting from its oldest object. New objects therefore usually change only the last
+//! chunk, and a sliding time range changes only the chunks of its first day. Daily objects, which each hold a whole
+//! day, are the exception: they are grouped by longer periods.
 //!
 //! The last chunk, and any chunk in which the time range begins or ends, are cut further into [`blocks`].
 use super::part::Part;
@@ -10,8 +10,9 @@ use super::window::Overlap;
 use crate::scan::objects::OPEN_BYTES;
 use std::ops::Range;
 
-/// A scan that is below both of these limits is too cheap to be worth a cache entry.
+/// A scan of fewer objects is too cheap to be worth a cache entry, unless it reaches `SCAN_BYTES_MIN`.
 const SCAN_OBJECTS_MIN: usize = 8;
+/// A scan of this many bytes is worth caching, however few objects it has.
 const SCAN_BYTES_MIN: u64 = 256 << 10;
 /// A daily object counts as this many objects towards `SCAN_OBJECTS_MIN`.
 const DAILY_WEIGHT: usize = 4;
@@ -19,9 +20,11 @@ const DAILY_WEIGHT: usize = 4;
 const DAILY_DAYS: i64 = 32;
 /// The number of chunks is limited, because each chunk gets its own copy of the operators.
 const CHUNKS_MAX: usize = 1_024;
-/// A chunk ends once it has this many compressed bytes.
+/// The upper limit of the size at which a chunk ends, in compressed bytes. A scan that would then have too many chunks
+/// gets larger ones.
 const CHUNK_BYTES_MAX: u64 = 64 << 20;
-/// A thread reads one chunk at a time, so smaller chunks would leave few requests in flight.
+/// The lower limit of that size. A thread reads one chunk at a time, so smaller chunks would leave few requests in
+/// flight.
 const CHUNK_BYTES_MIN: u64 = 2 << 20;
 
 /// Groups a scan's parts into chunks that are small enough to keep `threads` busy. Returns `None` if the scan is too

@@ -1,4 +1,6 @@
-//! The entries of the cache, within a limit on memory. The least recently used are evicted first.
+//! Stores the cached partial aggregates, within a limit on memory. The least recently used entries are evicted first.
+//!
+//! The cache also remembers the time range of each [part](super::part) that queries have read.
 use super::recipe::Recipe;
 use super::window::Window;
 use arrow::array::RecordBatch;
@@ -8,8 +10,8 @@ use std::sync::Arc;
 
 /// The number of entries is limited, because a lookup is a linear search.
 const ENTRIES_MAX: usize = 4_096;
-/// An entry that has never been used is dropped after this many queries. A range that ends at `now()` never recurs, and
-/// such entries would otherwise fill the cache.
+/// An entry that no lookup has found yet is dropped after this many queries. A range that ends at `now()` never recurs,
+/// and such entries would otherwise fill the cache.
 const FIRST_USE_QUERIES_MAX: u64 = 512;
 /// One entry may take at most the cache's size divided by this number.
 const ENTRY_FRACTION: usize = 4;
@@ -20,13 +22,14 @@ const TIMES_MAX: usize = 28_000;
 /// Identifies a partial aggregate: what was computed, and over which rows of which objects.
 #[derive(Debug, Clone)]
 pub(super) struct Key {
-    /// The recipe comes from [`Session::intern`], so that recipes can be compared by address.
+    /// What was computed. The recipe comes from [`Session::intern`], so that recipes can be compared by address.
     pub(super) recipe: Arc<Recipe>,
     /// The time range of the rows that were aggregated.
     pub(super) window: Window,
     /// For each of the recipe's other comparisons with the time column, the time range in which the comparison was
     /// true.
     pub(super) comparisons: Vec<Window>,
+    /// A digest of the parts that were read, and of the versions of their objects.
     pub(super) objects: [u8; 32],
 }
 

@@ -1,4 +1,5 @@
-//! The operator that replaces a partial aggregate: it replays cached chunks, and computes and records the others.
+//! The operator that replaces a partial aggregate: it replays the cached states of a scan's [chunks](super::chunk), and
+//! computes and records the states of the others.
 use super::Plan;
 use super::entries::Session;
 use super::source::Source;
@@ -38,8 +39,8 @@ pub(super) enum Task {
 #[derive(Debug, Clone)]
 pub(crate) struct CachedAggregateExec {
     properties: Arc<PlanProperties>,
-    /// The original aggregate, over only the hot rows and small scans. This plan has no more partitions than the
-    /// operator.
+    /// The original aggregate, over only the input that is not cached, such as small scans and rows that are not stored
+    /// yet. This plan has no more partitions than the operator.
     rest: Option<Plan>,
     tasks: Arc<[Task]>,
     next_task: Arc<AtomicUsize>,

@@ -14,8 +14,8 @@
 //! | new objects | read, and added to the cache |
 //! | hot rows | read, and never cached |
 //!
-//! **Invariant.** Results are never stale. Every query lists the store and reads the hot rows as usual; an entry is
-//! used only for the same [computation](recipe) over the same versions of the same objects.
+//! **Invariant.** Results are never stale. Every query lists the store and reads the hot rows, which are not stored
+//! yet, as usual; an entry is used only for the same [computation](recipe) over the same versions of the same objects.
 mod chunk;
 mod entries;
 mod execute;

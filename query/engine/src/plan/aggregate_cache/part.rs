@@ -1,4 +1,5 @@
-//! Divides a scan into parts. A part is a small object, or one piece of a large object.
+//! Divides a scan into parts. A part is a small object, or one piece of a large object. A *piece* is a stretch of a few
+//! MiB, with the row groups that start in it.
 //!
 //! A time range keeps a part whole, cuts through it, or leaves it out. Because large objects have several parts, a
 //! range that begins within a merged hour rereads only the piece in which the range begins.

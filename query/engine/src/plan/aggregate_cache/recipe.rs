@@ -1,4 +1,4 @@
-//! Describes what is computed from a chunk, in a form that can be compared between queries.
+//! Describes what is computed from a [chunk](super::chunk) of a scan, in a form that can be compared between queries.
 //!
 //! A recipe lists the steps from a partial aggregate down to its scan. Comparisons of the time column with constants
 //! are taken out, so the same query over two time ranges has the same recipe.

@@ -1,9 +1,9 @@
 //! A scan below an aggregate, and the cache keys of the scan's partial aggregates.
 //!
-//! A key includes an end of the query's time range only if that end cuts through the key's parts. So a block with rows
-//! from 10:00 to 11:00 has the same key for a range from 09:00 as for a range from 09:05. The same holds for any other
-//! comparison with the time column. A part's time range is learned from the object's footer when the part is first
-//! read.
+//! A key includes an end of the query's time range only if that end cuts through the [parts](super::part) that the key
+//! covers. So a run of parts with rows from 10:00 to 11:00 has the same key for a range from 09:00 as for a range from
+//! 09:05. The same holds for any other comparison with the time column. A part's time range is learned from the
+//! object's footer when the part is first read.
 use super::entries::{Key, Session};
 use super::part::Part;
 use super::recipe::{Recipe, Times};

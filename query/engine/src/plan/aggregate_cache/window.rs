@@ -73,7 +73,8 @@ impl Window {
         Window { first: self.first.max(other.first), last: self.last.min(other.last) }
     }
 
-    /// Returns this window without any bound that excludes no row of an object with the range `object`.
+    /// Returns this window with only the bounds that exclude rows of an object with the range `object`. For example, a
+    /// window from 09:00 to 10:30 keeps only its end for an object from 10:00 to 11:00.
     pub(super) fn cuts(self, object: Window) -> Window {
         let first = if self.first <= object.first { i64::MIN } else { self.first };
         let last = if object.last <= self.last { i64::MAX } else { self.last };

@@ -1,4 +1,5 @@
-//! One process's share of one attempt at a distributed query: the process's memory, view of the store, and caches.
+//! One process's share of one attempt at a distributed query: the process's memory, view of the store, and caches. A
+//! query that restarts makes a new attempt.
 use super::{LocalPasses, Plan};
 use crate::plan::statistics::{Scanned, scanned};
 use crate::scan::objects::share::ScanParts;
@@ -30,7 +31,7 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// Returns the settings to send along when borrowing another server's worker.
+    /// Returns the settings to send along when asking another server's worker to take part.
     pub fn terms(&self) -> &Terms {
         &self.terms
     }

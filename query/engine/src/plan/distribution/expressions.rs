@@ -54,7 +54,8 @@ pub fn unlisted_functions() -> &'static [Arc<ScalarUDF>] {
     &FUNCTIONS
 }
 
-/// True if two functions are equal, apart from the bodies of sealed expressions.
+/// True if two functions are equal, apart from the bodies of sealed expressions. A sealed expression is one that is
+/// disguised as a function: see [`SealedParts`].
 pub fn is_same_function(one: &ScalarUDF, other: &ScalarUDF) -> bool {
     match (SealedParts::from_function(one), SealedParts::from_function(other)) {
         (Some(one), Some(other)) => one.outline == other.outline && one.columns == other.columns,

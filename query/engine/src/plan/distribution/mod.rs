@@ -1,8 +1,8 @@
 //! The interface between the engine and the crate that runs one query on several servers.
 //!
 //! The engine plans every query as if it ran alone. Each attempt at the query then lets a [`Coordinator`] replace parts
-//! of the physical plan with nodes that run elsewhere. A worker that is lent to another server's query gets its own
-//! [`Attempt`], in which the worker runs the parts that it is sent.
+//! of the physical plan with nodes that run elsewhere. For that, the other servers lend it their worker processes. Each
+//! such *loan* has an ID. A lent worker gets its own [`Attempt`], in which it runs the parts that it is sent.
 mod attempt;
 mod expressions;
 mod local;
@@ -76,7 +76,7 @@ pub enum RemoteFailure {
 /// coordinator holds plans, and some of those hold the session.
 pub(crate) struct Distribution(pub(crate) Weak<dyn Coordinator>);
 
-/// Returns the coordinator of a session's attempt, or `None` if the attempt may not be distributed.
+/// Returns the coordinator of a session's attempt, or `None` if the attempt must run on this server.
 pub(crate) fn coordinator(state: &SessionState) -> Option<Arc<dyn Coordinator>> {
     state.config().get_extension::<Distribution>()?.0.upgrade()
 }

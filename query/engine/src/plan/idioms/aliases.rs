@@ -13,6 +13,8 @@ use std::ops::ControlFlow;
 
 /// Moves the sort keys that DataFusion cannot compute after the `SELECT` into the select list, and sorts by these
 /// columns. The added columns are dropped after the sort.
+///
+/// For example, `SELECT sum(x) AS x … ORDER BY max(x)` gains the column `max(x) AS "sort key 0"`, and sorts by that.
 pub(crate) fn select_sort_keys(query: &mut Query, state: &SessionState) {
     let SetExpr::Select(select) = query.body.as_mut() else { return };
     let Some(OrderByKind::Expressions(keys)) = query.order_by.as_mut().map(|order| &mut order.kind) else { return };
@@ -84,7 +86,7 @@ pub(crate) fn separate_later_sorts(query: &mut Query) {
 }
 
 /// Returns the aliases that `HAVING` or `QUALIFY` mentions in a place where an input column of the same name takes
-/// precedence.
+/// precedence. An example is the `n` of `sum(n) AS n … HAVING sum(n) > 1`.
 pub(crate) fn hiding_inputs(select: &Select, state: &SessionState) -> Vec<String> {
     let clauses: Vec<Expr> = select.having.iter().chain(&select.qualify).map(without_subqueries).collect();
     let keys = match &select.group_by {

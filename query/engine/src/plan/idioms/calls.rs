@@ -40,7 +40,8 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
         }
         // Inside a `[…]` literal, DataFusion cannot resolve the columns of an outer query.
         Expr::Array(list) if has_column(&list.elem) => *expr = plain_call("make_array", take(&mut list.elem)),
-        // DataFusion checks a zone only when it computes with the zone, which a key that is not shown never needs.
+        // DataFusion checks a zone only when it computes with it. A wrong zone in a key that is not shown would go
+        // unnoticed.
         Expr::AtTimeZone { time_zone, .. } => {
             if let Some(zone) = text_in(time_zone).filter(|zone| zone.parse::<Tz>().is_err()) {
                 return Err(invalid(format!("'{zone}' is not a time zone such as 'Asia/Tokyo' or '+09:00'")));
@@ -201,6 +202,7 @@ fn formatted_time(call: &mut Function) -> Result<Option<Expr>, Error> {
     Ok(Some(plain_call("to_char", vec![time, Expr::value(Value::SingleQuotedString(format))])))
 }
 
+/// Translates `get_json_object(json, '$.a[0]')` into `json_get(json, 'a', 0)`.
 fn json_object(call: &mut Function) -> Result<Expr, Error> {
     let usage = || invalid("get_json_object takes a text and a constant path without *, such as '$.items[0].sku'");
     let [json, path] = <[&mut Expr; 2]>::try_from(arguments(call)).map_err(|_| usage())?;
@@ -237,6 +239,7 @@ pub(super) fn invalid(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::Sql, message)
 }
 
+/// True if `sql` is small enough for a rewrite to repeat it: see [`COPIED_PARTS_MAX`].
 pub(super) fn may_be_copied(sql: &impl Visit) -> bool {
     let mut parts = 0;
     let count = |_: &Expr| {

@@ -1,4 +1,5 @@
-//! Preserves the clauses around the `UNION` of a `WITH RECURSIVE` step, such as `ORDER BY` and `LIMIT`.
+//! Preserves the clauses around the `UNION` of a `WITH RECURSIVE` step, such as `ORDER BY` and `LIMIT`. A *step* is one
+//! named query of `WITH`. A recursive step runs in *rounds*, each of which reads the rows of the round before.
 //!
 //! DataFusion plans such a union without its clauses. So the union moves into an inner step, and the clauses then
 //! belong to a plain query:
@@ -31,8 +32,9 @@ fn has_limit(query: &Query) -> bool {
 
 /// Moves the union of a step into an inner step of the same name, so that the clauses belong to a plain query.
 ///
-/// A sort waits for the last row. So the `ORDER BY` of a step that plainly has no last row is ignored, and a reader's
-/// limit can end the recursion. A step that may end is always sorted.
+/// A sort waits for the last row. So `ORDER BY` is ignored if the step has no limit and plainly no last row, which lets
+/// an outer query's limit end the recursion. It is also dropped if the rows already come in that order. Any other step
+/// keeps its sort.
 pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     let mut sql = format!("WITH RECURSIVE step AS (SELECT 1) SELECT * FROM {}", step.alias.name);
     let has_limit = has_limit(&step.query);
@@ -91,7 +93,8 @@ fn stays_true(condition: &Expr, step: &Cte) -> bool {
     }
 }
 
-/// Returns how a positive value of the step's column `at` compares with its value of the round before, if that is plain.
+/// Returns how a positive value of the step's column `at` compares with its value of the round before: `Greater` for
+/// `n + 1` and `n * 2`, and `Less` for `n - 1`. Returns `None` if the expression is not that simple.
 fn trend(step: &Cte, at: usize) -> Option<Ordering> {
     let next_value = leading_columns(&sides(step)?.1.projection).nth(at)?;
     let Expr::BinaryOp { left, op, right } = next_value else { return None };

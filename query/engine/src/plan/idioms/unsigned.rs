@@ -12,8 +12,9 @@ use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExp
 use datafusion::logical_expr::{Expr as Planned, ExprSchemable, cast};
 use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, Expr, Subscript, UnaryOperator, Value, VisitMut};
 
-/// Marker operators, which each mark their left operand. No SQL text can contain these operators.
+/// The operator that marks its left operand as a position or a count. No SQL text can contain this operator.
 const POSITION: &str = "as position";
+/// The operator that marks its left operand as a value that will be negated.
 const NEGATED: &str = "as negated";
 
 /// The functions whose arguments after the first are positions or counts.

@@ -1,7 +1,7 @@
 //! What a value in a partial result says about the complete result.
 //!
-//! For example, a count over some of the rows is a lower bound of the full count. An alert on `count > 100` may
-//! therefore fire on a partial result, but an alert on `count < 100` may not.
+//! For example, a count over some of the rows is a lower bound of the full count. An alert on `count > 100` can
+//! therefore trust a partial result that makes it fire, but an alert on `count < 100` cannot.
 use arrow::datatypes::Field;
 
 /// The key of the bound in a column's metadata. An exact column has no entry.

@@ -1,5 +1,5 @@
-//! Finds SQL that is valid but probably does not mean what was intended, such as Hive's `list[0]`. Each function here
-//! returns a note for the reader of the result.
+//! Finds SQL that is valid but probably does not mean what was intended, such as Hive's `list[0]`. Such SQL still runs,
+//! and the result gets a note for its reader.
 use crate::plan::idioms::recursion::UNSORTED;
 use crate::plan::operands::{compared, is_local, text};
 use crate::walk::any_expression;
@@ -149,6 +149,7 @@ fn sorts_among_days(text: &str) -> bool {
     matches!(form.as_str(), "" | "0000" | "0000-00" | "0000-00-00")
 }
 
+/// Returns a note if a constant argument follows the conventions of another engine, as in `substr(text, 0, n)`.
 pub(super) fn in_call(call: &ScalarFunction) -> Option<&'static str> {
     Some(match (call.name(), call.args.get(1)?.as_literal()?) {
         ("array_element", ScalarValue::Int64(Some(0))) => "list[0] is always null: the first item is list[1].",

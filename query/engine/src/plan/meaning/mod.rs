@@ -1,7 +1,8 @@
-//! What a plan says about its result, beyond the types: how each column is measured, and notes for the reader.
+//! What a plan says about its result, beyond the types: whether a column is a count or a sum ([`Measure`]), how missing
+//! rows could change it ([`Bound`]), and notes for the reader.
 //!
-//! Both travel in the metadata of the result's schema, so they reach every client that reads Arrow. A note never makes
-//! a result partial.
+//! All three travel in the metadata of the result's schema, so they reach every client that reads Arrow. A note never
+//! makes a result partial.
 mod bound;
 mod lineage;
 mod measure;

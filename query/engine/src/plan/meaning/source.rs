@@ -1,6 +1,7 @@
 //! Tracks which stored columns a value comes from, whatever the query has renamed it to.
 //!
-//! The dialect's rules and the notes depend on this. For example, `day` in `select dt as day` is still treated as `dt`.
+//! The dialect's rules and the notes depend on this. For example, `day` in `select dt as day` is still treated as `dt`,
+//! the column that has each row's day as text.
 use arrow::datatypes::Field;
 
 /// The stored text columns that have a fixed format, and never hold numbers. An ID such as `…00e5` would parse as a
@@ -19,7 +20,8 @@ pub(crate) struct Source {
     /// True if the text may be a number: for what senders have written, such as a field or a label, and for a computed
     /// value. False for `dt`, a trace or span ID, a constant, and a cast to text.
     pub(crate) may_spell_numbers: bool,
-    /// True for the `min` or `max` of a text that may spell numbers, and for a key that sorts in their order.
+    /// True for the `min` or `max` of a text that may spell numbers, and for the sort key that `number_order` makes of
+    /// a text.
     pub(crate) is_number_extreme: bool,
     has_severity: bool,
     /// True if the value counts or adds up rows, or reads a column other than the severity, a map or a list.

@@ -1,4 +1,6 @@
-//! Answers counts over busy hours from [stored tallies](crate::scan::counts), instead of opening each object.
+//! Answers counts over busy hours from [stored tallies](crate::scan::counts), instead of opening each object. A *busy*
+//! hour is one with many objects. A *tally* is a small table of row counts, grouped by a few columns such as the
+//! severity.
 //!
 //! `select severity, count(*) from messages group by 1` becomes the sum of two aggregates: the original one over the
 //! hours without a tally, and `select severity, sum(rows) … group by 1` over the tallies. A query that covers no busy

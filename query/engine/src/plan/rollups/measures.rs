@@ -1,4 +1,5 @@
-//! Translates an aggregate over the rows of `metrics` into aggregates over a rollup's columns.
+//! Translates an aggregate over the rows of `metrics` into aggregates over a rollup's columns. A rollup combines each
+//! series' rows by minute or by hour.
 //!
 //! For example, `count(*)` becomes a sum of the rollup's row counts, and `avg(x)` becomes the sum of the stored sums
 //! divided by the sum of the stored counts.

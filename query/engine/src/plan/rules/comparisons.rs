@@ -22,8 +22,9 @@ use std::sync::Arc;
 /// A decimal type that holds every 64-bit integer exactly, and also a fraction.
 const EXACT: DataType = DataType::Decimal128(38, 18);
 
-/// The smallest and largest non-zero magnitudes that [`EXACT`] holds. The largest exceeds every 64-bit integer.
+/// The smallest non-zero magnitude that [`EXACT`] holds.
 const EXACT_MIN: f64 = 1e-18;
+/// A magnitude that exceeds every 64-bit integer, and that [`EXACT`] still holds.
 const EXACT_MAX: f64 = 9e19;
 
 /// Rewrites the outermost operation of an expression before type coercion. Returns true if anything changed.

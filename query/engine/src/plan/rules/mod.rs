@@ -1,8 +1,8 @@
 //! The rules of metlog's SQL dialect: what an expression means, whichever version of DataFusion computes it.
 //!
-//! **Invariant.** A rule depends only on the types and the [lineage](Scope) of an operation's operands. So a result
-//! never depends on a column's name, on the columns beside it, or on how the value is used later. A likely mistake gets
-//! a note in `meaning` rather than a rule.
+//! **Invariant.** A rule depends only on an operation's operands: their types, their constant values, and the stored
+//! columns that they [come from](Scope). So a result never depends on the alias that a query gives a column, on the
+//! columns beside it, or on how the value is used later. A likely mistake gets a note in `meaning` rather than a rule.
 mod comparisons;
 mod constants;
 mod extremes;
@@ -124,7 +124,8 @@ fn keys_as_condition(mut node: LogicalPlan) -> Transformed<LogicalPlan> {
 }
 
 /// Replaces each call in an aggregate or window node with the calls that `replace` returns, if any. A projection above
-/// the node combines the new calls' results with `finish`, and restores the original name and type.
+/// the node combines the new calls' results with `finish`, and restores the original name and type. For example,
+/// `max(x)` becomes `max(to_key(x))`, with `from_key` of that result above it.
 fn replace_calls(
     node: LogicalPlan,
     replace: impl Fn(Expr, &DFSchema) -> Option<Vec<Expr>>,

@@ -5,6 +5,9 @@
 //! | `count(distinct a), count(distinct b) … group by k` | one aggregate for each count, joined on `k` |
 //! | `sum(x) over (partition by k)` | `sum(x) … group by k`, joined to the rows on `k` |
 //!
+//! The first rewrite helps because DataFusion turns a lone `count(distinct a)` *into groups*: it groups by `a` as well,
+//! instead of keeping a set of values in memory.
+//!
 //! Both rewrites read the input more than once, so they apply only if the input has the same rows each time.
 use crate::walk::any_node;
 use crate::walk::{Walk, WalkPlan};
@@ -103,6 +106,7 @@ fn without_counted_limits(mut node: LogicalPlan) -> Result<Transformed<LogicalPl
     })
 }
 
+/// True if an aggregate's result is known not to depend on the order of the rows.
 fn is_exact(function: &Expr, input: &DFSchema) -> bool {
     let Expr::AggregateFunction(call) = function.clone().unalias() else { return false };
     let is_whole = |term: &Expr| term.get_type(input).is_ok_and(|kind| kind.is_integer() || kind.is_decimal());

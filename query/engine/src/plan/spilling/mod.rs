@@ -38,7 +38,8 @@ pub(crate) fn has_join(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| matches!(node, LogicalPlan::Join(_)))
 }
 
-/// True if an optimised plan has a distinct aggregate that DataFusion has not turned into groups.
+/// True if an optimised plan has a distinct aggregate that keeps sets of values in memory, because DataFusion has not
+/// turned it into a `GROUP BY`.
 pub(crate) fn has_sets(plan: &LogicalPlan) -> bool {
     let has_distinct = |functions: &[Expr]| functions.iter().any(|it| aggregates::is_distinct(&it.clone().unalias()));
     any_node(plan, |node| matches!(node, LogicalPlan::Aggregate(aggregate) if has_distinct(&aggregate.aggr_expr)))

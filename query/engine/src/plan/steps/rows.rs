@@ -34,16 +34,18 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// The name under which a step reserves memory and disk.
 const CONSUMER: &str = "WITH step";
 
-/// The memory overhead of a held batch, counted once for the batch and once for each column.
+/// The memory overhead of a batch that is kept in memory, counted once for the batch and once for each column.
 const PART_BYTES: usize = 512;
 
 /// Joins are ordered as if a step of unknown size had this many rows.
 const USUAL_ROWS: usize = 1_000;
 
+/// A stretch of a step's rows.
 #[derive(Clone)]
 enum Part {
+    /// One batch that is kept in memory.
     Held(RecordBatch),
-    /// All remaining rows.
+    /// All remaining rows, in a spill file.
     Spilled(SpillManager, Arc<dyn SpillFile>),
 }
 

@@ -47,6 +47,7 @@ pub(crate) fn without_workaround(function: &AggregateUDF) -> Option<&Arc<Aggrega
     function.inner().downcast_ref::<SoundGroups>().map(|sound| &sound.0)
 }
 
+/// Replaces `function` with a wrapper that avoids the faulty fast paths.
 pub(crate) fn drop_shortcuts(function: &mut Arc<AggregateUDF>) {
     *function = Arc::new(AggregateUDF::new_from_impl(SoundGroups(Arc::clone(function))));
 }

@@ -49,7 +49,8 @@ fn qualify(key: &mut Expr, input: &LogicalPlan) {
     }
 }
 
-/// Seals a sort key such as `length(payload) > 5`, and returns true if the key was sealed.
+/// Seals a sort key such as `length(payload) > 5`, and returns true if the key was sealed. [Sealing](Seal) disguises
+/// the key as one function call, whose parts DataFusion cannot see.
 ///
 /// DataFusion computes the value range of each part of a key. The range of a call, a `CASE`, a `TRY_CAST` or most
 /// operators has no type, so comparing such a range fails. DataFusion then denies that the rows it has just sorted are

@@ -114,9 +114,11 @@ fn may_mistake_alias(node: &LogicalPlan) -> bool {
 enum Fault {
     /// Two expressions have one name.
     Collision,
+    /// A sort cannot find or compute its key, or may use the wrong column for it.
     LostSortKey,
     /// A column is neither grouped nor aggregated.
     Ungrouped,
+    /// Like `Ungrouped`, for a column in `ORDER BY`.
     UngroupedSortKey,
     Other,
 }
@@ -142,6 +144,7 @@ impl Fault {
     }
 }
 
+/// The equivalent form in which a statement is planned. Each flag turns on one rewrite.
 struct Form<'s> {
     state: &'s SessionState,
     /// Put the type into each cast's name. Otherwise `count(x), count(x::date)` would have two columns of one name.

@@ -20,7 +20,7 @@ struct Moments {
     sum: f64,
     mean_x: f64,
     mean_y: f64,
-    // The sums of the products of the deviations from the means.
+    // `xy` is the sum of `(x - mean_x) * (y - mean_y)` over the rows, and `xx` and `yy` are formed likewise.
     xx: f64,
     xy: f64,
     yy: f64,
@@ -59,7 +59,8 @@ fn ratio(dividend: f64, divisor: f64) -> Option<f64> {
     (divisor != 0.0).then_some(dividend / divisor)
 }
 
-/// The rows of a frame, in a queue made of two stacks. Each row is merged twice, however long the frame is.
+/// The rows of a frame, in a queue made of two stacks. New rows are pushed onto `newer`, and move to `older` all at
+/// once when that stack is empty. Each row is thus merged at most twice, however long the frame is.
 #[derive(Debug)]
 pub(super) struct Frame {
     formula: Formula,

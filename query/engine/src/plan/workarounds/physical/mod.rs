@@ -2,7 +2,8 @@
 //! the optimiser would skip sorts, or move them to where they choose other rows.
 //!
 //! For example, `flag` in `t LEFT JOIN (SELECT id, 1 AS flag FROM u)` is believed to be constant, although the join
-//! makes it null in some rows. A fence above the join makes a later sort by `flag` really happen.
+//! makes it null in some rows. A [fence], which is a node that hides such beliefs, goes above the join. It makes a
+//! later sort by `flag` really happen.
 mod fence;
 pub(crate) mod joins;
 pub(crate) mod namesakes;

@@ -66,6 +66,7 @@ fn mistakes_having(join: &Join, condition: &Expr) -> bool {
     join.join_type == JoinType::Inner || condition.contains_outer()
 }
 
+/// Refuses a lateral subquery whose groups or aggregates DataFusion would compute over the wrong rows.
 fn check(subquery: &LogicalPlan, join: &Join) -> Result<()> {
     // DataFusion adds the columns that are compared with the outer query to the grouping keys, which can split groups.
     let splits_groups = |rows: &LogicalPlan, keys: &[Expr]| !reads_only_keys(rows, keys, is_other_correlation);

@@ -32,7 +32,7 @@ use std::sync::Arc;
 /// The alias for a subquery's only column.
 const VALUE: &str = "value of IN";
 
-/// Where a condition appears, which decides whether null must be told from false.
+/// Where a test such as `IN` appears, which decides whether null must be told from false.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
     /// In a filter, under nothing but `AND` and `OR`, so that null is as good as false.
@@ -75,7 +75,8 @@ fn has_rows(rows: LogicalPlanBuilder) -> Result<Expr> {
     Ok(scalar_subquery(Arc::new(counted.project([number])?.build()?)).gt(lit(0_i64)))
 }
 
-/// Corrects the subqueries of a filter.
+/// Corrects or refuses one node whose types are coerced: a subquery's own plan, or a filter, join or window with a test
+/// such as `IN` or `EXISTS`.
 pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if let LogicalPlan::Subquery(subquery) = &node {
         check_above_correlation(&subquery.subquery)?;
@@ -140,6 +141,7 @@ fn reads_only(condition: &Expr, side: &DFSchema) -> bool {
     !condition.has_node(|part| Ok(reads_others(part))).unwrap_or(true)
 }
 
+/// Checks the subquery tests in a condition that appears at `place`, and rewrites the ones that need it.
 fn visit(expr: Expr, place: Place, schema: &DFSchema) -> Result<Transformed<Expr>> {
     match &expr {
         Expr::Exists(test) => check(&test.subquery.subquery)?,
