@@ -48,7 +48,7 @@ pub enum Command {
     Man(ManOptions),
 }
 
-/// Returns the definition of the command line, with the exit codes appended to every help text.
+/// Returns the definition of the command line, with the exit codes appended to the program's and each command's help.
 pub fn command() -> clap::Command {
     with_exit_codes(Arguments::command())
 }

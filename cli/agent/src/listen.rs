@@ -32,7 +32,8 @@ async fn bind(config: &Config, _: &Store) -> Result<Ports, Failure> {
 async fn serve(mut ports: Ports, started: Started<'_>) -> Result<Serving, Failure> {
     let Started { config, listener, warehouse, fleet, reloader } = started;
     ports::follow(&mut ports, config, reloader);
-    // A forwarding host cannot see the warehouse, so only the gateways can warn that no compactor is running.
+    // A host with `[sink.forward]` cannot see the warehouse, so only the gateways that it sends to can warn that no
+    // compactor is running.
     let merging = match config.sinks.forward {
         Some(_) => Arc::new(Merging::unknown()),
         None => Arc::new(Merging::follow(warehouse, config.warehouse.interval)),

@@ -59,8 +59,8 @@ impl Process for Merging {
     }
 }
 
-/// Whether no compactor has reported lately. Backlog reports count too, because a compactor writes nothing else during
-/// a long pass. `now` is in microseconds since the epoch.
+/// Whether no compactor has reported lately. A pass over the warehouse writes its status only at the end, so the
+/// reports on the backlog that a long pass writes in between count too. `now` is in microseconds since the epoch.
 fn is_silent(warehouse: &WarehouseStatus, merging: &MergeStatus, interval: Duration, now: i64) -> bool {
     let last = merging.backlogs.values().map(|backlog| backlog.updated_at).fold(warehouse.updated_at, i64::max);
     let silence = Duration::from_micros(u64::try_from(now.saturating_sub(last)).unwrap_or(0));

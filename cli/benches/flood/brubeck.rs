@@ -1,6 +1,7 @@
 //! Runs GitHub's brubeck under the same load, for comparison. Brubeck is a statsd server in C that has no journal.
 //!
-//! Brubeck runs with one worker and `recvfrom`. With `multimsg` above 1, it parses stale buffers again and overcounts.
+//! Brubeck runs with one worker and `recvfrom`. With its setting `multimsg` above 1, it parses stale buffers again and
+//! overcounts.
 use crate::process::{cpu_seconds, free_port, peak_kib};
 use crate::shapes::Shape;
 use crate::{RunResult, SECONDS, connected};

@@ -3,10 +3,10 @@
 //!     cargo xtask bench [--binary FILE] [--against FILE] [--turns N] [SHAPE…]
 //!
 //! Runs `metlog up` with the journal on and an empty folder, sends from a single thread for a few seconds, waits until
-//! the ledger shows nothing held, and divides the received count by the server's user and system time. With `--against`
-//! the two binaries alternate, shape by shape: machines are noisy, so only back-to-back runs are comparable. The shapes
-//! are in `shapes`; the output is the table in `docs/internals/benchmarks.md`. For the statsd shapes, the other binary
-//! may be `brubeck`.
+//! no message is left in the journal, and divides the received count by the server's user and system time. With
+//! `--against` the two binaries take turns: machines are noisy, so only back-to-back runs are comparable. A *shape* is
+//! one kind of traffic, and the module `shapes` lists them. The output is the table in `docs/internals/benchmarks.md`.
+//! For the statsd shapes, the other binary may be `brubeck`.
 #![allow(clippy::unwrap_used, reason = "a benchmark that cannot run shall say where")]
 mod brubeck;
 mod jaeger;

@@ -8,11 +8,11 @@ use std::time::Duration;
 /// A running binary, killed on drop.
 pub struct Process {
     child: Child,
-    /// Port for messages.
+    /// The UDP port for Metlog messages.
     pub metlog: u16,
-    /// Port for statsd.
+    /// The UDP port for statsd lines.
     pub statsd: u16,
-    /// Port for Jaeger, compact.
+    /// The UDP port for Jaeger's spans in Thrift's compact protocol.
     pub jaeger: u16,
     http: u16,
 }
@@ -66,7 +66,7 @@ impl Process {
         serde_json::from_str(&self.request("GET /api/ledger", "")).unwrap()
     }
 
-    /// Waits until no message is held in the journal, and returns the ledger.
+    /// Waits until no message in the journal is left to be stored, and returns the ledger.
     pub fn drained(&self) -> serde_json::Value {
         loop {
             std::thread::sleep(Duration::from_millis(200));
@@ -77,12 +77,12 @@ impl Process {
         }
     }
 
-    /// User and system time of the process in seconds, from Linux.
+    /// Returns the user and system CPU time of the process, in seconds.
     pub fn cpu_seconds(&self) -> f64 {
         cpu_seconds(self.child.id())
     }
 
-    /// Peak memory of the process and its children, in MiB.
+    /// Returns the sum of the peak resident memory of the process and of its children, in MiB.
     pub fn peak_mib(&self) -> u64 {
         let id = self.child.id();
         let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();

@@ -1,8 +1,9 @@
-//! Stalls of intake at 300,000 messages a second, while windows of 100,000 series close and `/metrics` is scraped.
+//! Measures how long intake stalls at 300,000 messages a second, while statsd windows (flush intervals) with 100,000
+//! series close and `/metrics` is scraped.
 //!
-//! A pause is the time between two appends of messages to the journal.
-//! The delay of a message is `received_at - timestamp` of its row: the time from the sender to the journal. It includes
-//! every pause of intake, the receiver's 1 ms of batching, and time that the sender spent waiting for a core.
+//! A *pause* is the time between two appends of messages to the journal. The *delay* of a message is
+//! `received_at - timestamp` of its row: the time from the sender to the journal. It includes every pause of intake,
+//! the receiver's 1 ms of batching, and time that the sender spent waiting for a core.
 use crate::process::Process;
 use crate::shapes::{STEADY_MESSAGES_PER_SECOND, pace, send_wire};
 use std::net::UdpSocket;

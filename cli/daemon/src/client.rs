@@ -9,10 +9,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The time limit for connecting. Responses have no limit by default, because the server enforces its own.
+/// The time limit for connecting. Other than in `get_with_timeout`, a response has no time limit, because the server
+/// enforces its own.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Timeout for status requests.
+/// The time limit of a whole request in `get_with_timeout`.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A client for the HTTP API of one server.
@@ -27,7 +28,7 @@ impl ApiClient {
     /// Determines which server to use, without contacting it.
     ///
     /// # Errors
-    /// If the configuration or address is invalid.
+    /// If the configuration or address is invalid, or the CA file cannot be read.
     pub fn new(options: &ServerOptions) -> Result<ApiClient, Failure> {
         let mut ca_file = options.ca_file.clone().or_else(|| std::env::var_os("METLOG_CA_FILE").map(PathBuf::from));
         let address = match &options.server {
@@ -79,7 +80,7 @@ impl ApiClient {
         self.send(self.client.get(url)).await
     }
 
-    /// Like [`ApiClient::get`], for requests that are always quick.
+    /// Like [`ApiClient::get`], but gives up after `STATUS_TIMEOUT`. This suits requests that should be quick.
     ///
     /// # Errors
     /// If there is no response in time.
@@ -163,7 +164,7 @@ impl TextOffset {
     }
 }
 
-/// The message of the root cause.
+/// Returns the message of the last error in the chain of sources.
 pub fn root_cause(error: &dyn std::error::Error) -> String {
     std::iter::successors(Some(error), |error| error.source()).last().map(ToString::to_string).unwrap_or_default()
 }

@@ -382,7 +382,7 @@ pub struct CompletionsOptions {
     pub shell: clap_complete::Shell,
 }
 
-/// Returns the definition of the command line, with the exit codes appended to every help text.
+/// Returns the definition of the command line, with the exit codes appended to the program's and each command's help.
 pub fn command() -> clap::Command {
     with_exit_codes(Arguments::command())
 }

@@ -1,8 +1,8 @@
 //! Checks that sent messages have arrived, by comparing the server's counts with the sender's.
 //!
-//! Wire v1 datagrams carry a sender ID, so the server counts them exactly, in that sender's row of `/api/senders`.
-//! Metlog JSON has no sender ID. For JSON, the only evidence is how many messages the server received from anyone in
-//! the meantime, and how many datagrams the kernel dropped.
+//! Datagrams in metlog's binary wire format carry a sender ID, so the server counts them exactly, in that sender's row
+//! of `/api/senders`. Metlog JSON has no sender ID. For JSON, the only evidence is how many messages the server
+//! received from anyone in the meantime, and how many datagrams the kernel dropped.
 use crate::arguments::ServerOptions;
 use crate::client::{ApiClient, runtime};
 use crate::config::PORT_QUERY;
@@ -15,9 +15,9 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// Stop waiting once nothing has arrived for this long.
+/// The wait for missing messages ends once the server's counts have not changed for this long.
 const QUIET: Duration = Duration::from_secs(1);
-/// The most that one poll adds to the quiet time, so that a stall of either process is not taken for a loss.
+/// The most that one poll counts towards `QUIET`, so that a stall of either process is not taken for a loss.
 const LOOK_MAX: Duration = Duration::from_millis(100);
 /// How often the server is polled while waiting.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
@@ -32,7 +32,7 @@ pub struct Arrival {
 /// A sender's row in `/api/senders`. An unknown sender has the default row, with a count of zero.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 struct Row {
-    /// Distinct datagrams accepted.
+    /// The number of distinct datagrams that the server has accepted from this sender.
     datagrams: u64,
 }
 
@@ -49,11 +49,11 @@ pub struct Before {
 pub struct Sent {
     /// The sender's id.
     pub sender: u64,
-    /// Datagrams with a sequence number.
+    /// The number of datagrams with a sequence number.
     pub datagrams: u64,
-    /// All messages, including those in numbered datagrams.
+    /// The number of all messages, in either format.
     pub messages: u64,
-    /// Metlog JSON messages, which have no sequence number.
+    /// The number of messages in Metlog JSON, which has no sequence numbers.
     pub json: u64,
 }
 
@@ -88,7 +88,7 @@ impl Arrival {
         self.server.address()
     }
 
-    /// Reads the counts before anything is sent.
+    /// Reads the server's current counts. Call this before sending, and pass the result to `compare`.
     ///
     /// # Errors
     /// If the server does not respond.

@@ -1,4 +1,5 @@
-//! One file or directory for each command, named as on the command line. The commands that `metlog-agent` also has are
+//! The commands of `metlog`. Most have a file or directory of their own name. `import` is in `open`, `listen` is in
+//! `up`, and `compact`, `delete` and `verify` are in `warehouse`. Most of the commands that `metlog-agent` also has are
 //! in the crate `metlog-daemon`.
 pub mod completions;
 pub mod ddl;

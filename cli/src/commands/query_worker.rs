@@ -25,8 +25,8 @@ const CACHE_FRACTION: u64 = 8;
 /// more of the memory limit to the query.
 const SMALL_QUERY_BYTES: usize = 128 << 20;
 
-/// What a worker needs to open and read the warehouse's store. The options may hold secrets, so this is sent over the
-/// channel.
+/// What a worker needs to open and read the warehouse's store. The options may hold secrets, so they are sent through
+/// the worker's stdin, and not on its command line.
 #[derive(Serialize, Deserialize)]
 struct Store {
     url: String,
@@ -41,6 +41,8 @@ pub fn promql_settings(config: &Config) -> metlog_promql::Settings {
 }
 
 /// Creates the server's pool of query workers. `directory` is the warehouse's directory, if the warehouse is local.
+/// Queries get unstored rows from `hot` for this process's listener, and from `fleet` for the other listeners. `relay`
+/// lets servers share the work of a query.
 ///
 /// # Errors
 /// If the disk cache cannot be created.

@@ -65,7 +65,8 @@ fn payload(options: &SendOptions) -> Result<String, Failure> {
     }
 }
 
-/// Encodes the message with the client library, which takes its name, key and filters from the environment.
+/// Encodes the message with the client library, which reads settings such as the signing key and filters from the
+/// environment.
 fn datagrams(options: &SendOptions, payload: &str) -> Result<Vec<Vec<u8>>, Failure> {
     let (destination, captured) = Destination::capture();
     let config = Config::from_env().map_err(Failure::usage)?.destinations([destination]).statsd(false);

@@ -18,15 +18,16 @@ use serde_json::Value;
 use std::io::{Write, stdout};
 use std::time::Duration;
 
-/// Initial and maximum delay before reconnecting to a stopped server.
+/// The delay before reconnecting to a stopped server, which grows from the first value to the second.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
-/// Maximum characters of a payload or an exception in a short line.
+/// The most characters of a payload or an exception that are shown without `--all-fields`.
 const TEXT_CHARACTERS_MAX: usize = 200;
 
-/// Prints messages until stdout is closed. If the server stops, reconnects once it is back.
+/// Prints messages until stdout is closed. If the server stops, reconnects once it is back. With `--show-sql`, only
+/// prints the filter as SQL.
 ///
 /// # Errors
-/// If the filter is invalid, or the first request gets no response.
+/// If the filter is invalid, the first request gets no response, or the server refuses a request.
 pub fn run(options: &TailOptions) -> Result<(), Failure> {
     let written = typed::write_out(Table::Messages, &options.filter);
     let filter = Filter::parse(Table::Messages, &written).map_err(|error| Failure::usage(error.to_string()))?;

@@ -10,13 +10,14 @@ use std::sync::Arc;
 
 /// A server's part in distributed queries.
 pub struct Cluster {
-    /// What the server's pool needs to borrow and lend workers.
+    /// Lets this server's queries use the workers of other servers, and their queries use this server's workers.
     pub relay: Relay,
-    /// The server's announcement.
+    /// The server's announcement in the warehouse, by which the other servers find it.
     pub membership: Membership,
 }
 
-/// Binds `fleet.listen`, and announces the server in the warehouse. Returns `None` unless `query.distributed` is set.
+/// Binds `fleet.listen`, serves the other servers' calls there, and announces the server in the warehouse. Returns
+/// `None` unless `query.distributed` is set.
 ///
 /// # Errors
 /// If the fleet's address or certificate is unusable.

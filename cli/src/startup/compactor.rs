@@ -20,7 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// The longest delay before the first pass. The delay leaves the machine to the journal's recovery at start-up.
+/// The longest delay before the compactor's first pass over the warehouse. The delay keeps the compactor from slowing
+/// down the journal's recovery at start-up.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(20);
 
 /// How many of the latest crashes are remembered.

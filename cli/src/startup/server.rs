@@ -16,10 +16,12 @@ use tokio::task::JoinSet;
 
 /// The least memory that any query needs.
 const QUERY_BYTES_MIN: usize = 16 << 20;
-/// The bounds of the default for `query.memory`. A small budget may push the default below the lower bound.
+/// The lower bound of the default for `query.memory`, unless half of the memory budget (`limits.memory`) is less.
 const DEFAULT_QUERY_BYTES_MIN: usize = 256 << 20;
+/// The upper bound of the default for `query.memory`.
 const DEFAULT_QUERY_BYTES_MAX: usize = 4 << 30;
-/// By default, a query reserves the budget divided by this number, so that four queries take half of the budget.
+/// Within those bounds, a query by default reserves the budget divided by this number, so that four queries take half
+/// of the budget.
 const DEFAULT_QUERY_FRACTION: u64 = 8;
 /// The smallest budget in which intake can continue while a query runs.
 const BUDGET_BYTES_MIN: u64 = 128 << 20;
@@ -36,7 +38,7 @@ fn default_query_bytes(budget_bytes: u64) -> usize {
     share.clamp(DEFAULT_QUERY_BYTES_MIN, DEFAULT_QUERY_BYTES_MAX).min(query_bytes_max(budget_bytes))
 }
 
-/// The configured engine limits.
+/// Returns the limits of the query engine. Unless `query.memory` is set, a query's memory follows the budget.
 pub fn engine_config(config: &Config) -> metlog_engine::Config {
     let query = &config.query;
     let memory_bytes = query.memory_bytes.unwrap_or_else(|| default_query_bytes(config.listener.budget.bytes_max()));
@@ -128,7 +130,8 @@ pub fn serve(
     let identity = identity(config, &state);
     let log = NotificationLog::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), identity);
     let library = Library::new(warehouse.objects, warehouse.prefix, warehouse.folder);
-    // Outside a fleet, only the receiving server evaluates alerts, so that nobody is notified twice.
+    // With the fleet turned off, servers cannot agree on who notifies. Only a server with a listener evaluates alerts
+    // then, so that nobody is notified twice.
     let evaluates = listener.is_some() || config.fleet.is_some();
     let access = Arc::clone(server.ports().access());
     let saved = SavedRules::new(library.clone(), move |author| access.permissions_of(author));

@@ -1,10 +1,10 @@
-//! Access control: every authentication method, every path, and what a reader of one logger can learn about another.
+//! Tests access control: the ways to authenticate, and what a reader of one logger can learn about another.
 use crate::running::{Running, metlog, run, stdout_of, until, with_stdin};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-/// Sent by the logger that `ann` must not see.
+/// A text that is sent by `browserid`, the logger that the user `ann` must not see.
 const SECRET: &str = "hunter2";
 
 /// An HTTP response, split into status, head and body.
@@ -57,8 +57,8 @@ fn token(arguments: &[&str]) -> (String, String) {
     (token, lines)
 }
 
-/// A server with two users: `ann`, a reader of the logger `sync`, and `root`, an admin. The string fields are a token
-/// with each user's permissions, and an expired token.
+/// A server with two users: `ann`, a reader of the logger `sync`, and `root`, an admin. The fields `ann` and `root` are
+/// tokens with those users' permissions, and `old` is an expired token.
 pub struct Server {
     pub running: Running,
     pub ann: String,
@@ -214,7 +214,7 @@ fn pages_of_other_sites_reach_nothing() {
     assert!(refused.body.contains("`hosts` in [access]"), "{}", refused.body);
 }
 
-/// Scenario: a reader of `sync` tries each path and many queries.
+/// Scenario: a reader of `sync` tries the status routes and many queries.
 /// Guarantees: nothing that `browserid` sent is in any response.
 #[test]
 fn a_reader_of_one_logger_learns_nothing_of_another() {

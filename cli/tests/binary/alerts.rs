@@ -1,4 +1,4 @@
-//! Alerts in the running server, over a store that does not respond.
+//! Tests the alerts of a running server whose store does not respond.
 use crate::running::{NOBODY, Running, until};
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ fn store_outage_keeps_an_alert_firing_and_is_an_alert_itself() {
     let reports = tempfile::tempdir().unwrap();
     std::fs::write(reports.path().join("errors.toml"), RULE).unwrap();
     let web = format!("[web]\nreports = {:?}\n", reports.path());
-    // Each alert's phase and labels.
+    // Returns each alert's phase and labels.
     let alerts = |metlog: &Running| -> Vec<Value> {
         let response: Value = serde_json::from_str(&metlog.get("/api/alerts").1).unwrap();
         let alerts = response["rules"].as_array().unwrap().iter().flat_map(|rule| rule["alerts"].as_array().unwrap());

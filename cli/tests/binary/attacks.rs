@@ -1,5 +1,5 @@
-//! Queries designed to stop, bloat or blind the server: intake continues, memory stays low, and the next query
-//! succeeds.
+//! Runs queries that are designed to hang or crash the server, or to exhaust its memory. The tests check that intake
+//! continues, memory stays low, and the next query succeeds.
 use crate::running::{PATIENCE, Running, until};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -70,7 +70,7 @@ fn one_query_ends_at_most_itself() {
     }
 }
 
-/// Scenario: more non-yielding queries than the concurrency limit.
+/// Scenario: more queries than the concurrency limit compute without ever pausing.
 /// Guarantees: each one times out, and SQL keeps working.
 #[test]
 fn queries_that_never_pause_do_not_end_sql() {

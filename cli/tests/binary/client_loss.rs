@@ -1,5 +1,6 @@
-//! Tests that the Rust client's loss accounting is exact: whatever happens to the listener, the queue or the process,
-//! the ledger's counts add up to the number of messages that the program sent.
+//! Tests that the Rust client's loss accounting is exact: when the listener is killed or the client's queue overflows,
+//! the server's counts of received, lost and dropped messages add up to the number that the program sent. If the client
+//! itself is killed, that holds up to its last flush.
 use crate::running::{Running, flush, until};
 use metlog::{Client, Config, Outcome};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! The filter language from a user's perspective: live, over HTTP, and as SQL.
+//! Tests the filter language from a user's perspective: live, over HTTP, and as SQL.
 use crate::running::{Running, stdout_of, until};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};

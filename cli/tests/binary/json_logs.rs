@@ -1,4 +1,4 @@
-//! `--log-format json`: everything on stderr is machine-readable.
+//! Tests that with `--log-format json`, everything on stderr is machine-readable.
 use crate::running::{NOBODY, Running, metlog, until};
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ fn has(said: &[Value], level: &str, words: &str) {
 
 #[test]
 fn a_server_that_warns_and_stops_writes_only_json() {
-    // Nothing listens at carbon's address, so the window can never be delivered.
+    // Nothing listens at carbon's address, so the counter can never be delivered.
     let graphite = format!("[sink.graphite]\naddress = \"{NOBODY}\"\n");
     let up = ["up", "--log-format", "json"];
     let mut metlog = Running::start(tempfile::tempdir().unwrap(), &graphite, &up);

@@ -1,4 +1,4 @@
-//! The binary from outside, as a user or a script sees it: exit codes, output, and the whole pipeline.
+//! Tests the binary from outside, as a user or a script sees it: exit codes, output, and the whole pipeline.
 #![allow(clippy::unwrap_used)]
 mod access;
 mod alerts;

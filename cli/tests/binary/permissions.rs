@@ -22,7 +22,7 @@ const OTHER: &str = "browserid";
 pub enum Expect {
     /// The admin sees the secret, and the reader sees data from `sync`.
     Rows,
-    /// The admin sees the secret; the reader may see nothing here.
+    /// The admin sees the secret; the reader does not, and need not get any rows here.
     NotTheirs,
     /// The admin gets a result; the reader is refused.
     Refused,
@@ -31,8 +31,9 @@ pub enum Expect {
 }
 use Expect::{NotTheirs, Nothing, Refused, Rows};
 
-/// The IDs of a trace that spans both services, and of a trace from `browserid` alone.
+/// The ID of a trace that spans both services.
 const SHARED: &str = "00000000000000000000000000000011";
+/// The ID of a trace from `browserid` alone.
 const ALONE: &str = "00000000000000000000000000000022";
 
 /// One entry of a table: the route as `METHOD pattern`, what is expected, and the request's path, optionally followed
@@ -74,7 +75,8 @@ const OWN: &[Line] = &[
     ("POST /api/reload", Refused, "/api/reload "),
     ("GET /api/incidents", Nothing, "/api/incidents"),
     ("GET /api/alerts", Refused, "/api/alerts"),
-    // The tail never ends, so another path stands in here. `tail_shows_the_rows_of_ones_loggers` tests the tail.
+    // The response of `/api/tail` never ends, so another path stands in here. `tail_shows_the_rows_of_ones_loggers`
+    // tests the tail.
     ("GET /api/tail", Nothing, "/api/filter"),
     ("GET /api/filter", Nothing, "/api/filter?filter=type%3Dt"),
     ("GET /api/user", Nothing, "/api/user"),

@@ -1,4 +1,4 @@
-//! How `metlog query` reports incomplete results, tested against a mock server.
+//! Tests how `metlog query` reports incomplete results, against a mock server.
 use crate::running::run;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::ipc::writer::StreamWriter;

@@ -115,8 +115,9 @@ impl Drop for Running {
 }
 
 impl Running {
-    /// Runs `metlog up` with extra configuration appended to the common one, starting inside `[sink.parquet]`. Anything
-    /// before a line of three dashes goes into `[listener]`.
+    /// Runs `metlog up` with `more` appended to the common configuration, whose last table is `[sink.parquet]`.
+    /// Anything before a line of three dashes goes into `[listener]` instead. For example,
+    /// `"workers = 2\n---\nroll_after = '1h'\n"` sets `listener.workers` and `sink.parquet.roll_after`.
     pub fn up(more: &str) -> Running {
         Running::start(tempfile::tempdir().unwrap(), more, &["up"])
     }
@@ -135,7 +136,7 @@ impl Running {
         peak_memory(self.process.id())
     }
 
-    /// Starts in a folder, which may have been used before.
+    /// Runs the command `arguments` in a folder, which can have data from an earlier run. `more` is as for `up`.
     pub fn start(folder: TempDir, more: &str, arguments: &[&str]) -> Running {
         let config = folder.path().join("metlog.toml");
         let data = folder.path().join("data");
@@ -168,7 +169,7 @@ impl Running {
         Running { folder, start_text, process, rejected: AtomicU64::new(0) }
     }
 
-    /// The address after a name in the start-up output.
+    /// Returns the address that the start-up text lists under `name`, such as `statsd`.
     pub fn address(&self, name: &str) -> String {
         let line =
             self.start_text.lines().find_map(|line| line.strip_prefix("  ")?.strip_prefix(name)?.strip_prefix(' '));
@@ -181,13 +182,13 @@ impl Running {
         self.address("http")
     }
 
-    /// Sends one datagram.
+    /// Sends one datagram to the socket named `to`, such as `metlog` or `statsd`.
     pub fn send(&self, to: &str, datagram: &str) {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.send_to(datagram.as_bytes(), self.address(to)).unwrap();
     }
 
-    /// Status and body of a GET.
+    /// Sends a GET request, and returns the response's status and body.
     pub fn get(&self, path: &str) -> (u16, String) {
         self.exchange(&format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n\r\n"))
     }
@@ -210,7 +211,7 @@ impl Running {
         serde_json::from_str(&answer).unwrap()
     }
 
-    /// Status and body of a query's response.
+    /// Posts a query, and returns the response's status and body.
     pub fn post_sql(&self, sql: &str) -> (u16, String) {
         let body = json!({ "query": sql }).to_string();
         let head = format!("POST /api/sql HTTP/1.0\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n", body.len());
@@ -228,7 +229,7 @@ impl Running {
         serde_json::from_str(&stdout_of(&["query", "--server", &self.http(), "--format", "json", sql])).unwrap()
     }
 
-    /// Sends a signal: `TERM` or `INT`.
+    /// Sends a signal, given by its name without `SIG`, such as `TERM` or `KILL`.
     pub fn signal(&self, name: &str) {
         signal(&self.process, format!("SIG{name}").parse().unwrap());
     }
@@ -239,7 +240,7 @@ impl Running {
         let _ = self.process.wait();
     }
 
-    /// Declares that this many more messages were sent to be rejected.
+    /// Declares that the server is expected to reject this many more messages, for the check at its exit.
     pub fn expect_rejected(&self, count: u64) {
         self.rejected.fetch_add(count, Ordering::Relaxed);
     }
@@ -277,8 +278,8 @@ impl Running {
         status
     }
 
-    /// Asserts that every received message is stored, apart from the expected rejections. A balanced ledger is not
-    /// enough, because the ledger also balances when good data is rejected or set aside.
+    /// Asserts that every received message is stored, apart from the expected rejections. It is not enough that the
+    /// ledger's counts add up, because they also do when good data is rejected or set aside as corrupt.
     fn assert_all_stored(&self) {
         let stderr = self.stderr();
         let line = Regex::new(r"stopped: ([\d,]+) messages? received = ([\d,]+) stored").unwrap();

@@ -1,4 +1,4 @@
-//! The whole pipeline into an S3 server that checks signatures (`sink/s3-tests/server.rs`), and back out through
+//! Tests the whole pipeline into an S3 server that checks signatures (`sink/s3-tests/server.rs`), and back out through
 //! SQL.
 use crate::running::{NOBODY, Running, run, stdout_of, until};
 use parking_lot::Mutex;

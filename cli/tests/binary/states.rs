@@ -1,8 +1,9 @@
-//! Tests what views show without rows: each part displays its own empty or error state, and the page stays complete.
+//! Tests what the web UI's pages show without rows: each part (card) displays its own empty or error state, and the
+//! page stays complete.
 use crate::permissions::VIEWS;
 use crate::running::Running;
 
-/// Returns the address of every view that is a page.
+/// Returns the GET addresses in `VIEWS`, except for exports and for Explore's result and schema.
 fn pages() -> impl Iterator<Item = String> {
     let others = ["/export", "/explore/result", "/explore/schema"];
     let addresses = VIEWS
@@ -31,7 +32,7 @@ fn empty_notices(address: &str) -> usize {
     }
 }
 
-/// How many parts of a page are loaded with SQL, and so report a failure without it.
+/// How many parts of a page are loaded with SQL, and so report a failure on a server without SQL.
 fn parts_needing_sql(address: &str) -> usize {
     match address.split('?').next().unwrap() {
         "/services" | "/incidents" | "/exceptions" | "/explore" | "/traces/map" | "/traces/live" => 1,

@@ -1,4 +1,4 @@
-//! `metlog top` on a real terminal: what it draws, keys, signals, and a server that goes away.
+//! Tests `metlog top` on a pseudo-terminal: what it draws, keys, signals, and a server that goes away.
 use crate::running::{Running, metlog, run, stdout_of, until};
 use crate::terminal::Terminal;
 use nix::sys::signal::Signal;

@@ -1,5 +1,5 @@
-//! SQL visibility while messages arrive and segments are sealed and stored: every message appears immediately and
-//! exactly once.
+//! Tests what SQL sees while messages arrive and the journal's segments (files) are closed and stored: every message
+//! appears immediately and exactly once.
 use crate::running::{Running, stdout_of, until};
 use serde_json::json;
 use std::net::UdpSocket;
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// How many times rows move to the store while queries run.
 const ROUNDS: usize = 20;
 const DATAGRAM_MESSAGES: u64 = 10;
-/// Maximum datagrams in flight, so that no socket buffer overflows.
+/// The most datagrams that are sent before waiting for the server, so that no socket buffer overflows.
 const IN_FLIGHT: u64 = 20;
 const COUNTS: &str = "select count(*) as n, count(distinct payload) as d from messages";
 

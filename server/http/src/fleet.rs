@@ -1,4 +1,5 @@
-//! Makes this process's listener a member of its warehouse's fleet, and serves the routes under `/api/fleet`.
+//! Makes this process's listener a member of the *fleet*, and serves the routes under `/api/fleet`. The fleet is the
+//! listeners and servers of one warehouse. These *peers* read each other's rows that are not stored yet.
 use crate::access::{TlsFiles, cut_off};
 use crate::bind_error::BindError;
 use crate::error::{self, reject_restricted};
@@ -64,7 +65,7 @@ impl PeerPort {
         Ok(PeerPort { socket, address, tls, config: config.clone(), profile: None })
     }
 
-    /// Sets the profile that the listener announces.
+    /// Returns the port with the profile that the listener will announce, which has details such as its host name.
     #[must_use]
     pub fn with_profile(self, profile: Profile) -> PeerPort {
         PeerPort { profile: Some(profile), ..self }

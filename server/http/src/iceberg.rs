@@ -1,5 +1,5 @@
-//! Serves the Iceberg export as a read-only REST catalog. The catalog only provides each table's newest metadata.
-//! Engines then read the objects from the store, with their own credentials.
+//! Serves the Apache Iceberg tables that the compactor exports, as a read-only REST catalog. The catalog only provides
+//! each table's newest metadata. Engines then read the objects from the store, with their own credentials.
 use crate::error;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, Request, State};
@@ -87,7 +87,7 @@ pub fn routes(store: Store) -> Router {
     OPENAPI.register(Router::new(), Router::route, routes).route_layer(from_fn(guard)).with_state(store)
 }
 
-/// Refuses restricted readers, and answers a successful HEAD with the 204 that clients expect.
+/// Refuses readers who are restricted to some loggers, and answers a successful HEAD with the 204 that clients expect.
 async fn guard(permissions: Permissions, request: Request, next: Next) -> Result<Response, Error> {
     if permissions.is_restricted() {
         return Err(Error::Restricted);

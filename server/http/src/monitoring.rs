@@ -54,7 +54,8 @@ pub fn routes(listener: Option<Listener>, process: Arc<dyn Process>) -> Router {
     OPENAPI.register(Router::new(), Router::route, routes).with_state(Monitored { listener, process })
 }
 
-/// Anyone may check health; only users who may see everything get the details.
+/// Serves `/health`, with the status 503 if the listener is unhealthy. The route needs no credentials, but only users
+/// with access to all loggers get the problems, the warnings and the earlier losses.
 async fn health(
     permissions: Option<Extension<Permissions>>,
     reloading: Reloading,
@@ -66,12 +67,13 @@ async fn health(
     let without_listener = || Health { ok: true, problems: Vec::new(), warnings: Vec::new() };
     let mut health = monitored.listener.as_ref().map_or_else(without_listener, Listener::health);
     let is_stopping = health.is_stopping();
-    // An invalid certificate does not clear `ok`, just like any other dead input: a restart would not renew it.
+    // An invalid certificate leaves `ok` true, as does any other input that has failed. A failed health check would
+    // cause a restart, which would not renew the certificate.
     for certificate in reloading.iter().flat_map(|process| process.certificates()) {
         health.problems.extend(certificate.problem());
         health.warnings.extend(certificate.warning());
     }
-    // A refused configuration file does not clear `ok` either. The process works, and a restart with that file would
+    // A refused configuration file leaves `ok` true as well. The process works, and a restart with that file would
     // fail.
     let Pending { problems, warning } = reloading.map(|process| process.pending()).unwrap_or_default();
     health.problems.extend(problems);

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 /// The configuration key of the HTTP addresses, which names them in errors and logs.
 pub const HTTP_KEY: &str = "query.listen";
 const FLIGHT_KEY: &str = "query.flight";
-/// The path prefixes of the APIs that read rows, whose requests `hold_queries_until` delays.
+/// The path prefixes of the APIs that read rows. `hold_queries_until` delays requests to these paths.
 const QUERY_PATHS: [&str; 9] =
     ["/api/", "/explore/export", "/iceberg/", "/jaeger/", "/metrics/", "/prometheus/", "/render", "/tags", "/zipkin/"];
 /// The paths below `QUERY_PATHS` that are never delayed, because they show the progress of the input.
@@ -76,7 +76,7 @@ impl Ports {
         Ok(ports)
     }
 
-    /// Enables `/api/reload` for admins, and makes `/health` report the state of reloads.
+    /// Enables `/api/reload` for admins, and makes `/health` report the state of reloads and of the certificates.
     pub fn reload_with(&mut self, process: Arc<dyn Reload>) {
         self.reload = Some(process);
     }
@@ -86,8 +86,9 @@ impl Ports {
         self.account_check = Some(Arc::new(check));
     }
 
-    /// Makes requests to the query APIs wait until `completion` says that the server has all its rows. Pages are not
-    /// delayed, because a page shows that it is partial, whereas a script would not notice.
+    /// Makes requests to the query APIs wait for `completion`, which completes once the server has all its rows, as
+    /// when `metlog open` has read its files. Pages are not delayed, because a page shows that it is partial, whereas a
+    /// script would not notice.
     pub fn hold_queries_until(&mut self, completion: impl Future<Output = ()> + Send + 'static) {
         self.completion = Some(completion.boxed().shared());
     }

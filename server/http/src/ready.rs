@@ -18,7 +18,8 @@ use tokio::sync::Mutex;
 pub const OPENAPI: Description = Description::new(include_str!("ready.json"));
 
 const STORE_WAIT: Duration = Duration::from_secs(3);
-/// How long the result of a store check is reused. Anyone may call the route, and must not be able to flood the store.
+/// How long the result of a store check is reused. The route needs no credentials, so without reuse anyone could flood
+/// the store with requests.
 const REUSE_TIME: Duration = Duration::from_secs(1);
 
 struct Check {
@@ -38,7 +39,8 @@ pub fn routes(store: Store, listener: Option<Listener>) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/health/ready", get(ready))]).with_state(readiness)
 }
 
-/// As with `/health`, only users who may see everything get the reason.
+/// Responds with 503 if the server is stopping or cannot read its warehouse. As with `/health`, only users with access
+/// to all loggers get the reason.
 async fn ready(permissions: Option<Extension<Permissions>>, State(readiness): State<Arc<Readiness>>) -> Response {
     let problem = readiness.problem().await;
     let status = if problem.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
@@ -58,8 +60,8 @@ impl Readiness {
         if let Some(check) = last.as_ref().filter(|check| check.ended_at.elapsed() < REUSE_TIME) {
             return check.problem.clone();
         }
-        // Use a listing, since only a listing tells a missing bucket from a missing object. Queries need this
-        // particular listing too, and it is usually empty.
+        // Use a listing, since only a listing tells a missing bucket from a missing object. Queries list `MISSING_KEY`
+        // too, and there is usually nothing below it.
         let mut listing = self.store.objects.list(Some(&self.store.path(MISSING_KEY)));
         let problem = match metlog_store::timeout(STORE_WAIT, listing.try_next()).await {
             Ok(outcome) => outcome.err().map(|error| format!("the warehouse cannot be read: {error}")),

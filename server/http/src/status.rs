@@ -1,4 +1,5 @@
-//! The routes that report on a running listener: its ledger, senders and sinks.
+//! The routes that report on a running listener: its ledger (the counts of what became of the messages), senders,
+//! rejected input, addresses, sinks and followed files.
 use crate::error::{self, bad_request, forbidden, reject_restricted};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -28,7 +29,7 @@ pub fn routes(listener: Listener) -> Router {
     OPENAPI.register(Router::new(), Router::route, routes).with_state(listener)
 }
 
-/// A bounded sample of rejected input, newest first.
+/// Returns a bounded sample of rejected input, newest first.
 async fn rejected(permissions: Permissions, State(listener): State<Listener>) -> Response {
     // Only admins may see rejected input, because it cannot be attributed to any logger.
     if let Err(error) = permissions.require_admin() {

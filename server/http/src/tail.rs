@@ -8,8 +8,8 @@
 //! {"live": {"received": 900, "matched": 40, "shown": 10, "missed": 0}}
 //! ```
 //!
-//! A slow reader misses messages, and is told how many. With `rate`, at most that many messages are sent per second,
-//! and a `live` line reports the counts each second.
+//! A slow reader misses messages, and is told how many. With the parameter `rate`, at most that many messages are sent
+//! per second, and a `live` line reports the counts each second.
 use crate::error::bad_request;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -44,8 +44,8 @@ pub(crate) const OPENAPI: Description = Description::new(include_str!("tail.json
 /// The key of a line that reports missed rows: the number of batches, from any table, that came too fast for the
 /// reader.
 pub const MISSED: &str = "missed_batches";
-/// A further key of a `missed_batches` line: how many messages the batches contained, before filtering. Omitted for
-/// readers who are restricted to some loggers.
+/// A further key of a `missed_batches` line: how many messages the batches contained, before filtering. The key is
+/// omitted for readers who are restricted to some loggers.
 pub const MISSED_MESSAGES: &str = "missed_messages";
 /// A further key of a `missed_batches` line whose count is 0: which listener's messages are not shown, and why.
 pub const GAP: &str = "gap";

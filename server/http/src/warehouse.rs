@@ -1,4 +1,4 @@
-//! The warehouse's status as Prometheus metrics.
+//! Formats the warehouse's status and the progress of merging as Prometheus metrics, for `/metrics`.
 use metlog_model::merge_status::{MergeStatus, Outlook};
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;

@@ -16,11 +16,11 @@ use metlog_store::Store;
 /// Tells the user what can only be checked when the server starts.
 const NOT_CHECKED: &str = "Not checked: whether the addresses are free, and whether the data directory is writable";
 
-/// Prints every error and exits with 2, or prints a short summary; with `--online`, exits with 1 if a sink or a
-/// certificate is unusable.
+/// Validates the file, and prints a short summary and any warnings. With `--online`, also probes the sinks. With
+/// `--lines`, prints what becomes of those log lines instead of the summary.
 ///
 /// # Errors
-/// If a check fails.
+/// Exit code 2 if the file is invalid. With `--online`, exit code 1 if a sink or a certificate is unusable.
 pub fn run(program: Program, options: &CheckOptions) -> Result<(), Failure> {
     let config = config::load_for(program, Some(&options.config), None, &AddressOptions::default())?;
     if let Some(lines) = &options.lines {
@@ -57,13 +57,15 @@ fn certificates(config: &Config) -> Vec<Validity> {
     loaded.into_iter().filter_map(|(table, tls)| Validity::new(table, &tls?.ok()?)).collect()
 }
 
-/// Probes each sink. Fails if a probe fails, or if `broken`, the list of problems found earlier, is not empty.
+/// Probes each sink and each gateway, and warns if other listeners write the same paths to carbon. Fails if a probe
+/// fails, or if `broken`, the list of problems found earlier, is not empty.
 fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let warehouse = sinks::open_warehouse_if_any(config)?;
     let mut sinks = sinks::open(config, warehouse.clone())?;
     let runtime = runtime()?;
     let mut tried = runtime.block_on(probe_all(&mut sinks));
-    // The store is the first sink.
+    // The store is the first sink. Even if its probe has passed, it is unusable if it has quirks, that is, if it
+    // behaves differently than metlog relies on.
     if let Some((_, usable @ Ok(()))) = tried.first_mut() {
         let quirks: Vec<_> =
             runtime.block_on(metlog_store::quirks(&warehouse)).iter().map(ToString::to_string).collect();
@@ -96,7 +98,8 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     if broken.is_empty() { Ok(()) } else { Err(Failure::failed(broken.join("; "))) }
 }
 
-/// A warning if this listener would share its paths in carbon with running ones.
+/// Returns a warning if this listener would send the same metric paths to carbon as a running listener. If that cannot
+/// be found out, logs why, unless the paths contain the host name anyway.
 async fn overwriting(config: &Config, warehouse: &Store) -> Option<String> {
     let profile = fleet::profile(config);
     profile.carbon.as_ref()?;
@@ -130,7 +133,7 @@ fn listens(listener: &metlog_listener::config::Config, socket: &Socket) -> Strin
     }
 }
 
-/// Describes where a server listens.
+/// Describes where one of the listener's input servers listens, such as the one with the key `otlp_http`.
 fn serves(listener: &metlog_listener::config::Config, key: &str) -> String {
     let serve = listener.servers.iter().find(|serve| serve.key == key);
     let list = serve.map(|serve| serve.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));

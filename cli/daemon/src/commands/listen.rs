@@ -29,9 +29,11 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-/// The numbers of runtime threads when the memory budget is small.
+/// The number of the runtime's worker threads when the memory budget is small.
 const SMALL_WORKER_THREADS: usize = 2;
+/// The most threads for blocking tasks when the memory budget is small.
 const SMALL_BLOCKING_THREADS: usize = 5;
+/// How long a thread for blocking tasks may be idle before it ends.
 const IDLE_THREAD_LIFE: Duration = Duration::from_millis(250);
 
 /// What a program's `serve` function gets once the listener accepts messages and is announced to the fleet.
@@ -126,7 +128,8 @@ fn runtime(budget: &Budget) -> std::io::Result<Runtime> {
     builder.thread_keep_alive(IDLE_THREAD_LIFE).enable_all().build()
 }
 
-/// Converts a bound address to one that can be sent to.
+/// Converts a bound address to one that can be sent to: `0.0.0.0:5565` becomes `127.0.0.1:5565`, and the path
+/// `/run/metlog` becomes `unix:/run/metlog`.
 pub fn reachable(bound: &str) -> String {
     match bound.rsplit_once(':') {
         _ if bound.starts_with('/') => format!("unix:{bound}"),
@@ -218,7 +221,8 @@ async fn stop_when_told(
     is_delivered
 }
 
-/// Closes the last sockets, and reports the final ledger and any undelivered messages.
+/// Closes the last sockets, and reports the final counts and any undelivered messages. Fails if messages from before
+/// the signal are undelivered, or if the journal has vanished with messages in it.
 fn close(listener: &Listener, is_delivered: bool) -> Result<(), Failure> {
     let stopped = listener.close();
     logs::say(&stopped_text(&listener.ledger()));
@@ -253,7 +257,7 @@ fn remainder(stopped: &Stopped) -> Option<String> {
     }
 }
 
-/// The final ledger, on one line.
+/// Formats the final ledger, which counts what became of the received messages, as one line.
 fn stopped_text(ledger: &Ledger) -> String {
     let columns = [
         ("stored", ledger.stored),

@@ -1,4 +1,5 @@
-//! One file for each command that both programs have, named as on the command line.
+//! The commands that both `metlog` and `metlog-agent` have, each in a file of its name. `shared_paths` is a part of
+//! `status`, and `trial` is a part of `check`.
 pub mod check;
 pub mod health;
 pub mod listen;

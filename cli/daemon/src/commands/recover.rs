@@ -1,4 +1,5 @@
-//! `metlog recover`: offers the sinks the files that were set aside as corrupt or refused.
+//! `metlog recover`: tries again to deliver the files that a listener has moved to the directory `set_aside`, because
+//! they were corrupt or a sink refused them.
 use super::print;
 use crate::arguments::{AddressOptions, ConfigOptions};
 use crate::config::{self, Program};
@@ -8,10 +9,11 @@ use crate::startup::sinks;
 use metlog_listener::{Redelivered, redeliver_all};
 use tokio::runtime::Runtime;
 
-/// Offers every file in `set_aside`, provided no other metlog is using the data folder.
+/// Offers the files in `set_aside` to the sinks, and prints the outcome for each file.
 ///
 /// # Errors
-/// Exit code 2 if the configuration is invalid, 1 if anything is still set aside.
+/// Exit code 2 if the configuration is invalid, and 1 if another metlog is using the data folder, or anything is still
+/// set aside.
 pub fn run(program: Program, options: &ConfigOptions) -> Result<(), Failure> {
     let mut config =
         config::load_for(program, options.config.as_deref(), options.data.as_deref(), &AddressOptions::default())?;

@@ -1,4 +1,6 @@
-//! Finds out for `metlog status` whether listeners that share their paths in carbon also send the same metric.
+//! Finds out for `metlog status` whether listeners overwrite each other's values in carbon, Graphite's storage server.
+//!
+//! Listeners *share their paths* if they send to the same carbon under the same prefix.
 //!
 //! Sharing paths is only a reason to warn, because hosts with different metrics overwrite nothing that matters. The
 //! table `metrics` shows whether two hosts do send the same series.

@@ -30,8 +30,9 @@ const COLUMNS: [(&str, &str, &str); 7] = [
     ("dropped", "+", "out of disk space, journal budget or memory"),
 ];
 
-/// How many rejected messages are shown, and how much of each.
+/// The most rejected messages that are shown.
 const SAMPLE_MAX: usize = 5;
+/// The most characters that are shown of a rejected message.
 const SAMPLE_CHARACTERS_MAX: usize = 80;
 
 /// The ledger keys that count data lost before it arrived, each with its meaning.
@@ -51,7 +52,7 @@ const NO_FLEET: &str = "is not part of a fleet: it has `fleet.enabled = false`, 
 /// Fetches and prints the status.
 ///
 /// # Errors
-/// If the server does not respond or is unhealthy, or anything was lost.
+/// If the server does not respond or reports a problem, the ledger does not balance, or anything was lost.
 pub fn run(options: &StatusOptions) -> Result<(), Failure> {
     runtime()?.block_on(async {
         let server = ApiClient::new(&options.server)?;
@@ -105,8 +106,8 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
     })
 }
 
-/// Adds what is known about listeners that share their paths in carbon. `/health` lacks that, because finding out takes
-/// requests to the store.
+/// Adds warnings and problems to `health` if this listener sends the same metric paths to carbon as another. `/health`
+/// lacks that, because finding out takes requests to the store.
 async fn add_shared_paths(server: &ApiClient, health: &mut Value) {
     let SharedPaths { warnings, problems } = SharedPaths::from_server(server, false).await;
     let Some(health) = health.as_object_mut() else { return };
@@ -150,7 +151,8 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     wrong.map_or(Ok(()), |wrong| Err(Failure::failed(wrong)))
 }
 
-/// Describes the worst problem, or returns `None` if all is well. `excused` has the counts of losses to ignore.
+/// Sums up what is wrong with the health and the ledger, or returns `None` if all is well. `excused` has the counts of
+/// losses to ignore.
 fn wrong(health: &Value, ledger: &Value, excused: &Value) -> Option<String> {
     let problems = health["problems"].as_array().is_some_and(|problems| !problems.is_empty());
     if !balances(ledger) {

@@ -192,7 +192,7 @@ pub(super) fn sha256(value: &DeValue<'_>) -> Result<[u8; 32], ValueError> {
 }
 
 /// Parses a date such as `"2027-01-31"`, which means the end of that day, or a time such as `"2027-01-31T12:00:00Z"`.
-/// The quotes are optional.
+/// The quotes are optional. Returns seconds since 1970.
 pub(super) fn time(value: &DeValue<'_>) -> Result<i64, ValueError> {
     let refused = || ValueError::Malformed {
         expected: "a date such as \"2027-01-31\" or a time such as \"2027-01-31T12:00:00Z\"",

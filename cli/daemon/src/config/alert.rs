@@ -24,7 +24,7 @@ pub struct AlertConfig {
     pub incidents: bool,
 }
 
-/// Omits the webhook and its headers, which are secrets.
+/// Omits the webhook's URL and its headers, which are secrets.
 impl std::fmt::Debug for AlertConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let mut fields = f.debug_struct("AlertConfig");

@@ -39,7 +39,8 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// Parses a file's contents; `file` is only used in messages.
+/// Parses a file's contents, expands the `${…}` references, and registers the credentials for redaction. A reference
+/// that cannot be expanded is recorded as a problem, which [`finish`] reports. `file` is only used in messages.
 ///
 /// # Errors
 /// If the text is not valid TOML.

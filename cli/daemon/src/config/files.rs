@@ -9,7 +9,8 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use toml::de::DeValue;
 
-/// Reads each `[[listener.files]]` entry into `options`, including the entry's service and constant fields.
+/// Reads each `[[listener.files]]` entry into `options`, with the entry's service, its key names, where reading starts,
+/// and the constant fields that its messages get.
 pub fn read(listener: &mut Section<'_>, options: &mut Options) {
     for mut section in listener.sections("files") {
         options.files.push(input(&mut section));

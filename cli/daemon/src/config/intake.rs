@@ -6,7 +6,8 @@ use metlog_formats::Arrival;
 use metlog_listener::config::{Options, UnixPermissions};
 use toml::de::DeValue;
 
-/// Reads the options for the sources from the `[listener]` section.
+/// Reads the options for the sources from the `[listener]` section, along with the constant fields, a gateway's tokens,
+/// and when requests are acknowledged.
 pub fn read(listener: &mut Section<'_>) -> Options {
     let mut options = Options::default();
     options.cors_origins = listener.read("cors_origins", submit::origins).unwrap_or_default();

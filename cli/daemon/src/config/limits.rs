@@ -1,4 +1,5 @@
-//! The `[limits]` section: the total memory budget, and the features that a small budget turns off.
+//! The `[limits]` section: the total memory budget, and the features that a *small* budget, one below 256 MiB, turns
+//! off.
 //!
 //! The default budget depends on the memory of the cgroup or the machine. `metlog` leaves room for a compactor:
 //!
@@ -14,15 +15,17 @@ use metlog_runtime::budget::Budget;
 use std::path::Path;
 
 const MEMORY_MAX: u64 = 16 << 40;
-/// The largest default budget, as a percentage of the machine's or cgroup's memory.
+/// The share of the machine's or cgroup's memory, in percent, that the default budget may take. The lower bounds in
+/// `default_bytes` take precedence.
 const DEFAULT_PERCENT: u64 = 75;
 /// In a small budget, rows that wait for the store may use the budget divided by this number.
 const WAITING_FRACTION: u64 = 8;
 
-/// The compactor's default memory limit is the available memory divided by `COMPACTOR_FRACTION`, but at most
-/// `COMPACTOR_BYTES`, and at least the `COMPACTOR_BYTES_MIN` that merging needs.
+/// The upper bound of the compactor's default memory limit.
 const COMPACTOR_BYTES: u64 = 512 << 20;
+/// The lower bound of the compactor's default memory limit, which is what merging needs.
 const COMPACTOR_BYTES_MIN: u64 = 224 << 20;
+/// Within its bounds, the compactor's default memory limit is the available memory divided by this number.
 const COMPACTOR_FRACTION: u64 = 4;
 /// The memory that the default budget leaves for the server's code, stacks and buffers, if there is enough.
 const PROGRAM_BYTES: u64 = 256 << 20;
@@ -47,7 +50,7 @@ fn default_bytes(available: u64, program: Program) -> u64 {
         // With so little memory, the program's own code and stacks take a larger share.
         Program::Agent if available < MEMORY_BYTES_FULL => available / 3 * 2,
         Program::Agent => most.max(MEMORY_BYTES_FULL),
-        // A full budget and a compactor do not both fit, so choose a small budget, which runs no compactor.
+        // A budget of 256 MiB and a compactor do not both fit, so choose a small budget, which runs no compactor.
         Program::Metlog if available < 2 * MEMORY_BYTES_FULL => available / 2,
         Program::Metlog => (available - compactor_share(available) - PROGRAM_BYTES).min(most).max(MEMORY_BYTES_FULL),
     };
@@ -58,8 +61,11 @@ fn compactor_share(available: u64) -> u64 {
     (available / COMPACTOR_FRACTION).clamp(COMPACTOR_BYTES_MIN, COMPACTOR_BYTES)
 }
 
-/// Reduces the memory use of the listener and the compactor wherever the file does not set the values itself. Reports
-/// settings that a small budget cannot support.
+/// Fits the other settings to the available memory. Unless the file sets the values itself, journal segments are sealed
+/// early to save memory, and the compactor's limit follows the machine's size.
+///
+/// A small budget also limits the rows that wait in memory, and turns off the listener's compactor. Settings that such
+/// a budget cannot support are reported as errors.
 pub fn apply(document: &Document<'_>, program: Program, config: &mut Config) {
     let rolls = ["parquet.roll_after", "parquet.roll_bytes", "forward.roll_after", "forward.roll_bytes"];
     config.intake.saves_memory = !rolls.iter().any(|key| document.sets(&format!("sink.{key}")));

@@ -21,10 +21,11 @@ use std::time::Duration;
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 const DAY: Duration = Duration::from_secs(86_400);
-/// The journal needs room for pending segments while another is being written.
+/// The fewest segments (journal files) that must fit into the journal's budget: one can wait for the store while the
+/// next is written.
 const SEGMENTS_IN_BUDGET_MIN: u64 = 2;
 
-/// Reads the listener configuration.
+/// Reads this file's four sections, as well as `[limits]` and `[sampling]`, into the listener's configuration.
 pub fn read(
     document: &Document<'_>,
     root: &mut Section<'_>,
@@ -112,7 +113,7 @@ fn tcp_keys(value: &toml::de::DeValue<'_>) -> Result<Vec<String>, ValueError> {
     }
 }
 
-/// The addresses of every socket in the format registry, omitting sockets without any.
+/// Reads the addresses of the sockets that `metlog_formats` defines, such as `statsd`. Omits those that are off.
 fn sockets(section: &mut Section<'_>, flags: &AddressOptions) -> Vec<Listen> {
     let mut listens = Vec::new();
     for socket in metlog_formats::sockets() {
@@ -135,7 +136,7 @@ fn sockets(section: &mut Section<'_>, flags: &AddressOptions) -> Vec<Listen> {
     listens
 }
 
-/// The addresses of every server in the server registry, omitting servers without any.
+/// Reads the addresses of the input servers in `SERVERS`, such as `otlp_http`. Omits those that are off.
 fn servers(section: &mut Section<'_>, flags: &AddressOptions) -> Vec<Serve> {
     let mut serves = Vec::new();
     for server in SERVERS {
@@ -156,7 +157,7 @@ fn listener_name(value: &toml::de::DeValue<'_>) -> Result<String, ValueError> {
     Err(ValueError::refused(InvalidSetting::ListenerName { valid: fit(&name) }))
 }
 
-/// Turns any string into a name that is safe in a path.
+/// Turns any string into a name that is safe in a path: `web-1` becomes `web_1`.
 fn fit(name: &str) -> String {
     let kept = |c: char| if c.is_ascii_alphanumeric() || c == '.' { c } else { '_' };
     let fit: String = name.trim_start_matches('.').chars().map(kept).take(LISTENER_BYTES_MAX).collect();

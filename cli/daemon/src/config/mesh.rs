@@ -8,9 +8,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 use toml::de::DeValue;
 
-/// Agent port for probes, UDP and TCP.
+/// The default port at which an agent answers probes, over UDP and TCP.
 pub const PORT_MESH: u16 = 5570;
-/// Gossip port, UDP.
+/// The default UDP port for gossip, by which agents find each other.
 pub const PORT_GOSSIP: u16 = 5571;
 const INTERVAL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3_600);
 const TIMEOUT: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(10);
@@ -128,8 +128,8 @@ fn zookeeper(section: &mut Section<'_>, config: &mut MeshConfig) {
     section.finish();
 }
 
-/// Applies the environment variables of Distributed-trace's agent, which this agent can replace. A variable that is set
-/// overrides the value in `config`.
+/// Applies the environment variables of Distributed-trace, another project's network prober, which this agent can
+/// replace. A variable that is set overrides the value in `config`.
 ///
 /// # Errors
 /// The first variable that is invalid.

@@ -50,13 +50,13 @@ use std::time::Duration;
 /// Everything a configuration file can set.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Intake, journal, aggregation, privacy.
+    /// The listener's addresses, journal, statsd aggregation and privacy rules.
     pub listener: metlog_listener::config::Config,
     /// The listener's further options, such as followed files, scrape jobs, rules and gateway tokens.
     pub intake: metlog_listener::config::Options,
-    /// Where batches go.
+    /// Where the listener delivers what it has received.
     pub sinks: SinksConfig,
-    /// Merging and retention.
+    /// How the warehouse's objects are merged, and how long they are kept.
     pub warehouse: WarehouseConfig,
     /// The query addresses and the limits of queries.
     pub query: QueryConfig,
@@ -74,7 +74,7 @@ pub struct Config {
     pub mesh: MeshConfig,
     /// The rules that assign loggers and metrics to services.
     pub services: metlog_read::service::Rules,
-    /// The configured features that this process does not provide, and leaves to a server elsewhere.
+    /// The keys and features of the configuration that this process does not act on, and leaves to a server elsewhere.
     unused: Vec<&'static str>,
     /// The file, if there is one.
     pub source: Option<Source>,
@@ -114,7 +114,8 @@ impl Source {
     /// # Errors
     /// All problems in the file at once.
     pub fn read_again(&self) -> Result<Config, LoadError> {
-        // A pipe would be empty on the second reading, and an empty file is valid but has no users or privacy rules.
+        // Refuse a pipe, which would be empty on the second reading. An empty file is valid, so the process would lose
+        // its users and privacy rules.
         if self.file.metadata().is_ok_and(|metadata| !metadata.is_file()) {
             let source = std::io::Error::other("only a regular file can be read again");
             return Err(LoadError::Unreadable { file: self.file.clone(), source });
@@ -258,8 +259,8 @@ fn read_file(file: Option<&Path>, context: &Context) -> Result<Config, LoadError
     Ok(config)
 }
 
-/// Builds the configuration from a file's text. The only other things read are the targets of `${env:…}` and
-/// `${file:…}`, and the credential files of a remote store, which are checked for validity.
+/// Builds the configuration from a file's text. This also reads the targets of `${env:…}` and `${file:…}`, the host's
+/// memory size and time zone, and the credential files of a remote store, which are checked for validity.
 ///
 /// # Errors
 /// All problems in the text at once.
@@ -281,8 +282,8 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
     sink.finish();
     let (mut listener, mut intake) = listener::read(document, &mut root, data, &sinks.parquet, context);
-    // With `acknowledge = "stored"`, a request that has counters waits until their window is stored, so default to
-    // short windows. Graphite is the exception: carbon needs windows as long as its own steps.
+    // With `acknowledge = "stored"`, a request that has counters waits until their statsd window (one flush interval)
+    // is stored, so default to short windows. Graphite is the exception: carbon needs windows as long as its own steps.
     if intake.acknowledges_stored && !document.sets("statsd.flush_interval") && !document.sets("sink.graphite.address")
     {
         listener.statsd_windows.flush_interval = Duration::from_secs(1);
@@ -335,7 +336,7 @@ fn check_addresses(
     let mut udp = Vec::new();
     let mut tcp = Vec::new();
     let mut paths = Vec::new();
-    // An optional default address is skipped at start-up if something else needs its port.
+    // Some default addresses are skipped at start-up if their port is taken, so those cannot conflict.
     let firm = |listen: &&Listen| !listen.is_default;
     for Listen { socket, at, .. } in listener.sockets.iter().filter(firm) {
         let key = format!("listener.{}", socket.key);

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use toml::de::DeValue;
 
-/// HTTP port for queries and listener status.
+/// The default HTTP port for queries and for the listener's status.
 pub const PORT_QUERY: u16 = 5580;
 const MIB: u64 = 1 << 20;
 
@@ -24,9 +24,9 @@ pub struct QueryConfig {
     pub spill_bytes: u64,
     /// The directory for spilled data, if the file sets one.
     pub spill_directory: Option<PathBuf>,
-    /// Maximum concurrent queries; others wait.
+    /// The most queries that run at once. Further queries wait.
     pub concurrency: usize,
-    /// Maximum number of rows in a result; `usize::MAX` for none.
+    /// The most rows in a result; `usize::MAX` means no limit.
     pub rows_max: usize,
     /// A query that takes longer is cancelled.
     pub time_max: Duration,
@@ -34,9 +34,9 @@ pub struct QueryConfig {
     pub store_wait: Duration,
     /// Whether partial aggregates of stored objects are kept from one query to the next.
     pub cache: bool,
-    /// Bytes from a remote store that are kept in memory.
+    /// The size of the cache in memory for data from a remote store.
     pub object_cache_bytes: u64,
-    /// Bytes from a remote store that are kept on disk.
+    /// The size of the cache on disk for data from a remote store.
     pub disk_cache_bytes: u64,
     /// Whether `metlog serve` shares large queries with the other servers of the warehouse.
     pub is_distributed: bool,

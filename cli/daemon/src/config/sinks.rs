@@ -1,5 +1,7 @@
-//! The list of all sinks, and the sections of the two stores: `[sink.parquet]`, which is enabled unless the host
-//! forwards, and `[sink.forward]`. Each other sink has a module that implements [`OptionalSink`].
+//! The `[sink]` section: where a listener delivers what it has received.
+//!
+//! One sink is the *store*: either `[sink.parquet]`, which writes to the warehouse, or `[sink.forward]`, which sends to
+//! gateways that write there. This file reads both. Each other sink has a module that implements [`OptionalSink`].
 mod graphite;
 mod http;
 pub mod kafka;
@@ -22,8 +24,9 @@ use toml::de::DeValue;
 const KIB: u64 = 1 << 10;
 const GIB: u64 = 1 << 30;
 const SECOND: Duration = Duration::from_secs(1);
-/// The bounds of `roll_after` and `roll_bytes`, for the Parquet sink and for forwarding.
+/// The bounds of `roll_after`, the age at which a segment (one file of the journal) is closed and stored.
 const ROLL_AFTER_BOUNDS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(86_400);
+/// The bounds of `roll_bytes`, the size at which a segment is closed and stored.
 const ROLL_BYTES_BOUNDS: RangeInclusive<u64> = 64 * KIB..=GIB;
 /// The default segment size when forwarding. It is smaller than the Parquet sink's, since a segment must cross the
 /// network in one request and fit into a gateway's memory.
@@ -61,7 +64,7 @@ impl SinksConfig {
 /// The `parquet` sink and its store.
 #[derive(Clone)]
 pub struct ParquetConfig {
-    /// `file://`, `s3://`, `gs://` or `az://`. A forwarding host has none.
+    /// The warehouse's URL, which begins with `file://`, `s3://`, `gs://` or `az://`. A forwarding host has none.
     pub url: Option<String>,
     /// Store options, named as in the object_store crate.
     pub options: Vec<(String, String)>,
@@ -152,7 +155,7 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
         merged_compression_level,
         url: Some(url.clone()),
     };
-    // Problems that only the store's client can detect: unparsable and missing values.
+    // Report the problems that only the store's client can detect: unparsable and missing values.
     let tried = environment.map(|environment| faults(&url, &config.options, environment));
     for fault in tried.unwrap_or_default() {
         match fault.option {
@@ -164,7 +167,7 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
     config
 }
 
-/// A folder's URL, with invalid characters escaped.
+/// Returns a folder's `file://` URL, with special characters escaped.
 fn file_url(folder: &Path) -> String {
     format!("file://{}", percent_encode(folder.as_os_str().as_encoded_bytes(), ESCAPED_IN_PATH))
 }
@@ -185,8 +188,8 @@ fn store_url(value: &DeValue<'_>) -> Result<String, ValueError> {
     }
 }
 
-/// Reads `[sink.forward]`. If forwarding is on, also overwrites `roll_after` and `roll_bytes` with the section's
-/// values.
+/// Reads `[sink.forward]`. If forwarding is on, also overwrites `roll_after` and `roll_bytes` with the section's values
+/// or defaults.
 fn forward(mut section: Section<'_>, roll_after: &mut Duration, roll_bytes: &mut u64) -> Option<forward::Config> {
     let gateways = section.read("gateways", gateways);
     let token = section.read("token", values::bearer_token);

@@ -17,8 +17,8 @@ pub fn read(listener: &mut Section<'_>) -> SubmitConfig {
     config
 }
 
-/// Reads the `tokens` of a section. Each token needs the key `key`, which lists what the token is valid for, and which
-/// `patterns` parses. `hint` is the advice in the error about a missing key.
+/// Reads the `tokens` of a section. Each token needs a list of what it is valid for. `key` names that list, such as
+/// `loggers` or `hosts`, and `patterns` parses it. `hint` is the advice in the error about a missing list.
 pub fn tokens(
     section: &mut Section<'_>,
     key: &'static str,
@@ -38,7 +38,7 @@ pub fn tokens(
         if !token.has(key) {
             token.problem(key, format!("is required: {hint}"));
         }
-        // An invalid expiry must not mean no expiry.
+        // Leave out a token whose expiry is invalid, since it would otherwise never expire.
         let is_usable = !token.has("expires") || expires.is_some();
         token.finish();
         let made = sha256.zip(patterns).filter(|_| is_usable);

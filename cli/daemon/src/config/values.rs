@@ -148,7 +148,7 @@ fn parse_address(text: &str) -> Option<SocketAddr> {
     (host == "localhost").then(|| text.to_socket_addrs().ok()?.find(SocketAddr::is_ipv4)).flatten()
 }
 
-/// Another program's `host:port`. The host name is not resolved until the program connects.
+/// Another program's `host:port`. The host name is not resolved here, but when metlog connects.
 pub fn destination(value: &DeValue<'_>) -> Result<String, ValueError> {
     let refused = || ValueError::unexpected("a host and a port such as \"graphite.example:2003\"", value);
     let text = value.as_str().ok_or_else(refused)?;
@@ -191,7 +191,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     metlog_model::duration::millis(text).map(|millis| Duration::from_millis(millis.unsigned_abs()))
 }
 
-/// A duration in the largest unit that gives a whole number.
+/// Formats a duration in the largest unit that gives a whole number: 120 seconds as `2m`, and 90 as `90s`.
 pub fn format_duration(duration: Duration) -> String {
     let milliseconds = duration.as_millis();
     let whole =
@@ -206,7 +206,7 @@ fn parse_size(text: &str) -> Option<u64> {
     number.checked_mul(*bytes)
 }
 
-/// A size in the largest binary unit that gives a whole number.
+/// Formats a size in the largest binary unit that gives a whole number, such as `64MiB`.
 pub fn format_size(bytes: u64) -> String {
     let whole = |(_, unit): &&(&str, u64)| bytes >= *unit && bytes.is_multiple_of(*unit);
     match SIZE_UNITS[..4].iter().rev().find(whole) {

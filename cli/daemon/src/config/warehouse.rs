@@ -1,4 +1,7 @@
-//! The `[warehouse]` section: merging, replacing and retention.
+//! The `[warehouse]` section: the settings of the compactor.
+//!
+//! In each *pass* over the warehouse, the compactor merges the *originals*, which are the small objects that listeners
+//! wrote, into large objects. It can then *replace* the originals, that is, delete them. It also deletes expired data.
 use super::document::{InvalidSetting, Section, ValueError};
 use super::values;
 use metlog_compactor::{Compactor, Settings, default_workers};
@@ -33,14 +36,16 @@ pub struct WarehouseConfig {
     pub shared_memory_bytes: u64,
     /// The number of threads that merge.
     pub workers: usize,
-    /// Whether `replace_after` is unset. The default then depends on whether the warehouse is marked as new.
+    /// Whether `replace_after` is unset. Originals are then replaced only if the warehouse was marked for that when it
+    /// was created.
     pub follows_default: bool,
     /// The rules for merging, replacing and retention that each pass applies.
     pub settings: Settings,
 }
 
 impl WarehouseConfig {
-    /// This configuration, adjusted for a compactor that runs beside a server.
+    /// Returns a copy for a compactor that runs beside a server. The copy has `shared_memory_bytes` as its limit, and
+    /// fewer workers if that lower limit has no room for all.
     #[must_use]
     pub fn beside_server(&self) -> WarehouseConfig {
         let memory_bytes = self.shared_memory_bytes;

@@ -5,9 +5,9 @@ use metlog_read::harmless;
 use std::cmp::Reverse;
 use std::fmt::Write;
 
-/// How many files, and how many problems, are listed.
+/// The most entries in each of the lists.
 const LISTED_MAX: usize = 20;
-/// The interval between checks of the files, in milliseconds, from which the user is warned that lines are delayed.
+/// If the files are checked only this many milliseconds apart, or more, the user is warned that lines are delayed.
 const SLOW_CHECKS_MS: u64 = 1_000;
 
 /// Lists the files that are furthest behind, the problems, and the files whose lines have no readable time. Returns an

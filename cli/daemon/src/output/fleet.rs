@@ -8,8 +8,9 @@ use metlog_read::harmless;
 const HEADS: [&str; 5] = ["listener", "state", "version", "last_contact", "lag"];
 const SERVER_HEADS: [&str; 9] =
     ["server", "address", "state", "version", "coordinated", "assisted", "objects", "bytes", "share"];
-/// How many columns at the start of each table are aligned left. The others are aligned right.
+/// How many columns at the start of the table of listeners are aligned left. The others are aligned right.
 const TEXT_COLUMNS: usize = 3;
+/// How many columns at the start of the table of servers are aligned left.
 const SERVER_TEXT_COLUMNS: usize = 4;
 
 /// Formats the table of listeners, with a row of totals, followed by warnings. `now` is in microseconds.

@@ -42,7 +42,8 @@ pub struct InvalidFilter {
     cause: ParseError,
 }
 
-/// Starts logging for this process.
+/// Starts logging for this process, and registers the credentials in `METLOG_TOKEN` and in the proxy variables, so that
+/// no log line shows them.
 ///
 /// # Errors
 /// If the filter cannot be parsed. Messages to the user still work then, so the error can be reported.
@@ -92,7 +93,8 @@ pub fn say_failure(text: &str) {
     }
 }
 
-/// Extends each directive that names a facade crate, such as `metlog_query=debug`, to the crates behind the facade.
+/// Extends each directive for a crate that re-exports others to those crates. For example, `metlog_warehouse=debug`
+/// gains `metlog_catalog=debug` and `metlog_compactor=debug`.
 fn with_inner_crates(directives: &str) -> String {
     let facades: [(&str, &[&str]); 3] = [
         ("metlog_query", &["metlog_engine", "metlog_graphite", "metlog_traces"]),

@@ -13,7 +13,7 @@ pub fn grouped(number: u64) -> String {
     text
 }
 
-/// A count with its noun, pluralised with `s`, or `es` after a sibilant.
+/// A count with its noun, pluralised with `s`, or with `es` if the noun ends in `s`, `x` or `ch`.
 pub fn counted(number: u64, noun: &str) -> String {
     let ending = match number {
         1 => "",

@@ -6,7 +6,7 @@ use metlog_model::time::Hour;
 use metlog_model::warehouse_status::WarehouseStatus;
 
 /// Formats a line for each table that has or had objects, then the progress of merging and the warnings. Returns an
-/// empty string before the compactor's first pass. `now` is in microseconds.
+/// empty string if there is none of these, as before the compactor has first run. `now` is in microseconds.
 pub fn describe(status: &WarehouseStatus, merging: Option<&MergeStatus>, now: i64) -> String {
     let line = |[table, size, originals, merged, oldest, lag, expired]: [String; 7]| {
         format!("  {table:<15} {size:>11} {originals:>11} {merged:>9}  {oldest:<10} {lag:>10} {expired:>11}\n")

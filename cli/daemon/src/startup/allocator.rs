@@ -15,18 +15,20 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 /// A listener that uses more CPU time than this in an interval is busy. A busy listener is about to reuse its free
 /// memory, and intake would have to wait for the heap's lock during a release.
 const BUSY_CPU_TIME: Duration = Duration::from_secs(1);
-/// How often resident memory is checked in an interval.
+/// How many times resident memory is checked in an interval.
 const CHECKS: u32 = 50;
 /// The high mark, unless the budget calls for a lower one. Above this much resident memory, even a busy listener
 /// returns free memory. The value is about what a flood needs with the default configuration.
 const HIGH_BYTES: u64 = 384 << 20;
-/// While resident memory is below the high mark divided by `CALM_FRACTION`, only one in `CALM_CHECKS` checks is made.
-/// The checks would otherwise cost an idle listener more CPU time than all its other work.
+/// A listener is *calm* while its resident memory is below the high mark divided by this number.
 const CALM_FRACTION: u64 = 5;
+/// A calm listener makes only one in this many checks. The checks would otherwise cost an idle listener more CPU time
+/// than all its other work.
 const CALM_CHECKS: u32 = 10;
-/// An early release waits until resident memory has grown by one part in this many, since the memory may be in use.
+/// Unless the budget is small, an early release also waits until resident memory has grown by one part in this many
+/// since the interval began. Memory that merely stays high is probably in use.
 const GROWTH_FRACTION: u64 = 16;
-/// How much free memory a single heap may keep at its end between releases: about the rows of one segment.
+/// How much free memory a single heap may keep at its end between releases: about the rows of one journal segment.
 const ONE_HEAP_KEPT_BYTES: i32 = 64 << 20;
 /// How much free memory each of several heaps may keep. A release shrinks only the first heap, so the others must
 /// shrink by themselves.

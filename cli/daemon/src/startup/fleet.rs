@@ -20,7 +20,7 @@ pub async fn bind(config: &Config) -> Result<Option<PeerPort>, Failure> {
     PeerPort::bind(&fleet.peers, fleet.certificate.as_ref()).await.map(Some).map_err(super::ports::not_started)
 }
 
-/// Makes the port show a renewed certificate after a reload.
+/// Makes the port serve a renewed certificate after a reload of the configuration.
 pub fn follow_certificate(port: &PeerPort, reloader: &Reloader) {
     reload::certificate(reloader, "fleet.tls", port.tls(), |config| config.fleet.as_ref()?.certificate.clone());
 }
@@ -31,7 +31,8 @@ pub fn profile(config: &Config) -> Profile {
     Profile::new(&listener.hostname, &listener.data, config.sinks.graphite.target(&listener.hostname))
 }
 
-/// Serves the listener to its peers on `port`, and announces it in the warehouse. Returns `None` if there is no port.
+/// Serves the listener to its peers on `port`, and announces it in the warehouse. Reloads then update the port's
+/// certificate, and whether peers must authenticate. Returns `None` if there is no port.
 #[boxed(?Send)]
 pub async fn join(
     port: Option<PeerPort>,

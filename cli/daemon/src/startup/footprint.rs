@@ -1,4 +1,5 @@
-//! Keeps resident memory small: listeners and mesh agents run on every node, in a binary built around a query engine.
+//! Keeps resident memory small. That matters because listeners and mesh agents run on every node, although their binary
+//! may contain a whole query engine.
 use nix::libc;
 use nix::sys::prctl;
 use std::ops::Range;

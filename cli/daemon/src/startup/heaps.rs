@@ -1,8 +1,8 @@
 //! The global allocator, which chooses between mimalloc and glibc's allocator, and the settings of the latter.
 //!
-//! A process uses one allocator for its whole life. Queries, merges and imports use mimalloc, which is faster. A
-//! listener uses glibc's allocator to save memory: mimalloc keeps pages of every size class for each thread, and no
-//! other thread can use or release those pages.
+//! A process uses one allocator for its whole life. Most commands use mimalloc, which is faster. The subcommands
+//! `listen` and `up` use glibc's allocator to save memory: mimalloc keeps pages of every size class for each thread,
+//! and no other thread can use or release those pages.
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::fs::File;
@@ -94,7 +94,8 @@ pub fn release() {
     }
 }
 
-/// Makes glibc keep up to `bytes` of free memory at the end of a heap. Returns false if glibc refuses the setting.
+/// Makes glibc keep up to `bytes` of free memory at the end of a heap, and sets the size from which a block gets its
+/// own mapping to match. Returns false if glibc refuses the setting.
 ///
 /// By default, glibc keeps returning the pages of row buffers and zstd contexts and faulting them in again, which takes
 /// a quarter of the time of merging small objects.
@@ -114,7 +115,8 @@ mod c {
     use nix::libc::{M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, c_int, malloc_trim, mallopt};
 
     pub const IS_GLIBC: bool = true;
-    /// Blocks from this size up get their own mapping, so that only the used pages of a receive buffer are resident.
+    /// Blocks from this size up always get their own mapping, so that only the used pages of a receive buffer are
+    /// resident.
     const MAPPED_BYTES: c_int = 4 << 20;
 
     fn set(option: c_int, value: c_int) -> bool {

@@ -1,4 +1,4 @@
-//! Starts this process's mesh agent from its configuration.
+//! Starts this process's mesh agent, which measures the network by probing the agents of other nodes.
 use crate::config::{Discovery, MeshConfig};
 use crate::failure::Failure;
 use crate::startup::mesh_kafka::Publisher;
@@ -104,7 +104,8 @@ fn client(
     Ok(Client::new(client)?)
 }
 
-/// Where others reach this node: the configured address, or the local address used to reach its first peer.
+/// Returns where others reach this node: `mesh.advertise` if it is set, or else the address of `mesh.listen`. If that
+/// is a wildcard such as `0.0.0.0`, takes the local address of the route to the first peer.
 fn advertised(config: &MeshConfig, port: u16) -> Result<SocketAddr, Unresolved> {
     if let Some(text) = &config.advertise {
         let found = text.to_socket_addrs().ok().and_then(|mut found| found.next());

@@ -1,4 +1,5 @@
-//! Publishes a mesh agent's results straight to Kafka, as Distributed-trace's agent does. No listener is needed.
+//! Publishes a mesh agent's results straight to Kafka, as the network prober Distributed-trace does, which the agent
+//! can replace. No listener is needed.
 //!
 //! An agent has no journal, so results wait in a bounded queue in memory. Results that do not fit are dropped, and
 //! their number is logged.

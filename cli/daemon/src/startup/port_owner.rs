@@ -15,7 +15,7 @@ pub enum Protocol {
 /// The state of a listening socket in /proc/net/tcp.
 const TCP_LISTEN: &str = "0A";
 
-/// How often the socket tables are searched. A table that changes during the read can omit a line.
+/// How many times the socket tables are searched for a client. A table that changes during the read can omit a line.
 const READ_ATTEMPTS: usize = 3;
 
 /// Returns the ID of the local user who has connected from `client` to `server`, if `/proc` shows the connection.
@@ -45,7 +45,8 @@ pub fn not_bound(key: &str, flag: &str, protocol: Protocol, address: SocketAddr,
     Failure::failed(format!("{refused}: already in use by {by}; choose another address in `{key}`{flags}"))
 }
 
-/// Describes the process that holds an address: "`metlog` (pid 12)". `None` if that cannot be read.
+/// Describes the process that holds an address: "`metlog` (pid 12)". Returns `None` if `/proc` does not show the
+/// process.
 fn owner(protocol: Protocol, address: SocketAddr) -> Option<String> {
     let names: [&str; 2] = match protocol {
         Protocol::Udp => ["udp", "udp6"],

@@ -1,14 +1,14 @@
 //! The signals that stop a long-running command.
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// SIGTERM and ctrl-c.
+/// The handlers of SIGTERM and of SIGINT, which Ctrl-C sends.
 pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl Signals {
-    /// Installs the handlers. Needs a runtime.
+    /// Installs the handlers. Needs a Tokio runtime.
     pub fn new() -> std::io::Result<Signals> {
         Ok(Signals { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
     }

@@ -20,7 +20,8 @@ pub fn open_warehouse(config: &ParquetConfig) -> Result<Store, Failure> {
     open_url(config.require_url()?, &config.options)
 }
 
-/// Opens the warehouse's store for a process that only writes. A forwarding host gets an empty store.
+/// Opens the warehouse's store for a process that only writes. A host with `[sink.forward]` has no warehouse, and gets
+/// an empty store.
 ///
 /// # Errors
 /// Same as [`open_warehouse`].
@@ -44,8 +45,8 @@ pub fn report_ignored_credentials(url: &str, options: &[(String, String)]) {
     }
 }
 
-/// Opens all configured sinks, the store first, ready to write the data directory's segments. Replaces `listener.name`
-/// with the name under which this data directory is known in the warehouse.
+/// Opens all configured sinks, the store first, ready to deliver the journal in the data directory. Replaces
+/// `listener.name` with the name under which this data directory is known in the warehouse.
 ///
 /// # Errors
 /// If the data directory cannot be used, or a sink refuses its configuration.

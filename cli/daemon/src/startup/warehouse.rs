@@ -11,8 +11,10 @@ use tokio::sync::{mpsc, watch};
 const LOCAL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// Starts a task that reads the status at every `interval`, and after each compaction pass of this process. `passes`
-/// delivers one item per pass, with the error of a failed pass. `on_read` is called after each successful read. Needs a
-/// Tokio runtime.
+/// delivers one item per pass, with the error of a failed pass. `on_read` is called after each successful read. The
+/// task also logs failed passes and lost objects, and redacts any credential in the stored status.
+///
+/// Returns receivers for the status and for the progress of merging. Needs a Tokio runtime.
 pub fn follow(
     store: Store,
     interval: Duration,

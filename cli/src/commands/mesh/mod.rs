@@ -1,4 +1,4 @@
-//! `metlog mesh`: a standalone mesh agent.
+//! `metlog mesh`: runs only a mesh agent, which measures the network by probing the agents of other nodes.
 mod kubernetes;
 
 use crate::arguments::MeshOptions;

@@ -50,8 +50,8 @@ struct Record {
     is_archive: bool,
     files: Inventory,
     coverage: Coverage,
-    /// The listener's receipts at the end of the last run. Different receipts mean that another program has stored
-    /// rows.
+    /// The content of `receipts.json`, in which a listener notes what it has stored, at the end of the last run. A
+    /// different content means that another program has stored rows since.
     receipts: Option<String>,
 }
 
@@ -61,6 +61,7 @@ struct Record {
 enum Coverage {
     /// The rows cover only a part of those lines, because the reading has not finished.
     Part,
+    /// The rows are exactly those of the recorded lines.
     All,
     /// The rows may also include lines that the record does not know.
     #[default]
@@ -75,8 +76,9 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Locks the directory `named`, and deletes its rows if they cannot be reused for these sources and this recipe.
-    /// `user` is the ID of this process's user.
+    /// Locks the directory `named`, and deletes its rows if they cannot be reused for these sources and this recipe. If
+    /// `named` holds unrelated files or belongs to another user, its subdirectory `metlog-rows` is used instead. `user`
+    /// is the ID of this process's user.
     ///
     /// # Errors
     /// If the directory is in use, cannot be made private, or is an archive whose rows would have to be replaced.

@@ -1,5 +1,5 @@
-//! `metlog query --from-files`: scans the files directly for each query. If a scan cannot answer the queries, a private
-//! listener stores the rows first.
+//! `metlog query --from-files`: runs SQL on log files. Normally each query scans the files directly. With `--data`, or
+//! if a scan cannot answer the queries, a listener inside this process first stores the rows in a warehouse.
 use super::kept::Kept;
 use super::recipe::Recipe;
 use super::report;
@@ -28,7 +28,7 @@ use tokio::signal::unix::SignalKind;
 /// Runs the queries on the files.
 ///
 /// # Errors
-/// If a query fails. If a file cannot be read, the results are printed first.
+/// If a query fails, or a file cannot be read. In the latter case, the results from the other files are printed first.
 pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
     let mut files = std::mem::take(&mut options.files.from_files);
     // `--from-files` takes any number of values, so it also swallows a query that follows the file names.
@@ -99,7 +99,8 @@ fn scan(options: &QueryOptions, sources: &Sources, recipe: &Recipe, scratch: &Sc
     }
     if (sources.are_small() || recipe.drops_messages()) && !table.findings().is_complete {
         // The query stopped early or skipped lines. Small files are quick to scan again, which completes the counts.
-        // A dropped message changes the exit status, which must not depend on how far the query has read.
+        // Scan again too if a privacy rule can drop messages: a dropped message changes the exit status, which must not
+        // depend on how far the query has read.
         table.scan(&[], None).for_each(drop);
     }
     let findings = table.findings();

@@ -40,8 +40,8 @@ pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
             _ => logs::say(&format!("{name}: skipped: all its lines are in another of the files")),
         }
     }
-    // Also report files that are not among the sources. If a file was rotated since the last run, its unread rest was
-    // read under the new name.
+    // Also report files that are not among the sources. If `app.log` was rotated to `app.log.1` since the last run, its
+    // remaining lines were read under the new name.
     for summary in summaries.iter().filter(|it| it.lines > 0 && by_path.contains_key(&resolved(&it.path))) {
         say(&summary.path.display(), summary);
     }

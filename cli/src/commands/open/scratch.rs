@@ -1,4 +1,4 @@
-//! A temporary directory that is removed however the command ends, unless the process is killed with SIGKILL.
+//! A temporary directory that is removed when the command ends, even if SIGINT, SIGTERM or SIGHUP ends it.
 use crate::client::runtime;
 use crate::failure::Failure;
 use parking_lot::Mutex;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// How often removal is tried, since other threads may create files while the directory is being removed.
+/// How many times removal is tried, since other threads may create files while the directory is being removed.
 const REMOVAL_ATTEMPTS: usize = 10;
 /// By the shell's convention, the exit code after a signal is this number plus the signal's number.
 const EXIT_CODE_OF_SIGNALS: i32 = 128;

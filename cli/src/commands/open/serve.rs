@@ -97,7 +97,8 @@ impl Opened<'_> {
         let pool = query_worker::pool(config, warehouse.folder.clone(), Some(self.rows.clone()), None, None)?;
         let reloader = Reloader::new(config)?;
         let _servers = server::serve(server, config, Some(listener), Some(pool), warehouse.clone(), &reloader)?;
-        // Large files get an early link with estimated times. Small files are read first, so their link is exact.
+        // The link to the web UI has the time range of the messages. Large files get an early link with estimated
+        // times. Small files are read first, so their link is exact.
         let link = if !self.sources.are_small() && self.session.has_rows_before_the_end().await {
             self.link(recipe.table()?.estimated_times())
         } else {
@@ -128,7 +129,8 @@ impl Opened<'_> {
         Err(self.session.failure(CHECK_INTERVAL).await)
     }
 
-    /// Waits until all files are read, and returns a link whose time range covers all messages, even from earlier runs.
+    /// Waits until all files are read, and starts following them if `--follow` is given. Returns a link whose time
+    /// range covers all messages, even from earlier runs.
     async fn read_all(&mut self) -> Result<String, Failure> {
         let Read { messages, files, outcome } = self.session.read(&self.sources).await?;
         // This function runs only once, so setting the value cannot fail.
@@ -163,7 +165,8 @@ impl Opened<'_> {
         }
     }
 
-    /// Stops the listener. If the reading was interrupted, a later run with the same `--data` resumes it.
+    /// Stops the listener. With `--data`, first stores all rows if the reading has finished. If it was interrupted, a
+    /// later run on the same files resumes it.
     async fn close(self) -> Result<(), Failure> {
         let Some((mut kept, (messages, files))) = self.kept.zip(self.rows.read.get()) else {
             self.session.discard().await;

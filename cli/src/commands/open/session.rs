@@ -30,8 +30,8 @@ const JOURNAL_MIB_MIN: u64 = 8;
 /// The largest journal budget. Queries must decode whatever waits in the journal, so the reading must not get far ahead
 /// of the store.
 const JOURNAL_MIB_MAX: u64 = 128;
-/// The number of segments that the journal's budget is divided into. Small segments bound memory use, and let one
-/// segment be encoded on another core while the next is read.
+/// The number of segments (journal files) that the journal's budget is divided into. Small segments bound memory use,
+/// and let one segment be encoded on another core while the next is read.
 const SEGMENTS: u64 = 8;
 /// Temporary data uses fast compression, because time matters more than space.
 const TEMPORARY_SETTINGS: &str = "sink.parquet.compression = 'lz4'\n";

@@ -41,22 +41,23 @@ const FILES_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
 /// How often progress is drawn.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// When a query fails after rows were sent, the server ends the response with a JSON error line. These are that line's
-/// first bytes and its maximum length.
+/// The first bytes of the JSON error line with which the server ends a response if the query fails after rows were
+/// sent.
 const ERROR_START: &[u8] = br#"{"error":{"#;
+/// The maximum length of the server's error line.
 const ERROR_BYTES_MAX: usize = 8 << 10;
 
 /// Runs the queries and prints their results, or prompts for queries.
 ///
 /// # Errors
-/// If a query fails; includes the position of the error in the SQL.
+/// If a query fails. The message has the error's line and column in the SQL, if they are known.
 pub fn run(options: &QueryOptions) -> Result<(), Failure> {
     require_readable_output(options)?;
     run_with(options, &runtime()?, &Source::from_options(options)?, &|| printer(options))
 }
 
-/// Like [`run`], but the only rows are `messages`. `reading` is the progress bar of the input, which is removed before
-/// the first row is printed.
+/// Like [`run`], but queries an empty warehouse in `empty_directory`, whose table `messages` is read from the given
+/// source. `reading` is the progress bar of the input, which is removed before the first row is printed.
 ///
 /// # Errors
 /// If a query fails.
@@ -131,8 +132,8 @@ pub fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<bool,
     let engine = without_rows(empty_directory, options)?;
     let mut reads_metrics = false;
     for query in statements(&text) {
-        // Only explain a valid query, since running it could fail for lack of rows. An invalid query is then run
-        // without the `explain` prefix, to get the error's true position.
+        // Explain the query instead of running it, since even a valid query could fail for lack of rows. If that fails,
+        // start the query without the `explain` prefix, to get the error's true position.
         let explained = format!("explain format indent {}", query.text);
         match runtime.block_on(async { engine.query(&explained).await?.collect().await }) {
             Ok(plans) => reads_metrics |= plans.iter().any(scans_metrics),
@@ -189,7 +190,8 @@ fn text_of(file: &Path) -> Result<String, Failure> {
     String::from_utf8(bytes).map_err(|error| failed(&error))
 }
 
-/// The table layout: the terminal's width or the requested one; output to a file or pipe is not truncated.
+/// Returns the layout of tables, which are as wide as `--width` says, or else as the terminal. Without either, as in a
+/// file or a pipe, the width is unlimited.
 fn layout(options: &QueryOptions) -> Layout {
     let terminal = Term::stdout();
     let columns = || terminal.size_checked().map(|(_, columns)| usize::from(columns)).filter(|columns| *columns > 0);

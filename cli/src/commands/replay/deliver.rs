@@ -1,4 +1,7 @@
-//! Sends a window of datagrams until the server confirms that each sequence number is in its journal, on disk.
+//! Sends a window of messages until the server confirms that they are in its journal, on disk.
+//!
+//! A *window* is a series of batches with consecutive sequence numbers. A *batch* is the messages of one datagram, or
+//! one long message that is split into fragments.
 //!
 //! Delivery works in *rounds*. Each round sends as many unconfirmed batches as a receive buffer holds, and then asks
 //! the server over HTTP which sequence numbers are synced. The next round repeats the batches that are still missing.
@@ -13,13 +16,14 @@ use metlog_logs::ship::Window;
 use metlog_runtime::backoff::Backoff;
 use std::time::{Duration, Instant};
 
-/// No further datagram is sent in a round after this many bytes: Linux's default receive buffer holds 208 KiB.
+/// No further batch is begun in a round after this many bytes: Linux's default receive buffer holds 208 KiB.
 const ROUND_BYTES: usize = 96 << 10;
 /// Datagrams in flight are considered lost once the server's response has not changed for this long.
 const QUIET: Duration = Duration::from_millis(50);
-/// Each round starts this many datagrams further into the window, since network loss may follow a pattern.
+/// Each round starts this many places further into the list of missing batches. A network that loses, say, every fifth
+/// datagram would otherwise hit the same batches again.
 const TURN: usize = 7;
-/// Initial and maximum delay between attempts.
+/// The delay between failed attempts, which grows from the first value to the second.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(5));
 /// After this long, warn that the server is not accepting anything.
 const WARN_AFTER: Duration = Duration::from_secs(5);
@@ -43,7 +47,8 @@ impl<'o> Delivery<'o> {
         Delivery { options, transport, arrival, sender: origin.sender, packer: Packer::new(origin), attempts: 0 }
     }
 
-    /// Returns once the server has the whole window.
+    /// Returns once the server has all batches of the window. The window's counters and timers have no sequence number,
+    /// so they are sent once at the end, without confirmation.
     ///
     /// # Errors
     /// If the server accepts nothing for a minute, unless files are being followed.

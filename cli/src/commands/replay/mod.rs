@@ -185,8 +185,8 @@ fn compare(arrival: Option<&Arrival>, before: Option<&Before>, replay: &Replay<'
     };
     let compared = arrival.compare(before, &sent);
     if compared.is_err() && sent.datagrams > 0 {
-        // Send the final datagram count again, in case the first heartbeat was lost. The server can only count
-        // datagrams as lost if it knows how many were sent.
+        // Send the heartbeat, which tells the final number of datagrams, again in case it was lost too. The server can
+        // only count datagrams as lost if it knows how many were sent.
         let _ = replay.transport.send(&replay.packer.heartbeat(replay.sequence, now()));
     }
     logs::say(&compared?);
@@ -236,8 +236,8 @@ fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
 }
 
-/// Iterates over the datagrams of one batch, starting at index `first` and wrapping around. Pauses before each datagram
-/// if the batch is fragmented.
+/// Iterates over the datagrams of one batch of messages, starting at index `first` and wrapping around. If there are
+/// several, they are the fragments of a long message, and the iterator pauses before each.
 fn paced(datagrams: &[Vec<u8>], first: usize) -> impl Iterator<Item = &Vec<u8>> {
     let all = datagrams.iter().cycle().skip(first % datagrams.len()).take(datagrams.len());
     all.inspect(|_| {

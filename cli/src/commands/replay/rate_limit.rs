@@ -4,7 +4,7 @@ use std::time::Duration;
 /// The shortest wait that is worth a sleep. Shorter waits add up until they reach this length.
 const WAIT_MIN: Duration = Duration::from_millis(2);
 
-/// Maintains a rate from the start, catching up after delays.
+/// Keeps the average rate since the start at the limit. After a delay, sending is faster until it has caught up.
 #[derive(Debug, Clone, Copy)]
 pub struct RateLimit {
     per_second: u64,

@@ -1,9 +1,10 @@
 //! Decides which hosts' rows are sent, and up to what time the table `metrics` has all rows of each host.
 //!
-//! The time matters because an empty window is sent as zeros. If the window's rows have merely not been stored yet,
-//! those zeros would overwrite real counts in carbon.
+//! The time matters because a window (one statsd flush interval) without rows is sent as zeros. If the window's rows
+//! have merely not been stored yet, those zeros would overwrite real counts in carbon.
 //!
-//! The table identifies a listener only by host name. The fleet's announcements link that name to the listener's state.
+//! The table identifies a listener only by host name. Listeners *announce* themselves in the warehouse, and those
+//! announcements link the host name to the listener's state.
 use super::rows::Span;
 use crate::arguments::ResendOptions;
 use crate::config::Config;
@@ -19,7 +20,7 @@ use std::ops::Range;
 
 /// How long after its end a window is certain to appear among a running listener's rows, in µs.
 const CLOSING_TIME: i64 = 2 * SECOND;
-/// How long a sealed segment is assumed to need to reach a healthy store, in µs.
+/// How long a finished journal segment is assumed to need to reach a healthy store, in µs.
 const STORING_TIME: i64 = 5 * SECOND;
 /// The most host names that one error message lists.
 const NAMES_MAX: usize = 10;
@@ -63,7 +64,8 @@ impl Listeners {
         self.iter().filter(|listener| listener.row.state != State::Up).map(|it| it.row.name.clone()).collect()
     }
 
-    /// The time up to which the table has all windows of a listener.
+    /// Returns the time up to which the table has all windows of a listener. If the listener cannot be asked and last
+    /// reported unstored (`held`) rows, this is an estimate from the listener's lag.
     fn complete_until(&self, row: &ListenerRow) -> i64 {
         match row.state {
             State::Up => self.now - CLOSING_TIME,
@@ -139,7 +141,7 @@ pub struct Hosts {
     /// The listeners that may hold rows of the range which the table lacks, each with the time from which rows may be
     /// missing.
     withholding: Vec<(String, i64)>,
-    /// The hosts that have a share in the range's paths, but were not chosen.
+    /// The hosts that were not chosen, although they have rows in or near the range and may send to the same carbon.
     omitted: Vec<String>,
     /// The hosts that have the same paths and were not chosen, but announce another carbon than the chosen hosts.
     of_other_carbons: Vec<String>,
@@ -227,8 +229,9 @@ impl Hosts {
         self.complete_until.clone()
     }
 
-    /// Fails if the chosen hosts have only a share of an aggregator's sums. Hosts with another address cause only a
-    /// warning, since that address may lead to another aggregator or to a proxy of the same one.
+    /// Fails if a host that was not chosen also feeds the aggregator, since the resent sums would lack that host's
+    /// share. Hosts that send to another address cause only a warning, since that address may lead to another
+    /// aggregator or to a proxy of the same one.
     pub fn require_whole_sums(&self) -> Result<(), Failure> {
         if !self.omitted.is_empty() {
             return Err(Failure::usage(format!(
@@ -246,8 +249,8 @@ impl Hosts {
         Ok(())
     }
 
-    /// Names the hosts whose series are combined. If a warehouse has only one host of an aggregator, the other hosts
-    /// may have warehouses of their own.
+    /// Tells the user which hosts' series are combined. Warns if only one host feeds an aggregator, since the
+    /// aggregator's other hosts might write to other warehouses, and their share would be lost.
     pub fn say_combined(&self, is_for_aggregator: bool) {
         let names = list(self.complete_until.keys());
         match self.complete_until.len() {
@@ -260,7 +263,8 @@ impl Hosts {
         }
     }
 
-    /// Fails if part of the range may not have been in the table. `alternative` ends the error's message.
+    /// Fails if a listener might have had rows of the range that the table lacked. `alternative` ends the error's
+    /// message.
     pub fn require_complete(&self, alternative: &str) -> Result<(), Failure> {
         let Some(since) = self.withholding.iter().map(|(_, since)| *since).min() else { return Ok(()) };
         let since = DateTime::from_timestamp_micros(since).unwrap_or_default();

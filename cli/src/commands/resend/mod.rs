@@ -1,7 +1,8 @@
-//! `metlog resend`: sends a time range of the table `metrics` to carbon again.
+//! `metlog resend`: sends a time range of the table `metrics` to carbon, Graphite's storage server, again.
 //!
-//! `hosts` decides whose rows are sent, `rows` reads those rows in time order, and `windows` rebuilds the windows that
-//! the listeners closed. The Graphite sink then turns the windows into the same points as it sent originally.
+//! `hosts` decides whose rows are sent, `rows` reads those rows in time order, and `windows` rebuilds the listeners'
+//! statsd *windows*, each of which has the values of one flush interval. The Graphite sink then turns the windows into
+//! the same points as it sent originally.
 mod hosts;
 mod rows;
 mod windows;
@@ -24,9 +25,11 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use windows::Windows;
 
-/// For how many flush intervals after a window carbon-aggregator may still write that window's sum.
+/// A carbon-aggregator, which adds up the points of several hosts, can still write a window's sum this many flush
+/// intervals after the window.
 const AGGREGATOR_INTERVALS: i64 = 7;
-/// How far around the range to look for timestamped counts that a listener may have added to the range's windows.
+/// How far around the range to look for counts with their own timestamp (`|T` in statsd). A listener may have sent such
+/// a count to carbon in the window in which it arrived, and not at its own time.
 const TIMESTAMP_SKEW_MAX: i64 = 24 * HOUR;
 
 /// Sends the range, and prints what was sent.
@@ -59,7 +62,9 @@ pub fn run(options: &ResendOptions) -> Result<(), Failure> {
     Runtime::new().map_err(Failure::failed)?.block_on(resend(options, &config, warehouse, is_to_aggregator))
 }
 
-/// Fails if a range that begins at `start`, in µs, would replace totals that carbon has rolled up.
+/// Fails if a range that begins at `start`, in µs, would replace totals that carbon has rolled up. For example, if
+/// carbon keeps only one point per minute for that time, the last window of 10 s would replace the whole minute's
+/// total.
 fn require_finest_retention(resend: &Resend, start: i64) -> Result<(), Failure> {
     let earliest = resend.earliest_time();
     if start >= earliest {
@@ -110,7 +115,7 @@ async fn resend(
     let interval = (settings.flush_interval.as_micros() as i64).max(SECOND);
     let start_of_interval = |time: i64| time - time.rem_euclid(interval);
     let range = start_of_interval(options.from)..start_of_interval(options.to) + interval;
-    // Earlier rows tell which series are idle when the range begins.
+    // Read earlier rows too, to know which series still get zeros or a last value when the range begins.
     let read = range.start - idle_after..range.end;
 
     let resend = config.sinks.graphite.sink(&config.listener).with_running_totals(!is_to_aggregator).resend();
@@ -125,7 +130,8 @@ async fn resend(
     let spans = table.spans(&(read.start..read.end + idle_after)).await?;
     let hosts = Hosts::select(options, config, &listeners, spans, &range)?;
     let is_combined = !config.sinks.naming.names_hosts();
-    // The carbon-cache behind an aggregator has a sum in each path that hosts share.
+    // If hosts share their paths, the carbon-cache behind an aggregator has the sums of all hosts, and so a resend must
+    // include them all.
     if is_to_aggregator || (is_combined && config.sinks.graphite.is_aggregator()) {
         hosts.require_whole_sums()?;
     }
@@ -181,7 +187,7 @@ async fn resend(
 struct Sending {
     resend: Resend,
     windows: Windows,
-    /// The start of the range. Earlier rows only tell which series are alive.
+    /// The start of the range. Earlier rows are not sent, and only tell which series exist.
     start: i64,
     old_timers: u64,
 }

@@ -31,7 +31,9 @@ const STORE_WAIT_MIN: Duration = Duration::from_secs(60);
 
 /// A row of `metrics`.
 pub enum Row {
+    /// The aggregate of a statsd window, which is one flush interval.
     OfWindow(WindowRow),
+    /// A value that was sent with its own timestamp, and belongs to no window.
     Timestamped(Timestamped),
     /// A timer from an older release, whose row lacks some statistics and therefore cannot be resent.
     OldTimer {
@@ -72,7 +74,7 @@ pub struct Span {
 pub struct MetricsTable(Engine);
 
 impl MetricsTable {
-    /// Opens the table. `unreachable` names the listeners whose unstored rows may be missing without failing a query.
+    /// Opens the table. A query does not fail for lack of the unstored rows of the listeners in `unreachable`.
     pub fn new(
         config: &Config,
         warehouse: Store,
@@ -133,7 +135,7 @@ impl MetricsTable {
         Ok(starts.into_iter().map(|start| start.max(range.start)..(start + HOUR).min(range.end)).collect())
     }
 
-    /// Whether one of these hosts has a counter both in windows and with its own timestamp, within a range.
+    /// Whether one of these hosts has sent the same counter both with and without a timestamp, within a range.
     pub async fn has_mixed_counter(&self, range: &Range<i64>, hosts: &[&str]) -> Result<bool, Failure> {
         let query = format!(
             "select name from metrics where {} and {} and kind = 'counter' \

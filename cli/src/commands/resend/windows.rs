@@ -1,4 +1,5 @@
-//! Rebuilds the listeners' statsd windows from stored rows. The module does no I/O and reads no clock.
+//! Rebuilds the listeners' statsd windows, each of which has the values of one flush interval, from stored rows. The
+//! module does no I/O and reads no clock.
 //!
 //! The table has a row only for a window in which a series received a value. For each idle window until
 //! `statsd.idle_after`, carbon also got a zero, or a gauge's last value. This module restores those idle points, as the
@@ -9,7 +10,7 @@
 //! | counter's row in the table | 5 | none | none | none |
 //! | point sent to carbon | 5 | 0 | 0 | none |
 //!
-//! Only the live series are kept in memory, however long the range is.
+//! Only the *live* series, which had a value within `idle_after`, are kept in memory, however long the range is.
 use super::rows::WindowRow;
 use metlog_model::window::{Metric, MetricData, Window};
 use std::collections::BTreeMap;

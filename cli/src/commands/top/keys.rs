@@ -1,7 +1,7 @@
 //! Maps key presses to the actions of `metlog top`. Both the arrow keys and vi's keys work.
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
-/// Rows per page.
+/// How many rows the page keys move the selection.
 const PAGE_ROWS: isize = 10;
 /// A distance larger than any table, for jumping to the first or last row.
 const ALL_ROWS: isize = isize::MAX / 2;
@@ -16,13 +16,19 @@ pub(super) enum Action {
     Next(usize),
     /// Moves the sort column by this offset.
     Sort(isize),
+    /// Reverses the sort order.
     Reverse,
+    /// Moves the selection by this many rows.
     Move(isize),
     /// Starts entering a row filter.
     Type,
+    /// Adds a character to the filter.
     Letter(char),
+    /// Removes the filter's last character.
     Back,
+    /// Stops entering the filter, and keeps it.
     Done,
+    /// Removes the filter.
     Clear,
 }
 

@@ -8,9 +8,9 @@ use ratatui::crossterm::event::KeyEvent;
 use ratatui::widgets::TableState;
 use std::collections::{HashMap, VecDeque};
 
-/// How many samples are kept for computing rates. Five samples span two seconds.
+/// How many samples, or readings of the server's counts, are kept for computing rates. Five samples span two seconds.
 const SAMPLES_MAX: usize = 5;
-/// Number of rates shown in the chart.
+/// How many past rates are kept for the chart.
 const HISTORY_MAX: usize = 240;
 /// Maximum length of the filter text.
 const WANTED_CHARACTERS_MAX: usize = 100;
@@ -172,7 +172,7 @@ impl Model {
         self.samples.back()
     }
 
-    /// The per-second rate, from the difference in counts; `None` until there are two samples.
+    /// Returns how much `count` has grown per second over the kept samples, or `None` until there are two samples.
     pub fn rate(&self, count: impl Fn(&Ledger) -> u64) -> Option<f64> {
         let (first, last) = self.ends()?;
         per_second(count(&first.ledger), count(&last.ledger), last.at - first.at)
@@ -225,7 +225,7 @@ impl Model {
         last.senders.iter().map(row).collect()
     }
 
-    /// Descriptions of current problems; empty if there are none.
+    /// Describes the current problems: those that the server reports, and each count of losses that is growing.
     pub fn wrongs(&self) -> Vec<String> {
         let Some(sample) = self.latest() else { return Vec::new() };
         let growing = LINES.iter().filter(|line| line.is_loss && self.rate(line.count).is_some_and(|rate| rate > 0.0));

@@ -1,11 +1,11 @@
-//! The screen's content as plain text, for scripts and email.
+//! `metlog top --once`: the screen's content as plain text, for scripts and email.
 use super::grid::{Pane, short, span};
 use super::model::Model;
 use super::sample::LINES;
 use crate::output::plural::grouped;
 use std::fmt::Write;
 
-/// The whole model, table by table, with names in full.
+/// Formats the health, the ledger, the sinks and the three tables. Unlike on the screen, no name is truncated.
 pub fn written(model: &Model) -> String {
     let mut text = String::new();
     let Some(sample) = model.latest() else { return text };

@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
-/// Interval between samples.
+/// The interval between samples. A *sample* is one reading of the server's state.
 pub const SAMPLE_EVERY: Duration = Duration::from_millis(500);
-/// Length of one round of SQL queries and concurrent samples.
+/// The length of a *round*, in which each SQL query runs once while the sampling goes on.
 const SQL_EVERY: Duration = Duration::from_secs(5);
-/// Initial and maximum delay before retrying an unreachable server.
+/// The delay before retrying an unreachable server, which grows from the first value to the second.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
 
 /// Maximum rows in an SQL-backed table.
@@ -80,7 +80,7 @@ async fn samples(server: &ApiClient, started: Instant, events: &Sender<Event>) {
     }
 }
 
-/// The server's current state; `started` is the origin of the sample clock.
+/// Fetches the server's current state. The sample's time is measured from `started`.
 ///
 /// # Errors
 /// If the server does not respond.

@@ -18,14 +18,15 @@ pub struct Sample {
     pub senders: Vec<SenderRow>,
 }
 
-/// One line of the ledger's display, and how to get its count.
+/// One line in the display of the ledger, which counts what became of the received messages.
 #[derive(Debug, Clone, Copy)]
 pub struct Line {
     pub name: &'static str,
     pub count: fn(&Ledger) -> u64,
     /// Whether a count above zero indicates a problem.
     pub is_loss: bool,
-    /// Whether a rate is shown. `held` has none, because that count also falls.
+    /// Whether a rate is shown. `held`, the number of messages that wait in the journal, has none, because that count
+    /// also falls.
     pub has_rate: bool,
 }
 

@@ -1,6 +1,6 @@
 //! Draws the screen from the model. Needs at least 60 columns and 18 rows, and is designed for 80 by 24.
 //!
-//! Nothing is conveyed by colour alone: losses have a `!`, and the selection is in brackets.
+//! Nothing is conveyed by colour alone: losses have a `!`, and the selected table's title is in brackets.
 use super::grid::{Pane, short, span};
 use super::keys::HELP;
 use super::model::Model;
@@ -13,8 +13,9 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Paragraph, Row, Sparkline, Table};
 
-/// Minimum terminal size.
+/// The narrowest terminal that the screen is drawn in.
 const COLUMNS_MIN: u16 = 60;
+/// The fewest rows that the screen is drawn in.
 const ROWS_MIN: u16 = 18;
 /// The height of the ledger's box, including the border.
 const LEDGER_ROWS: u16 = LINES.len() as u16 + 2;

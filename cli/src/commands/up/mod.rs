@@ -45,7 +45,8 @@ fn serve_until_stopped(
         if config.query.is_distributed {
             tracing::warn!("query.distributed applies only to `metlog serve`, so this process runs its queries alone");
         }
-        // Sealing segments early saves little memory next to what queries use, and would create more objects.
+        // Do not store journal segments early to save memory. That saves little next to what queries use, and would
+        // create more objects.
         config.intake.saves_memory = false;
     }
     let bind = async |config: &Config, warehouse: &Store| {

@@ -1,4 +1,4 @@
-//! `metlog compact`: one complete pass over the warehouse.
+//! `metlog compact`: runs the compactor once over the whole warehouse.
 //!
 //! The work runs in a child process with a memory limit, which reports each step before taking it. If the child aborts
 //! because an allocation failed, the parent starts another child and tells it at which steps the earlier ones crashed.
@@ -22,10 +22,11 @@ use std::process::ExitStatus;
 /// The environment variable that marks the child process. The value is JSON: the file to which the child reports its
 /// steps, and the steps at which earlier children crashed.
 const CHILD_VARIABLE: &str = "_METLOG_COMPACT_CHILD";
-/// The most crashes after which a new child is started. Finding and skipping one oversized object takes up to four.
+/// How many times a crashed child is replaced. Finding and skipping one oversized object takes up to four crashes.
 const ATTEMPTS_MAX: usize = 64;
 
-/// Merges, replaces and expires objects as configured, in a child process whose memory is limited.
+/// Merges small objects, and deletes the merged originals and expired data as configured, in a child process whose
+/// memory is limited.
 ///
 /// # Errors
 /// Exit code 2 if the configuration is invalid. Exit code 1 if anything is lost or was left undone, or if the size cap

@@ -19,8 +19,9 @@ const OUT_OF_REACH: &str = "Not erased:
   - backups, and the queries' cache on disk
   - what a bucket keeps by versioning or soft delete, which Google Cloud Storage has on for seven days by default
 ";
-/// How many matching rows are shown, and how many characters of each value.
+/// How many matching rows are shown.
 const EXAMPLES: usize = 5;
+/// How many characters of each value are shown.
 const VALUE_CHARS_MAX: usize = 100;
 
 /// A row filter that also remembers the first few matching rows, to show as examples.
@@ -90,7 +91,7 @@ pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     if count.erased_rows > 0 && !options.yes && !is_confirmed()? {
         return Err(Failure::failed("nothing was erased; answer `yes`, or pass --yes"));
     }
-    // Without matches the user was not asked, so no row may be erased. The pass still runs, with a condition that
+    // Without matches the user was not asked, so no row may be erased. The erasure still runs, with a condition that
     // matches nothing, to remove any copies or index entries that an interrupted run has left.
     let is_approved = options.yes || count.erased_rows > 0;
     let filter = if is_approved { filter } else { Condition::new(table, "false").map_err(Failure::failed)?.into() };

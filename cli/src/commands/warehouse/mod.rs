@@ -1,4 +1,5 @@
-//! The commands that check or change the warehouse. This file opens the warehouse for them, and reports failed passes.
+//! The commands that check or change the warehouse. This file opens the warehouse for them, and reports the failures of
+//! a *pass*, which is one run of the compactor over the warehouse.
 pub mod compact;
 pub mod delete;
 pub mod verify;
@@ -47,7 +48,8 @@ struct Opened {
 }
 
 /// Opens the warehouse that the options name. `writes` says whether the command may change it. Fails, without writing
-/// anything, if the location holds something other than a warehouse.
+/// anything, if the location holds something other than a warehouse, or if root would write into another user's
+/// directory.
 fn open(options: &WarehouseOptions, writes: bool, runtime: &Runtime) -> Result<Opened, Failure> {
     let config =
         config::load(options.config.config.as_deref(), options.config.data.as_deref(), &AddressOptions::default())?;

@@ -1,5 +1,6 @@
-//! `metlog compact-worker`: the child process in which a server merges. The worker reads its [`Job`] from stdin,
-//! reports each step and pass on stdout, and exits when stdin is closed.
+//! `metlog compact-worker`: the child process in which a server's compactor makes its *passes* over the warehouse, to
+//! merge and expire objects. The worker reads its [`Job`] from stdin, reports each step and pass on stdout, and exits
+//! when stdin is closed.
 use super::{limit_memory, runtime};
 use crate::commands::print;
 use crate::failure::Failure;
@@ -11,9 +12,10 @@ use metlog_runtime::error::with_causes;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// Between two passes, a server's worker looks `POLLS` times for merge jobs that other servers have planned. After
-/// finding some, it looks `HASTE` times as often for a while.
+/// How many times in the interval between passes a server's worker looks for merge jobs that other servers have
+/// planned.
 const POLLS: u32 = 30;
+/// After finding such jobs, a worker looks this many times as often for a while.
 const HASTE: u32 = 10;
 
 /// Runs passes until the server is gone.

@@ -1,4 +1,4 @@
-//! Saving reports and dashboards through the web UI's forms, and what a new installation starts with.
+//! Tests saving reports and dashboards through the web UI's forms, and what a new installation starts with.
 mod first;
 mod permissions;
 
@@ -24,7 +24,7 @@ impl User<'_> {
         self.request("GET", path, &[], "")
     }
 
-    /// Presses a form's button.
+    /// Submits a form's `fields`, as if the button `action` were pressed.
     fn press(&self, action: &str, path: &str, fields: &[(&str, &str)]) -> Response {
         let field = |(name, value): &(&str, &str)| format!("&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
         self.request("POST", path, &[], &format!("action={action}{}", fields.iter().map(field).collect::<String>()))

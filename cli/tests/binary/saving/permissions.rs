@@ -1,4 +1,4 @@
-//! Who may save, and what saved reports and alerts show to whom.
+//! Tests who is allowed to save, and what saved reports and alerts show to whom.
 use super::{NEW, User, assert_shows};
 use crate::running::{Running, until};
 use metlog_server::access::token::hash;

@@ -11,7 +11,7 @@ pub struct AccessConfig {
     pub users: Vec<User>,
     /// The API tokens, which programs send as bearer tokens.
     pub tokens: Vec<Token>,
-    /// True if anyone who can reach a non-loopback address may read everything.
+    /// Allows addresses beyond loopback without authentication, where anyone who can connect reads everything.
     pub insecure: bool,
     /// Proxies trusted to identify the user.
     pub trusted_proxies: Vec<IpNet>,
@@ -21,7 +21,7 @@ pub struct AccessConfig {
     pub hosts: Vec<String>,
     /// How long a user stays logged in.
     pub session_time: Duration,
-    /// The certificate for the served addresses.
+    /// The certificate for the served addresses, or `None` to serve without TLS.
     pub tls: Option<TlsFiles>,
 }
 

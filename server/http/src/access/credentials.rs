@@ -26,7 +26,8 @@ pub fn authorization(headers: &HeaderMap) -> Option<Authorization> {
     Some(value.to_str().ok().and_then(parse).unwrap_or(Authorization::Unreadable))
 }
 
-/// Parses the header value. A password may contain colons; a name may not.
+/// Parses the header value. In Basic credentials, the name ends at the first colon, so only the password can contain
+/// colons.
 pub fn parse(value: &str) -> Option<Authorization> {
     let (scheme, rest) = value.trim().split_once(' ')?;
     let rest = rest.trim();
@@ -41,7 +42,7 @@ pub fn parse(value: &str) -> Option<Authorization> {
     Some(Authorization::Basic(user.to_owned(), password.to_owned()))
 }
 
-/// The session id from the cookie. With TLS, accepts only the cookie that no other host can have set.
+/// Returns the session's ID from the cookie. With TLS, only `COOKIE_TLS` counts, which no other host can have set.
 pub fn session(headers: &HeaderMap, is_tls: bool) -> Option<&str> {
     let wanted = if is_tls { COOKIE_TLS } else { COOKIE };
     let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());

@@ -19,7 +19,8 @@ impl Groups {
         self.permissions.is_empty()
     }
 
-    /// Returns the combined permissions of the groups that a proxy's request names, or `None` if none is configured.
+    /// Returns the combined permissions of the groups that a proxy's request names, or `None` if none of those groups
+    /// is configured.
     pub(super) fn of_request(&self, user: &str, headers: &HeaderMap) -> Option<Permissions> {
         let names = headers.get_all(&self.header).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
         let known = names.filter_map(|name| self.permissions.get(str::from_utf8(name.trim_ascii()).ok()?));

@@ -16,7 +16,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::task::unconstrained;
 
-/// Public paths: the health checks and login.
+/// The paths that need no credentials: the health checks, login and logout.
 const OPEN_PATHS: [&str; 4] = ["/health", "/health/ready", "/login", "/logout"];
 
 /// The path prefix of the web UI's assets, which are public because they are the same for everyone.
@@ -29,8 +29,8 @@ struct Endpoint {
     is_tls: bool,
 }
 
-/// Guards the routes served at `address`, and adds the login routes. Only authorised requests get through, each with
-/// its sender's [`metlog_read::Permissions`].
+/// Guards the routes served at `address`, and adds the login routes. Apart from the public paths, only authenticated
+/// requests get through, each with its sender's [`metlog_read::Permissions`].
 pub fn protect(access: &Arc<Access>, routes: Router, address: SocketAddr, is_tls: bool) -> Router {
     let endpoint = Endpoint { is_loopback: address.ip().to_canonical().is_loopback(), is_tls };
     let access = Arc::clone(access);
@@ -129,7 +129,7 @@ async fn admit(
     Ok((request, revoked))
 }
 
-/// Converts a rejection to gRPC's form: headers that double as trailers.
+/// Converts a rejection to gRPC's form: an HTTP 200 without a body, whose headers carry the gRPC status.
 fn in_grpc(rejected: &Response) -> Response {
     let (code, message) = match rejected.status() {
         StatusCode::UNAUTHORIZED => ("16", "missing, invalid or expired credentials"),

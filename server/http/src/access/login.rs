@@ -97,7 +97,7 @@ async fn log_out(
     with_cookie(Redirect::to("/login"), &credentials::set_cookie("", is_tls, 0))
 }
 
-/// The current user and their permissions.
+/// Serves `/api/user`: the name, role and loggers of the caller.
 async fn user(permissions: Permissions) -> Response {
     let role = match (permissions.is_admin(), permissions.can_edit()) {
         (true, _) => "admin",

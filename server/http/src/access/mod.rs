@@ -1,9 +1,9 @@
 //! Authenticates every request to the addresses that expose data, before anything is served.
 //!
 //! A request must carry a token, a name and password, or a session cookie, or come from a proxy that identifies the
-//! user; otherwise it is refused, except for the health checks and the login itself. If no users, tokens or groups
-//! are configured, anyone who can reach the address can read everything, and the address must be on loopback unless
-//! `insecure` is set. Saving is then possible only on loopback.
+//! user; otherwise it is refused, except for the health checks, the login and logout, and the web UI's assets. If no
+//! users, tokens or groups are configured, anyone who can reach the address can read everything, and the address must
+//! be on loopback unless `insecure` is set. Reports and dashboards can then be saved only on loopback.
 mod config;
 mod credentials;
 pub(crate) mod cut_off;
@@ -118,7 +118,8 @@ impl Access {
         policy.is_required() || policy.config.insecure
     }
 
-    /// Returns what the author of a saved rule may see now, or `None` if the author no longer has access.
+    /// Returns what the author of a saved alert rule is allowed to see now, or `None` if the author no longer has
+    /// access.
     pub fn permissions_of(&self, author: &str) -> Option<Permissions> {
         self.policy().of_author(author)
     }
@@ -217,7 +218,7 @@ impl Access {
         }
     }
 
-    /// The permissions of the session's user.
+    /// Returns the permissions of the session's user, or `None` if the session is unknown or has ended.
     pub fn by_session(&self, session: &str) -> Option<Permissions> {
         self.by_session_under(&self.policy(), session)
     }

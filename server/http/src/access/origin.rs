@@ -1,5 +1,5 @@
-//! Origin checks: a page on another site must neither send requests with a user's credentials, nor reach a loopback
-//! server under its own host name (DNS rebinding).
+//! Origin checks: a page on another site must not send requests with a user's credentials. Nor may the page reach a
+//! server on loopback by making its own host name resolve to 127.0.0.1 (DNS rebinding).
 use axum::http::{HeaderMap, Method, Uri, header};
 use std::net::IpAddr;
 
@@ -31,7 +31,7 @@ pub fn is_for_us(uri: &Uri, headers: &HeaderMap, hosts: &[String]) -> bool {
 }
 
 /// Whether this is a cross-site request from a browser. Programs send none of the headers checked here, and so pass.
-/// Links and bookmarks from other sites may still open read-only pages.
+/// Following a link from another site is allowed too, since that only opens a page.
 pub fn is_of_another_site(method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let only_reads = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);

@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 
-/// Maximum concurrent password checks: each takes 19 MiB and one CPU.
+/// The most password checks that run at once. With the default cost, each takes 19 MiB and one CPU.
 const AT_ONCE: usize = 2;
 
-/// Maximum queued checks; further ones are refused immediately.
+/// The most checks that run or wait. Further ones are refused immediately.
 const WAITING_MAX: usize = 64;
 
 /// Maximum number of verified user and password pairs to cache.
@@ -28,7 +28,7 @@ static DUMMY_HASH: LazyLock<Option<String>> = LazyLock::new(|| hash("nobody's").
 /// Hashes a password for the configuration: argon2id with 19 MiB, 2 passes (OWASP's first choice).
 ///
 /// # Errors
-/// None that input can trigger.
+/// If the argon2 library fails, which no password causes.
 pub fn hash(password: &str) -> Result<String, String> {
     let salt = SaltString::encode_b64(&rand::random::<[u8; 16]>()).map_err(|error| error.to_string())?;
     let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, Params::default());
@@ -72,7 +72,8 @@ pub(super) enum PasswordCheck {
 pub(super) struct Passwords {
     running: Semaphore,
     queue: Semaphore,
-    /// Digests of (user, hash, verified password), under a per-process key.
+    /// The cache of successful checks. Each entry is a digest of the user, the hash and the password, salted with this
+    /// process's random `key`.
     known: Mutex<HashMap<[u8; 32], ()>>,
     key: [u8; 32],
 }

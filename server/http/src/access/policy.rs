@@ -68,8 +68,9 @@ impl Policy {
         }
     }
 
-    /// Returns what the author of a saved rule may see. An author who is not configured gets the permissions of all
-    /// groups, because only the proxy knows which groups the author is still in.
+    /// Returns what the author of a saved alert rule is allowed to see. An author who is not configured gets the
+    /// permissions of all groups, because only the proxy knows which groups the author is still in. Such an author gets
+    /// `None` if no group can edit.
     pub fn of_author(&self, name: &str) -> Option<Permissions> {
         if self.groups.is_empty() || self.user(name).is_some() || self.token_named(name).is_some() {
             return self.config.permissions_of(name);
@@ -82,7 +83,8 @@ impl Policy {
     }
 
     /// Returns the new permissions of a session that began under the policy `before`, or `None` if the session must
-    /// end. A session records only a name, so it ends if any credential that could have started it is gone.
+    /// end. A session records only a name, so it ends if any credential that could have started it is gone. For
+    /// example, if a user and a token are both named `ann`, removing the token also ends the user's sessions.
     pub fn carry_over(&self, before: &Policy, session: &Permissions) -> Option<Permissions> {
         let name = session.user()?;
         let token = before.token_named(name);

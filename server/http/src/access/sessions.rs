@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// Maximum concurrent sessions; beyond this, the one that expires first is evicted.
+/// The most sessions at one time. A further session replaces the one that would expire first.
 pub const SESSIONS_MAX: usize = 10_000;
 
 struct Session {
@@ -34,7 +34,7 @@ impl Sessions {
         id
     }
 
-    /// The permissions of the session's user.
+    /// Returns the permissions of the session's user, or `None` if the session is unknown or has expired.
     pub fn permissions(&self, id: &str, now: Instant) -> Option<Permissions> {
         let sessions = self.sessions.lock();
         let session = sessions.get(&key(id))?;

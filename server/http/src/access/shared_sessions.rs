@@ -29,8 +29,8 @@ use tokio::time::{sleep, timeout};
 const DIRECTORY: &str = ".sessions";
 /// The longest that a request waits for the store.
 const STORE_WAIT: Duration = Duration::from_secs(3);
-/// After the store has failed, how long known sessions are accepted without asking, and the pause between attempts to
-/// delete a session.
+/// How long the store is left alone after a failure. Known sessions are accepted without asking the store for this
+/// long, and a failed deletion is repeated after this long.
 const RETRY_WAIT: Duration = Duration::from_secs(10);
 
 /// The content of a valid cookie.

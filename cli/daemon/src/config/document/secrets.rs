@@ -1,12 +1,14 @@
-//! Finds the credentials in the configuration, and registers them for redaction.
+//! Finds the credentials in the configuration, and registers them for redaction, which hides them in logs and error
+//! messages.
 //!
 //! Registration happens before any key is validated, so that not even the error about an invalid value shows a secret.
-//! Sinks other than the store register their own credentials, through `OptionalSink`.
+//! The Kafka and HTTP sinks register further credentials of their own, through `OptionalSink`.
 use metlog_document::Section;
 use metlog_store::secret::{register, register_header, register_option, register_url};
 use toml::de::DeValue;
 
-/// Calls `visit` with each string or integer below `section`, valid or not, and with the path of keys that leads there.
+/// Calls `visit` with each string or integer below `section`, valid or not, and with the path of keys that leads there,
+/// such as `["alert", "webhook"]`.
 pub fn for_each_text(section: &Section<'_>, visit: fn(&[&str], &str)) {
     for (key, value) in section.entries() {
         visit_texts(&mut vec![key], value, visit);

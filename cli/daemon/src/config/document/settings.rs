@@ -59,7 +59,8 @@ impl Settings {
     }
 }
 
-/// Formats a value for comparison. The result does not depend on the value's quoting, layout or position in the file.
+/// Formats a value for comparison. The result does not depend on quoting, whitespace or the order of a table's keys:
+/// `{ a = 'x', b = 1 }` and `{b=1, a="x"}` give the same text.
 fn text_of(value: &DeValue<'_>) -> String {
     match value {
         DeValue::String(text) => format!("{text:?}"),

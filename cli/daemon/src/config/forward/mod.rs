@@ -72,7 +72,7 @@ pub fn apply(document: &Document<'_>, config: &mut Config) {
         None => forward.report_interval = None,
     }
     config.sinks.parquet.url = None;
-    // Gateways get the journal's bytes, so only the other sinks need rows.
+    // Gateways get the journal's raw bytes, so decoded rows are kept only if there is another sink.
     config.intake.drops_rows = config.sinks.optional().next().is_none();
 }
 

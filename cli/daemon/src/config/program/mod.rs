@@ -50,7 +50,7 @@ pub fn check(
 
 /// Reports each setting that relies on a compactor in this listener. `advice` says why the listener has none.
 ///
-/// Running a compactor is also the default, but only keys that the file sets explicitly are reason to refuse the file.
+/// A listener runs a compactor by default, but that default is not reported. Only keys that the file sets are.
 pub fn refuse_compacting(document: &Document<'_>, advice: &str) {
     let message = format!(
         "needs a compactor, and {advice}, or set `warehouse.compactor = \"serve\"` and run `metlog serve` on some host"

@@ -1,4 +1,4 @@
-//! The exporters that the listener scrapes: `[[listener.scrape]]`.
+//! The Prometheus exporters that the listener scrapes: `[[listener.scrape]]`.
 use super::document::{Section, ValueError};
 use super::{files, values};
 use base64::prelude::{BASE64_STANDARD, Engine as _};

@@ -1,4 +1,8 @@
 //! Reads `[sink.graphite]`, and builds the Graphite sink from those settings.
+//!
+//! The sink sends each statsd window (the values of one flush interval) to Graphite's server, carbon. The receiver is
+//! either a *carbon-cache*, which stores the points, or an *aggregator*, which adds up the points of several hosts and
+//! passes the sums on to a carbon-cache.
 use super::optional::{Opened, OptionalSink};
 use crate::config::document::{Section, ValueError};
 use crate::config::values;
@@ -12,7 +16,8 @@ use toml::de::DeValue;
 const PROTOCOLS: &[(&str, Protocol)] = &[("plaintext", Protocol::Plaintext), ("pickle", Protocol::Pickle)];
 /// Stands for `cache_address` in a printed command, if that key is not set. `metlog resend` refuses this address.
 const UNKNOWN_CACHE: &str = "CACHE_HOST:PORT";
-/// The most flush intervals that a window may wait for its connection, if it is to reach an aggregator in time.
+/// With an aggregator, `confirm_after` should be at most this many flush intervals. Otherwise windows arrive too late
+/// to be added up.
 const AGGREGATOR_WAIT_INTERVALS: u32 = 4;
 
 /// The settings of the Graphite sink, which is enabled if an address is set.
@@ -29,7 +34,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The naming scheme, which readers share with the sink.
+    /// Returns how series are named. The sink and the server's Graphite API must use the same names.
     pub fn naming(&self) -> Naming {
         Naming { prefix: self.config.prefix.clone(), legacy_namespace: self.config.legacy_namespace }
     }
@@ -49,7 +54,7 @@ impl Settings {
     pub fn set_resend_arguments(&mut self, hostname: &str, file: &Path, data: Option<&Path>) {
         let path = |path: &Path| shell_word(&path.to_string_lossy());
         let data = data.map(|data| format!(" --data {}", path(data))).unwrap_or_default();
-        // An aggregator's sum is restored as a whole, in the carbon-cache that keeps it.
+        // An aggregator's sums can only be restored as a whole, so resend all hosts' rows to the carbon-cache.
         let hosts = if self.is_aggregator() {
             format!("--all-listeners --address {}", shell_word(self.cache_address.as_deref().unwrap_or(UNKNOWN_CACHE)))
         } else {
@@ -58,7 +63,8 @@ impl Settings {
         self.resend_arguments = format!("{hosts} --config {}{data}", path(file));
     }
 
-    /// A warning if the settings do not suit an aggregator, although they suggest one.
+    /// Returns a warning if the settings suggest an aggregator, but `running_totals` or `confirm_after` is wrong for
+    /// one.
     pub fn warning(&self, flush_interval: Duration) -> Option<String> {
         if self.cache_address.is_some() && !self.is_aggregator() {
             return Some("sink.graphite.cache_address: an aggregator also needs `running_totals = false`".to_owned());

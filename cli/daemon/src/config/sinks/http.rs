@@ -52,7 +52,8 @@ impl OptionalSink for Settings {
 
     fn open(&self, listener: &metlog_listener::config::Config) -> Opened {
         let mut config = self.clone().ok_or("it has no URL")?;
-        // The URL gets the listener's configured name, which the receiver's routes know, not the name in the warehouse.
+        // Fill in the listener's configured name, because the receiver's routes expect that one. The name under which
+        // the listener writes to the warehouse can differ.
         config.url = config.url.with_listener(&listener.name);
         Ok(Box::new(Http::new(config)?))
     }

@@ -119,8 +119,9 @@ fn broker_list(list: &str) -> Result<Vec<String>, ValueError> {
     list.split(',').map(str::trim).map(broker).collect()
 }
 
-/// Returns the producer settings of a mesh agent, or `None` if none of Distributed-trace's `KAFKA_…` variables is set.
-/// The defaults are Distributed-trace's. The properties and the timeout come from `sink`.
+/// Returns the producer settings of a mesh agent, or `None` if none of the three `KAFKA_…` variables is set. The
+/// variables and their defaults are those of Distributed-trace, a network prober that the agent can replace. The
+/// properties and the timeout come from `sink`.
 ///
 /// # Errors
 /// The variable that is invalid, and why.
@@ -138,7 +139,8 @@ pub fn of_agent(sink: &Config, variable: impl Fn(&str) -> Option<String>) -> Res
         brokers: brokers.map_err(|cause| VariableError { name: "KAFKA_BOOTSTRAP_SERVERS", cause })?,
         topics: vec![topic],
         group: group.unwrap_or_else(|| "distributed_trace_grp".to_owned()),
-        // An agent has no journal to resume from, and clusters set up for the original agent may not allow transactions.
+        // An agent has no journal to resume from, and clusters set up for Distributed-trace might not allow
+        // transactions.
         transactions: false,
         ..sink.clone()
     }))

@@ -23,13 +23,15 @@ pub trait OptionalSink {
     /// Whether the settings turn the sink on.
     fn is_enabled(&self) -> bool;
 
-    /// Whether the sink passes rows on to another system. If so, the demo generates no made-up history.
+    /// Whether the sink passes rows on to another system. If so, `metlog up --demo` generates no made-up history, which
+    /// would end up in that system.
     fn copies_rows(&self) -> bool;
 
     /// Returns the sink's lines for the summary of `metlog check`.
     fn summary(&self) -> Vec<String>;
 
-    /// Builds the sink, without connecting. `listener.name` is the configured name, not the name in the warehouse.
+    /// Builds the sink, without connecting. `listener.name` is still the configured name, which can differ from the
+    /// name under which the listener will write to the warehouse.
     fn open(&self, listener: &metlog_listener::config::Config) -> Opened;
 }
 

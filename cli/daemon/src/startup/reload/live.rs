@@ -37,15 +37,16 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
             keeps(&["fleet.tls.ca", "fleet.tls.name"])
                 && both(|config| config.fleet.as_ref().is_some_and(|fleet| fleet.certificate.is_some()))
         }
-        // Signatures cannot be turned on or off, because a segment records at its start whether they are required. The
-        // mesh agent keeps signing with its first key, so that key must stay valid too.
+        // Signatures cannot be turned on or off, because each journal segment records at its start whether they are
+        // required. A mesh agent in this process keeps signing with the key that was first at start-up, so that key
+        // must stay in the list.
         _ if is_in(&["listener.keys"]) => {
             let of_prober = started.listener.keys.first().filter(|_| started.mesh.is_there);
             both(|config| !config.listener.keys.is_empty())
                 && of_prober.is_none_or(|key| new.listener.keys.contains(key))
         }
-        // New files must wait if `listener.kubernetes` changes too. Without the annotations from the Kubernetes API,
-        // the logs of excluded pods would be stored.
+        // A change of the followed files must wait for a restart if `listener.kubernetes` changes too. Without the
+        // annotations from the Kubernetes API, the logs of excluded pods would be stored.
         _ if is_in(&["listener.files"]) => keeps(&["listener.kubernetes"]),
         // A token, credential or retention meant for other gateways or another warehouse must not reach the current
         // ones.
@@ -56,7 +57,8 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
     }
 }
 
-/// Returns a warning for each kind of address (sending or reading) that the reload leaves without any credential.
+/// Returns a warning if the reload removes the last credential for sending messages, and one if it removes the last for
+/// reading, since the addresses then serve anyone.
 ///
 /// # Errors
 /// If the file also changes those addresses. The current addresses would stay open to anyone until a restart.
@@ -83,7 +85,8 @@ pub fn check_openings(
 /// Returns a warning if the new file has fewer privacy rules than the number `in_force`.
 ///
 /// # Errors
-/// If the file has also lost a key that needs a restart. Such a file was probably read while it was being written.
+/// If the file has lost privacy rules, and also a key that needs a restart. Such a file was probably read while it was
+/// being written.
 pub fn check_privacy(
     in_force: usize,
     needs_restart: &BTreeSet<String>,

@@ -120,7 +120,8 @@ impl Reloader {
         self.running.lock().parts.push(Box::new(part));
     }
 
-    /// Starts handling SIGHUP and `metlog reload`. Call this once all parts are added. Needs a Tokio runtime.
+    /// Starts handling SIGHUP and `metlog reload`, and logging certificates that expire. Does nothing if the process
+    /// has no configuration file. Call this once all parts are added. Needs a Tokio runtime.
     pub fn start(self: &Arc<Reloader>) {
         let Some(mut hang_ups) = self.hang_ups.lock().take() else { return };
         if let Some(sockets) = self.sockets.lock().take() {

@@ -23,7 +23,8 @@ pub fn certificate(reloader: &Reloader, table: &'static str, tls: Option<Tls>, f
     });
 }
 
-/// Makes reloads update the listener. `token` is the token that a forwarding host sends to its gateways.
+/// Makes reloads update the listener's certificate, rules, signing keys, followed files, scrape jobs and tokens.
+/// `token` is the token that a forwarding host sends to its gateways.
 pub fn follow_listener(reloader: &Reloader, listener: &Listener, token: Option<Token>) {
     certificate(reloader, "listener.tls", listener.tls(), |config| {
         config.listener.tls.clone().map(|tls| TlsFiles { certificate: tls.certificate, key: tls.key })

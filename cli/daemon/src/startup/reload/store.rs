@@ -6,7 +6,7 @@ use crate::startup::sinks::report_ignored_credentials;
 use metlog_store::{Store, open_renewable};
 use std::sync::Arc;
 
-/// Like `open_warehouse`, but returns an empty store for a forwarding host, which has no warehouse.
+/// Like `open_warehouse`, but returns an empty store for a host with `[sink.forward]`, which has no warehouse.
 ///
 /// # Errors
 /// If the URL or an option is invalid, or a directory cannot be created.

@@ -17,8 +17,9 @@ use std::io::ErrorKind::NotFound;
 use std::path::Path;
 
 const HOURS: i64 = 49;
-/// The length of the metric windows by age, as pairs of a maximum age in minutes and a length in seconds. A window is
-/// never longer than a bucket of a chart that reaches back to that age.
+/// The length of the metric windows by age, as pairs of a maximum age in minutes and a length in seconds. For example,
+/// windows last 10 s in the last 20 minutes, and 30 s up to an age of 70 minutes. The lengths are chosen to fit the
+/// buckets of a chart that reaches back to that age.
 const WINDOWS: [(i64, i64); 5] = [(20, 10), (70, 30), (190, 60), (25 * 60, 300), (i64::MAX, 900)];
 /// The ratio between the bounds of a timer's buckets.
 const BUCKET_RATIO: f64 = 1.1;
@@ -68,7 +69,7 @@ fn seed() -> u64 {
 
 /// Generates the history: messages and spans as datagrams, and metrics as an OTLP request in JSON.
 fn generate(now: i64) -> (Vec<Vec<u8>>, Value) {
-    // Start on a whole minute. Incidents are judged per minute, so every demo must group requests into minutes alike.
+    // Start on a whole minute. Incidents are judged per minute, and every demo should find the same ones.
     let mut shop = Shop { random: StdRng::seed_from_u64(seed()), start: now - now % (60 * SECOND) };
     let mut datagrams = Datagrams::new("demo", None);
     let mut metrics = Vec::new();
@@ -114,7 +115,8 @@ fn metric(samples: &[Sample], start: i64, end: i64) -> Option<Value> {
     Some(json!({"name": name, kind: {"aggregationTemporality": 1, "isMonotonic": true, "dataPoints": [point]}}))
 }
 
-/// Builds an OTLP histogram point. Only buckets with samples are listed, each after a bucket that sets its lower bound.
+/// Builds an OTLP histogram point. Only buckets with samples are listed, each after the next lower bucket, even if that
+/// is empty, since OTLP takes a bucket's lower bound from the bucket before.
 fn histogram(values: impl ExactSizeIterator<Item = f64> + Clone, sum: f64) -> Value {
     let mut counts: BTreeMap<i32, u64> = BTreeMap::new();
     for power in values.clone().map(|value| value.log(BUCKET_RATIO).ceil() as i32) {

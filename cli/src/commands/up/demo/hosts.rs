@@ -24,7 +24,8 @@ pub async fn submit(submit: &Submit, times: &[i64]) -> Result<(), Unavailable> {
 fn request(times: &[i64]) -> Vec<u8> {
     let mut request = Vec::new();
     for (nth, instance) in (0..).map(f64::from).zip(HOSTS) {
-        // The share of time that a host is busy: a level, and waves of a day and of some minutes.
+        // The share of time that a host is busy is a constant level plus two waves: a daily one, and one of 10 to 16
+        // minutes. `busy_seconds` is the integral of that share, for the CPU counters.
         let level = 0.4 - 0.08 * nth;
         let waves = [(0.12, 86_400.0), (0.06, 600.0 + 170.0 * nth)];
         let busy =

@@ -1,5 +1,5 @@
-//! The demo mesh: twelve simulated nodes whose results are sent like those of real agents. For three minutes in every
-//! ten, one rack's uplink loses packets, so that there is something to find.
+//! The demo mesh: twelve simulated nodes that probe the network between them, and send their results as real mesh
+//! agents do. For three minutes in every ten, one rack's uplink loses packets, so that there is something to find.
 use super::{LOOK, now, this_host};
 use metlog_model::wire::v1::{Encoder, Pair, Ping, SigningKey};
 use rand::rngs::StdRng;
@@ -9,7 +9,7 @@ use socket2::Socket;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Interval between rows for a pair.
+/// The time between two results for the same pair of nodes.
 const INTERVAL_SECONDS: i64 = 30;
 /// How much history is backfilled when the demo starts.
 const BEFORE_SECONDS: i64 = 20 * 60;
@@ -21,7 +21,7 @@ const FAULT_MINUTES: std::ops::Range<i64> = 4..7;
 const FAULT_RACK: (&str, &str) = ("eu-2", "b");
 const FAULT_LOSS: f64 = 0.08;
 const DATAGRAM_BYTES: usize = 1_400;
-/// Datagrams between pauses, so that the backfill does not overflow a socket buffer.
+/// How many datagrams are sent between pauses, so that the backfill does not overflow a socket buffer.
 const BURST: u64 = 20;
 
 struct Node {

@@ -29,7 +29,8 @@ pub const QUERIES: [&str; 3] = [
     "select timestamp, name, count, min, max from metrics where name like 'shop.%' order by timestamp desc, name limit 10",
 ];
 
-/// The longest time that a demo thread sleeps or blocks, so that the demo stops promptly.
+/// How long a demo thread sleeps at a time, and how long one send may block. It is short, so that the demo stops
+/// promptly.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Why the demo cannot start.
@@ -105,7 +106,7 @@ impl Drop for Demo {
     }
 }
 
-/// A socket that sends datagrams to a bound address.
+/// Opens a socket that sends datagrams to one of the listener's bound addresses.
 fn connect(bound: &str) -> io::Result<Socket> {
     let address = match bound.starts_with('/') {
         true => SockAddr::unix(bound)?,

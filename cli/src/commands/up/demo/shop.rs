@@ -16,15 +16,17 @@ const INCIDENT: Range<i64> = -24 * 60 * SECOND..-12 * 60 * SECOND;
 /// current problem to explain.
 const SLOW_CACHE: Range<i64> = -7 * 60 * SECOND..15 * 60 * SECOND;
 
-/// The version of all services, and that of the bad release.
+/// The version of all services, apart from the bad release.
 pub(super) const VERSION: &str = "2.13.6";
+/// The version of the payment service during the incident.
 const BAD_VERSION: &str = "2.14.0";
 
-/// Route, the token of the product event, and median time in ms.
+/// The shop's pages, each with its route, the token that marks a visit in the messages, and its median time in ms.
 const PAGES: [(&str, &str, f64); 4] =
     [("/", "visit", 18.0), ("/search", "search", 55.0), ("/product/<id>", "product", 24.0), ("/cart", "cart", 42.0)];
-/// A user's plan and country are picked from these lists by the user's number. Repeating an entry makes it more common.
+/// The plans, of which the user's number picks one. Repeating an entry makes it more common.
 const PLANS: [&str; 7] = ["free", "plus", "free", "business", "free", "plus", "free"];
+/// The countries, which are picked in the same way as the plans.
 const COUNTRIES: [&str; 11] = ["US", "DE", "US", "FR", "JP", "US", "DE", "BR", "US", "FR", "DE"];
 const BROWSERS: [&str; 4] = ["firefox", "chrome", "safari", "edge"];
 
@@ -220,7 +222,7 @@ impl Shop {
         INCIDENT.contains(&(at - self.start))
     }
 
-    /// The messages about the release that caused the incident.
+    /// Returns the messages about the start and the rollback of the release that caused the incident.
     pub(super) fn releases(&self) -> [Log; 2] {
         let said = [
             (INCIDENT.start, "started release 2.14.0, pool size 2"),
