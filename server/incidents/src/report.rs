@@ -1,4 +1,5 @@
-//! Runs one judgement of all services: reads the figures, finds what is wrong, and traces each fault to its cause.
+//! Runs one judgement of all services: reads their figures by minute, finds what is wrong, and traces each fault to its
+//! cause.
 use crate::describe::incident::Incident;
 use crate::judge::blame::{Comparison, Verdict};
 use crate::judge::deploys::Deploy;
@@ -27,7 +28,7 @@ const DETAILED_MAX: usize = 8;
 pub struct Report {
     /// The figures that were judged.
     pub system: System,
-    /// The episodes of each service and dependency. Episodes may overlap.
+    /// The periods in which each service and dependency had a symptom. These episodes may overlap.
     pub episodes: BTreeMap<Node, Vec<Episode>>,
     /// The open incidents, with the most harmful first. The incidents that ended in the range follow, with the latest
     /// first.
@@ -115,7 +116,8 @@ impl Report {
     }
 }
 
-/// A judgement in progress: the findings are known, and traces are adding the verdicts that lead to incidents.
+/// A judgement in progress. The [`Finding`]s say what is wrong, and traces then give each a [`Verdict`] about its
+/// cause.
 struct Search {
     /// The findings in the requested range. `verdicts` has the verdict for each finding at the same index.
     findings: Vec<Finding>,

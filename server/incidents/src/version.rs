@@ -13,18 +13,18 @@ pub const FIELDS: [&str; 6] = [
 const ENVIRONMENT_FIELDS: [&str; 4] =
     ["resource.deployment.environment.name", "resource.deployment.environment", "service.environment", "namespace"];
 
-/// A span's version, in SQL. Zipkin spans have no resource, so the span's own attributes are the fallback.
+/// The SQL for a span's version. Zipkin spans have no resource, so the span's own attributes are the fallback.
 pub const OF_SPAN: &str = "coalesce(resource_attributes['service.version'], attributes['service.version'], '')";
-/// A span's environment, in SQL.
+/// The SQL for a span's environment.
 pub const ENVIRONMENT_OF_SPAN: &str = "coalesce(resource_attributes['deployment.environment.name'], \
      resource_attributes['deployment.environment'], resource_attributes['k8s.namespace.name'], '')";
 
-/// A message's version, in SQL.
+/// Returns the SQL for a message's version.
 pub fn of_message() -> String {
     first_of(&FIELDS)
 }
 
-/// A message's environment, in SQL.
+/// Returns the SQL for a message's environment.
 pub fn environment_of_message() -> String {
     first_of(&ENVIRONMENT_FIELDS)
 }

@@ -36,7 +36,7 @@ static CALL: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// Returns the bucket length in µs. That is the longest length that the SQL names and that fits `times`, or else the
-/// longest length that divides all times. `times` must be sorted.
+/// longest length, up to a day, that divides all times. `times` must be sorted.
 pub fn length(sql: &str, times: &[i64]) -> i64 {
     let common = || {
         // Weeks are not aligned with the start of 1970, so only the time of day and the gaps are used.
@@ -47,7 +47,7 @@ pub fn length(sql: &str, times: &[i64]) -> i64 {
     declared(sql, times).unwrap_or_else(common)
 }
 
-/// The longest length that the SQL names and the times agree with.
+/// Returns the longest length that the SQL names and that fits the gaps between `times`.
 pub fn declared(sql: &str, times: &[i64]) -> Option<i64> {
     let fits = |length: &i64| gaps(times).all(|gap| is_multiple(gap, *length));
     named(&sql.to_lowercase()).filter(fits).max()
@@ -61,7 +61,7 @@ fn is_multiple(gap: i64, length: i64) -> bool {
     longest >= length && (longest % length <= 2 * slack || length >= MONTH)
 }
 
-/// The distance from each time to the next.
+/// Returns the distance from each time to the next.
 pub fn gaps(times: &[i64]) -> impl Iterator<Item = i64> {
     times.windows(2).map(|pair| pair[1].saturating_sub(pair[0]))
 }

@@ -79,7 +79,7 @@ impl Calendar {
         local.unwrap_or_else(|| crate::bucket::start(at, seconds * SECOND))
     }
 
-    /// The end of the bucket that begins at `start`.
+    /// Returns the end of the bucket that begins at `start`.
     pub fn end(self, seconds: i64, start: i64) -> i64 {
         let usual = start + stride(seconds) * SECOND;
         let mut later = (0..=24).map(|hours| self.start(seconds, usual + hours * HOUR));
@@ -92,7 +92,7 @@ impl Calendar {
         self.start(seconds, start + count * seconds * SECOND + seconds * SECOND / 2)
     }
 
-    /// The starts of the buckets that overlap a range.
+    /// Returns the starts of the buckets that overlap a range.
     pub fn starts(self, seconds: i64, range: Range<i64>) -> Vec<i64> {
         let all =
             std::iter::successors(Some(self.start(seconds, range.start)), |start| Some(self.end(seconds, *start)));

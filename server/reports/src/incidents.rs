@@ -1,7 +1,7 @@
 //! Connects the incident analysis to reports and alerts.
 //!
-//! - [`Reader`] runs the analysis with one user's permissions.
-//! - [`Baselines`] keeps the baselines of open incidents in a file.
+//! - [`Reader`] runs the analysis with one user's permissions. One such run is called a judgement.
+//! - [`Baselines`] keeps the baselines of open incidents in a file. A baseline says what was usual before the incident.
 //! - The parameter `:incidents` offers the incidents to SQL as a table.
 //! - [`RULE_SQL`] is the query of the built-in alert rule.
 use crate::exceptions;
@@ -80,7 +80,7 @@ impl Baselines {
         }
     }
 
-    /// When the present was last judged.
+    /// Returns when the present was last judged.
     pub(crate) fn judged(&self) -> Micros {
         self.latest.lock().judged
     }
@@ -180,7 +180,8 @@ impl Warehouse for Reader<'_> {
 }
 
 impl Reader<'_> {
-    /// Judges a time range, and stores the baselines of the open incidents.
+    /// Looks for incidents in a time range. If the range is about the present and the user may read everything, also
+    /// stores the baselines of the open incidents.
     ///
     /// # Errors
     /// If the figures cannot be read.
@@ -234,7 +235,7 @@ impl Prepared {
     }
 }
 
-/// The SQL that [`PARAMETER`] stands for.
+/// Returns the SQL that [`PARAMETER`] stands for.
 fn table(incidents: &[Incident]) -> String {
     let row = |incident: &Incident| {
         let texts = [&*incident.cause, &incident.environment, incident.state(), &incident.text()].map(string);

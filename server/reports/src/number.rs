@@ -6,12 +6,12 @@ pub(crate) const MONTH: &str = "1mo";
 /// The mean length of a month. As the length of a bucket, this number stands for the months of the calendar.
 pub const MONTH_SECONDS: i64 = 2_629_746;
 
-/// A count with a noun whose plural is regular: `1 file`, `1,200 files`.
+/// Formats a count with a noun whose plural is regular: `1 file`, `1,200 files`.
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
 }
 
-/// `1234567` as `1,234,567`.
+/// Separates the thousands: `1234567` becomes `1,234,567`.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() * 4 / 3);
@@ -37,8 +37,9 @@ pub fn short(value: f64) -> String {
 
 /// Formats a number for a table, a tooltip or a big number, with a unit that may be empty. `number.js` does the same.
 ///
-/// No digit before the point is dropped, and no unit becomes a larger one. Amounts go down to the hundredths, and
-/// seconds to the millisecond. Rates, percentages and smaller units of time have about three digits.
+/// No digit before the point is dropped, and no unit becomes a larger one: 12,345 ms stay `12,345 ms`. Money and plain
+/// numbers are exact to the hundredths, and seconds to the millisecond. Rates, percentages and smaller units of time
+/// have about three digits.
 pub fn with_unit(value: f64, unit: &str) -> String {
     let digits = match unit {
         "ratio" => return with_unit(100.0 * value, "%"),
@@ -64,7 +65,7 @@ pub fn decimal(value: f64) -> String {
 }
 
 /// Formats a percentage with up to three digits and two decimal places. More places are added near 0 and 100, since
-/// rounding to these would wrongly say "none" or "all".
+/// rounding to these would wrongly say "none" or "all": 99.998 stays `99.998`.
 fn percentage(value: f64) -> String {
     let margin = value.abs().min((100.0 - value).abs());
     match margin {
@@ -117,7 +118,7 @@ pub fn bytes(count: u64) -> String {
     if unit == 0 { format!("{count} B") } else { format!("{size:.1} {}", UNITS[unit]) }
 }
 
-/// Seconds as `12 s`, `3 min`, `5 h`, `2 d`.
+/// Formats seconds in a rounded, convenient unit: `12 s`, `3 min`, `5 h`, `2 d`.
 pub fn span(seconds: f64) -> String {
     match seconds {
         s if s < 0.001 => "0 s".to_owned(),
@@ -139,13 +140,13 @@ pub fn length(seconds: i64) -> String {
     format!("{}{unit}", seconds / size)
 }
 
-/// µs since 1970 as RFC 3339 in UTC, with as many digits as needed.
+/// Formats µs since 1970 as RFC 3339 in UTC, with 0, 3 or 6 digits for the fraction of a second.
 pub fn iso(micros: i64) -> String {
     DateTime::<Utc>::from_timestamp_micros(micros)
         .map_or_else(|| format!("{micros} µs"), |time| time.to_rfc3339_opts(SecondsFormat::AutoSi, true))
 }
 
-/// µs since 1970 as `2026-01-02 03:04:05.678` in UTC; a zero fraction is omitted.
+/// Formats µs since 1970 as `2026-01-02 03:04:05.678` in UTC. A zero fraction is omitted.
 pub fn readable(micros: i64) -> String {
     let Some(time) = DateTime::<Utc>::from_timestamp_micros(micros) else { return format!("{micros} µs") };
     match micros.rem_euclid(1_000_000) {

@@ -82,7 +82,7 @@ impl Value {
     }
 }
 
-/// The parameters available to every page query: the time range's bounds and a suitable bucket length.
+/// Returns the parameters that come from the time range: `from`, `to`, and a suitable length for `bucket`.
 pub fn of_range(range: &Range) -> Vec<(String, Value)> {
     let of = |name: &str, value| (name.to_owned(), value);
     vec![
@@ -97,7 +97,7 @@ pub fn time_zone(calendar: Calendar) -> (String, Value) {
     (TIME_ZONE.to_owned(), Value::Text(calendar.name()))
 }
 
-/// The value of `:bucket`, which is also PromQL's step.
+/// Returns the value of `:bucket` in seconds, which is also PromQL's step.
 pub fn bucket_seconds(range: &Range) -> i64 {
     range.bucket_seconds(BUCKETS)
 }

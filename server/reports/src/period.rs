@@ -21,7 +21,7 @@ enum Distance {
 }
 
 impl Distance {
-    /// The fewest whole buckets that cover a length in µs.
+    /// Returns the distance of the fewest whole buckets of `seconds` that cover a `length` in µs.
     fn from_buckets(seconds: i64, length: Micros) -> Distance {
         let bucket = seconds * SECOND;
         // A day of 25 hours is still one day, and 31 days are one month.
@@ -59,7 +59,8 @@ impl Shift {
         Shift { length: range.start - shift.earlier(range.start), ..shift }
     }
 
-    /// Rounds the shift up to whole buckets, so that a chart over time cuts both periods into buckets alike.
+    /// Rounds the shift up to whole buckets, so that a chart over time cuts both periods into buckets alike. For
+    /// example, a shift of 90 minutes becomes 2 hours for buckets of an hour.
     #[must_use]
     pub fn in_buckets(self, seconds: i64) -> Shift {
         let keeps_buckets = match self.distance {

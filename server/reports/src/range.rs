@@ -3,7 +3,7 @@ use crate::calendar::{Calendar, DAY_SECONDS, MONTH_SECONDS, WEEK_SECONDS};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime};
 use metlog_model::duration::millis;
 
-/// One-click presets: value and label.
+/// The presets for ranges that end now, as `(start, label)`.
 pub const QUICK: [(&str, &str); 8] = [
     ("-5m", "5 minutes"),
     ("-15m", "15 minutes"),
@@ -117,7 +117,7 @@ impl Range {
         Range { from: FROM.to_owned(), to: "now".to_owned(), start: now - 3_600 * SECOND, end: now }
     }
 
-    /// A range that does not move with the clock.
+    /// Creates a range that does not move with the clock.
     pub(crate) fn from_instants(start: Micros, end: Micros) -> Range {
         Range { from: crate::number::iso(start), to: crate::number::iso(end), start, end }
     }
@@ -136,7 +136,7 @@ impl Range {
         self.to == "now" && is_relative(&self.from)
     }
 
-    /// A round bucket length that splits the range into about `count` buckets.
+    /// Returns a round bucket length, in seconds, that splits the range into at most about `count` buckets.
     pub fn bucket_seconds(&self, count: i64) -> i64 {
         const LENGTHS: [i64; 22] = [
             1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 10_800, 21_600, 43_200, 86_400, 172_800,
@@ -146,19 +146,19 @@ impl Range {
         LENGTHS.into_iter().find(|length| *length >= least).unwrap_or(31_536_000)
     }
 
-    /// The starts of the buckets that overlap the range.
+    /// Returns the starts of the buckets that overlap the range, with days that begin at midnight UTC.
     pub fn bucket_starts(&self, seconds: i64) -> Vec<Micros> {
         Calendar::default().starts(seconds, self.start..self.end)
     }
 
-    /// Returns the SQL condition that `column` lies in the range. The condition also prunes partitions, so that the
-    /// others need not be listed.
+    /// Returns the SQL condition that `column` lies in the range. The condition also lets the engine skip the
+    /// partitions outside the range, without listing them.
     pub fn condition(&self, column: &str) -> String {
         format!("{column} >= {} and {column} < {}", timestamp(self.start), timestamp(self.end))
     }
 }
 
-/// A time as a SQL literal.
+/// Formats a time as an SQL literal.
 pub fn timestamp(micros: Micros) -> String {
     format!("timestamp '{}'", crate::number::iso(micros))
 }

@@ -22,7 +22,7 @@ pub fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {
     })
 }
 
-/// Writes atomically: either the old or the new state survives, whatever happens.
+/// Writes the state as JSON. The write is atomic, so a crash leaves either the old or the new state.
 pub fn write(file: &Path, state: &impl Serialize) -> std::io::Result<()> {
     write_bytes(file, &serde_json::to_vec(state)?)
 }

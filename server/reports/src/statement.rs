@@ -97,7 +97,7 @@ impl Statement {
         self.prepare(range, Timing::range(end - (end - range.start / 1_000) / step * step, end, step))
     }
 
-    /// The query for a time range, with PromQL evaluated only at the end of the range.
+    /// Prepares the query for a time range, with PromQL evaluated only at the end of the range.
     pub fn at_end_of(&self, range: &Range) -> Prepared {
         self.prepare(range, Timing::instant(range.end / 1_000))
     }
@@ -116,13 +116,14 @@ pub struct Prepared {
     /// The times at which PromQL is evaluated. `None` for SQL.
     pub(crate) timing: Option<Result<Timing, Error>>,
     pub(crate) range: Range,
-    /// For an alert rule, the round that the query shares with the other rules that were due at the same time.
+    /// For an alert rule, the listing of the store that the query shares with the other rules that were due at the same
+    /// time.
     pub(crate) round: Option<Arc<Round>>,
     pub(crate) as_of: Option<AsOf>,
 }
 
 impl Prepared {
-    /// The query with `:time_zone` filled in too.
+    /// Returns the query with `:time_zone` filled in too.
     pub fn in_zone(&self, calendar: Calendar) -> Prepared {
         let language = if self.timing.is_some() { Language::Promql } else { Language::Sql };
         let mut values = of_range(&self.range);
@@ -151,7 +152,7 @@ impl Prepared {
         Ok(Prepared { filled, ..self.clone() })
     }
 
-    /// A query without parameters: PromQL if it has a `timing`, and otherwise SQL.
+    /// Creates a query without parameters: PromQL if it has a `timing`, and otherwise SQL.
     pub(crate) fn from_text(text: &str, timing: Option<Result<Timing, Error>>) -> Prepared {
         let range = Range { from: String::new(), to: String::new(), start: 0, end: 0 };
         let filled = if timing.is_some() { parameter::fill_promql(text, &[]) } else { parameter::fill(text, &[]) };

@@ -1,6 +1,6 @@
 //! Picks the most informative fields of a message, for a row in the web UI and a line of `metlog tail`.
 
-/// Maximum fields of one message.
+/// The most fields that are shown for one message.
 const FIELDS_MAX: usize = 6;
 /// The longest value that is shown. A longer value would crowd out the other fields.
 const VALUE_BYTES_MAX: usize = 80;

@@ -1,7 +1,8 @@
-//! Writes the SQL that selects the windows of `metrics` for a time range.
+//! Writes the SQL that selects the rows of `metrics` for a time range. Each row sums up the samples of a short time,
+//! called its window.
 //!
-//! A row's `timestamp` is the end of its window, and a window belongs to every range that it overlaps. For a range from
-//! 10:00:05 to 10:00:25, and windows of ten seconds:
+//! A row's `timestamp` is the end of its window. A window is selected if it overlaps the range, apart from the
+//! shortcuts in `Windows::new`. For a range from 10:00:05 to 10:00:25, and windows of ten seconds:
 //!
 //! | `timestamp` | window starts at | selected |
 //! |---|---|---|
@@ -31,7 +32,8 @@ fn overlaps(start: &str, end: &str) -> String {
     format!("(timestamp > {start} or window_seconds = 0) and ({has_begun})")
 }
 
-/// The condition for the windows that [`over`] counts for a period from `:from` to `:to`.
+/// Returns the condition for the windows that [`over`] counts for a range from `:from` to `:to`. `period` is 0 for the
+/// current range, and higher for an earlier range that is compared with it.
 pub fn of_parameters(period: usize) -> String {
     let end = if period == 0 { format!("< :to + interval '{}'", LATE.0) } else { "<= :to".to_owned() };
     format!("timestamp >= :from and timestamp {end}\n  and {}", overlaps(":from", ":to"))
@@ -55,9 +57,9 @@ pub(crate) struct Windows {
 }
 
 impl Windows {
-    /// Chooses the condition for a range that is read at `now`. Rollups do not record their rows' windows, and can only
-    /// serve a plain range of timestamps. The plain condition is therefore used wherever it leaves out little or
-    /// nothing.
+    /// Chooses the condition for a range that is read at `now`. Rollups, the stored aggregates of many rows, do not
+    /// record their rows' windows, and can only serve a plain range of timestamps. The plain condition is therefore
+    /// used wherever it leaves out little or nothing.
     pub(crate) fn new(range: &Range, now: Micros) -> Windows {
         if range.end >= now {
             let present = if range.end == now { ":to" } else { "now()" };
@@ -71,14 +73,14 @@ impl Windows {
         Windows { condition, present: None }
     }
 
-    /// The windows of a range that ends now, as an alert's does.
+    /// Returns the windows of a range that ends now, as an alert's does.
     pub(crate) fn until_present() -> Windows {
         Windows { condition: PLAIN.to_owned(), present: Some(":to") }
     }
 
     /// Returns the SQL for the seconds that the windows cover, either in the whole range or in a `bucket` with this
-    /// start and end. The SQL reads the column `window_seconds`. An open bucket gets null, since its last window is
-    /// missing.
+    /// start and end. The SQL reads the column `window_seconds`. A bucket that is not over yet gets null, since its
+    /// last window is missing.
     pub(crate) fn seconds_covered(&self, bucket: Option<[&str; 2]>) -> String {
         let epoch = |time: &str| format!("extract(epoch from {time})");
         // Windows end at multiples of their length.

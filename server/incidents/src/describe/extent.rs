@@ -1,8 +1,9 @@
-//! How bad a finding is, in words: "25 % of 600 requests fail, usually 0.1 %."
+//! Says in words how bad a [`Finding`] is: "25 % of 600 requests fail, usually 0.1 %."
 use crate::judge::findings::{Extent, Finding, Measure};
 use crate::judge::rules::Symptom;
 
-/// Writes the sentence about a finding's extent, or returns `None` if the figures for that sentence are missing.
+/// Writes the sentence about how many requests a finding affects, or returns `None` if the figures for that sentence
+/// are missing. If `is_over` is true, the sentence is in the past tense.
 ///
 /// If `is_own` is true, the requests are those of the incident's only cause, so the sentence need not name the service.
 pub(super) fn write(finding: &Finding, is_own: bool, is_over: bool) -> Option<String> {
@@ -34,7 +35,7 @@ pub(super) fn write(finding: &Finding, is_own: bool, is_over: bool) -> Option<St
 }
 
 fn percent(share: f64) -> String {
-    // Rounding must not claim that no request is served.
+    // Cap the share at 99 % unless it is practically 100 %, so that rounding does not claim that every request is bad.
     let percent = if share < 0.9999 { (100.0 * share).min(99.0) } else { 100.0 };
     format!("{} %", number(percent))
 }

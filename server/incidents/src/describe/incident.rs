@@ -13,8 +13,9 @@ use crate::read::warehouse::Error;
 
 /// The path of the incidents page. The parameter `cause` limits the page to the incidents with that cause.
 pub const PAGE: &str = "/incidents";
-/// A loss is listed only if it is at least this share of the largest loss. At most [`LOSSES_MAX`] are listed.
+/// A [`Loss`] is listed only if it is at least this share of the largest loss.
 const LOSS_SHARE_MIN: f64 = 0.01;
+/// The most losses that are listed.
 const LOSSES_MAX: usize = 8;
 
 /// One fault, together with all the services that the fault affects.
@@ -110,7 +111,7 @@ impl Incident {
         if self.until.is_some() { "recovered" } else { self.symptom.name() }
     }
 
-    /// Returns the severity with which the incident pages, or `None` while the harm does not justify a page.
+    /// Returns the severity with which to page somebody, or `None` while the harm does not justify waking anybody.
     pub fn severity(&self) -> Option<Severity> {
         self.harm.filter(|harm| harm.pages).map(|harm| harm.severity)
     }

@@ -9,7 +9,8 @@ use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
 use metlog_filter::term;
 use metlog_model::time::{MINUTE, SECOND, minute_of};
 
-/// A link about a silence starts this much earlier, so that the page shows the traffic that stopped.
+/// A link about a silence, which is a time in which a service's traffic has stopped, starts this much earlier. The page
+/// then shows the traffic that stopped.
 const BEFORE_SILENCE: i64 = 10 * MINUTE;
 /// A comparison starts this long before the incident, since nearly all spans during an incident may be bad.
 const BEFORE_COMPARISON: i64 = 15 * MINUTE;
@@ -29,8 +30,8 @@ pub(super) fn service(name: &str) -> Link {
     Link { path: "/services", parameters: vec![("service", name.to_owned())], fragment: "" }
 }
 
-/// Returns a link to a page for the time of a finding. The range starts at least a minute early, because the first bad
-/// requests may have been too few to begin the episode.
+/// Returns a link to a page, with the time range of a [`Finding`]. The range starts at least a minute early, because
+/// the first bad requests may have been too few to be noticed.
 pub(super) fn during(
     system: &System,
     finding: &Finding,
@@ -49,7 +50,8 @@ fn time_range(system: &System, finding: &Finding, lead: i64) -> [(&'static str, 
     [("from", iso(start)), ("to", iso((end + SECOND - 1).div_euclid(SECOND) * SECOND))]
 }
 
-/// Returns a link to the calls to a peer. `more` is empty, or an SQL condition that begins with `and`.
+/// Returns a link to the calls to a peer, such as a database. `peer` is an index into `system.peers`. `more` is empty,
+/// or an SQL condition that begins with `and`.
 pub(super) fn calls(system: &System, finding: &Finding, peer: usize, more: &str) -> Link {
     during(system, finding, "/explore", vec![("sql", system.peers[peer].listing(more))])
 }

@@ -98,7 +98,8 @@ fn separator(at: usize, count: usize) -> &'static str {
 }
 
 impl Writer<'_> {
-    /// Writes everything after the opening time: the headline, the details, the extent and the consequences.
+    /// Writes everything after the opening time: what is wrong with the cause, the details, how many requests are
+    /// affected, what the traces show, and the consequences.
     fn account(&mut self, diagnosis: &Diagnosis, evidence: Option<&Evidence>) {
         let headline = self.phrases.len();
         self.clauses(&diagnosis.origins);
@@ -130,7 +131,8 @@ impl Writer<'_> {
         });
     }
 
-    /// Writes the plain words `lead`, followed by a time of day.
+    /// Writes the plain words `lead`, followed by a time of day. A time that is at least a day old also gets its age,
+    /// as in `(26 hours ago)`.
     fn clock(&mut self, lead: &str, at: Micros) {
         self.say(lead);
         self.phrases.push(Phrase { text: time_of_day(at), time: Some(minute_of(at)), ..Phrase::default() });
@@ -154,7 +156,8 @@ impl Writer<'_> {
         self.say(", ");
     }
 
-    /// Writes one clause for each group of nodes with the same symptoms: `a and b fail, and c is slow`.
+    /// Writes one clause for each group of services or dependencies with the same symptoms: `a and b fail, and c is
+    /// slow`.
     fn clauses(&mut self, troubles: &[Trouble]) {
         let mut alike: BTreeMap<_, Vec<&Trouble>> = BTreeMap::new();
         for trouble in troubles {

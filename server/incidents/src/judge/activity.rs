@@ -2,7 +2,7 @@
 use super::figures::Micros;
 use std::collections::BTreeMap;
 
-/// The number and the times of the rows that one sender sent.
+/// How many rows (spans or messages) a [`Sender`] sent, and when.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Seen {
     /// The number of rows.

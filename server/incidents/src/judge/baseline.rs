@@ -18,7 +18,7 @@ use metlog_model::time::{DAY, HOUR, minute_of};
 use std::ops::Range;
 
 /// How many days ago the earlier days are. One of the first two is always a working day, and the last is the same day
-/// of the week. So weekends are respected without knowing the time zone.
+/// of the week. This way, the baseline allows for weekends without knowing the time zone.
 pub const DAYS: [i64; 3] = [1, 3, 7];
 /// A daily event may happen up to this much earlier or later on other days, for example after a change to summer time.
 pub const SLACK: Micros = HOUR;
@@ -27,7 +27,7 @@ const PERIODS: usize = 12;
 /// A slow request must exceed the usual p95 by at least this many ms. Nobody notices a smaller delay.
 const SLOWER_MIN: f64 = 20.0;
 
-/// A value for each of the [`DAYS`] that has one.
+/// One optional value for each of the [`DAYS`].
 pub(super) type Daily<T> = [Option<T>; DAYS.len()];
 
 /// Returns the typical day: the median of three days, or the better of two. A fault on one earlier day then does not
@@ -36,7 +36,8 @@ fn typical<T: Copy>(days: Daily<T>, badness: impl Fn(&T) -> f64) -> Option<T> {
     median(days.into_iter().flatten().collect(), badness)
 }
 
-/// True if it is Saturday or Sunday in some time zone. 1970 began on a Thursday.
+/// Returns true if it is Saturday or Sunday 12 hours east or west of UTC. Day 0, the first day of 1970, was a Thursday,
+/// so the days 2 and 3 of each week are the weekend.
 pub(super) fn is_weekend_somewhere(at: Micros) -> bool {
     [at - DAY / 2, at + DAY / 2].into_iter().any(|local| matches!(local.div_euclid(DAY).rem_euclid(7), 2 | 3))
 }
@@ -60,8 +61,9 @@ impl Durations {
         Some(Durations { median, p95 })
     }
 
-    /// Returns the durations of the median period in the first half of the minutes since `from`. An open incident lies
-    /// at the end of these minutes, and so does not become its own baseline.
+    /// Returns the usual durations according to the minutes since `from`. The minutes are grouped into [`periods`], and
+    /// the period with the median p95 counts. Only the earlier half of the periods is considered, so that an open
+    /// incident, which lies at the end, does not become its own baseline.
     pub(crate) fn from_recent(minutes: &Minutes, from: Micros) -> Option<Durations> {
         let minutes = Vec::from_iter(minutes.range(from..).map(|(_, figures)| figures));
         let mut periods = periods(minutes.iter().map(|figures| figures.stored - figures.stored_errors));
@@ -84,7 +86,7 @@ pub(super) struct Baseline {
     /// On a weekend, the requests of a week ago, without any brief faults. The other earlier days may all be working
     /// days, so these requests become the baseline if they were slower or failed more often.
     pub(super) weekend: Option<Figures>,
-    /// `None` if too few requests have a duration.
+    /// The usual durations, or `None` if too few requests have a duration.
     pub(super) durations: Option<Durations>,
     /// The requests behind `durations`, if the durations were taken from an earlier hour of the last 24 hours.
     pub(super) earlier_hour: Option<Figures>,
@@ -135,13 +137,15 @@ fn without_faults(buckets: &Minutes, time: &Range<Micros>) -> Option<Figures> {
     Some(Figures::sum(own.into_iter().map(|(bucket, ..)| bucket))).filter(|sum| sum.stored >= SAMPLES_MIN)
 }
 
-/// Pools the samples of the [typical] day with the samples of the other days that are not clearly worse.
+/// Returns the usual number of requests and bad requests according to the earlier days. The result adds up the
+/// [typical] day and the other days that are not clearly worse.
 pub(super) fn of_days(days: Daily<Tally>) -> Option<Tally> {
     let measure = typical(days, |day| day.share())?;
     Some(pooled(measure, days.into_iter().flatten()))
 }
 
-/// Pools the samples of the median period in the first half of `minutes` with all periods that are not clearly worse.
+/// Like [`of_days`], for a service that has only the recent `minutes`. The minutes are grouped into [`periods`], and
+/// the median of the earlier half of the periods takes the place of the typical day.
 pub(super) fn of_recent(minutes: &[Tally]) -> Option<Tally> {
     let periods = periods(minutes.iter().map(|tally| tally.all));
     let periods = Vec::from_iter(periods.into_iter().map(|period| Tally::sum(&minutes[period])));

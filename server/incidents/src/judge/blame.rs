@@ -1,7 +1,9 @@
-//! Finds the cause of a finding in traces: the node where most of the time was lost, or most of the failures began.
+//! Finds the cause of a [`Finding`] in traces. The cause is the [`Node`], a service or a dependency, in which most of
+//! the time was lost or most of the failures began.
 //!
-//! Traces from the start of the finding are compared with traces from just before. For example, with each part's own
-//! time in a request to `web`:
+//! Traces from the start of the finding, its onset, are compared with traces from just before. Each request is divided
+//! into [`Part`]s: the services' own work, and their calls. For example, the parts of a request to `web` may take these
+//! times:
 //!
 //! | part | before | during | lost |
 //! |---|---|---|---|
@@ -17,7 +19,7 @@ use super::system::Node;
 use super::tally::FACTOR;
 use std::collections::BTreeMap;
 
-/// A cause has at least this share of the lost time or of the failures, so there is never a second one.
+/// A cause must account for at least this share of the lost time or of the failures.
 const MOST: f64 = 0.5;
 /// A call counts as repeated if a request makes the call this many times as often as usual. A new call is treated as
 /// usually made once. Retries give up before they reach this factor.
@@ -53,9 +55,9 @@ pub(crate) struct Repeats {
 pub(crate) struct Verdict {
     /// `None` if no single node explains most of the finding.
     pub(crate) cause: Option<Node>,
-    /// Sorted with the largest first. Empty if no trace shows the finding.
+    /// What each part contributed, with the largest amount first. Empty if no trace shows the finding.
     pub(crate) contributions: Vec<Contribution>,
-    /// For a silence, the service that used to send most of the requests.
+    /// For a silence, in which a service's requests have stopped, the service that used to send most of the requests.
     pub(crate) caller: Option<String>,
     /// For a silence, true if the silent service's callers record a client span for each call.
     pub(crate) has_client_spans: bool,
@@ -118,8 +120,9 @@ impl<'s> Comparison<'s> {
         self.usual.get(part).copied().unwrap_or_default()
     }
 
-    /// Returns the ms that a span lost in its own time. Only a time above the usual p90 counts, so that the ordinary
-    /// scatter of many spans does not add up to a loss.
+    /// Returns the ms that a span lost in its own time, which is the time in which it waited for no child. The loss is
+    /// measured from the usual median. Only a time above the usual p90 counts, so that the ordinary scatter of many
+    /// spans does not add up to a loss.
     fn lost_ms(&self, placed: &Placed) -> f64 {
         let usual = self.usual(&placed.part);
         if placed.own_ms > usual.p90_ms { placed.own_ms - usual.median_ms } else { 0.0 }

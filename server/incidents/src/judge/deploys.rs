@@ -12,7 +12,8 @@ use super::figures::Micros;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A version has ended only after a silence of at least this length, which is more than rows take to arrive.
+/// A version counts as ended only after it has sent nothing for this long (two minutes), which is more than rows take
+/// to arrive.
 const SILENCE_MIN: Micros = 120_000_000;
 /// The silence must also last this many of the version's usual gaps between rows. By chance, about one gap in 3,000 is
 /// that long.

@@ -24,7 +24,8 @@ pub struct Bin {
 /// The counts, times and durations of a set of requests, calls or messages.
 #[derive(Debug, Clone, Default)]
 pub struct Figures {
-    /// The estimated total. Like `errors` and the bins, this is scaled up by the sampling probability.
+    /// The estimated total. Like `errors` and the bins, this makes up for sampling: a row that was sampled with a
+    /// probability of 0.1 counts as 10.
     pub count: f64,
     /// The estimated number of failures.
     pub errors: f64,
@@ -44,7 +45,7 @@ pub struct Figures {
 pub type Minutes = BTreeMap<Micros, Figures>;
 
 impl Figures {
-    /// The figures of a single row.
+    /// Returns the figures of a single row.
     pub(crate) fn from_row(at: Micros, ms: f64, has_failed: bool) -> Figures {
         let errors = f64::from(u8::from(has_failed));
         let bins = vec![Bin { ms, count: 1.0, failed: errors }];
@@ -94,7 +95,7 @@ impl Figures {
         count
     }
 
-    /// The 95th percentile of the durations, in ms.
+    /// Returns the 95th percentile of the durations in ms, or `None` if no row has a duration.
     pub fn p95(&self) -> Option<f64> {
         quantiles(self.bins.clone(), [0.95]).map(|[ms]| ms)
     }
@@ -114,7 +115,8 @@ impl Figures {
     }
 }
 
-/// The durations at some ranks, in ms; `None` without bins.
+/// Returns the duration in ms at each of `ranks`, where the rank 0.5 is the median. Returns `None` if there are no
+/// bins.
 pub(crate) fn quantiles<const N: usize>(mut bins: Vec<Bin>, ranks: [f64; N]) -> Option<[f64; N]> {
     bins.sort_unstable_by(|one, two| one.ms.total_cmp(&two.ms));
     let longest = bins.last()?;

@@ -1,5 +1,6 @@
-//! Defines a finding: a period in which one operation of a service, or all operations together, had one symptom. A
-//! finding also records the baseline and the number of affected requests.
+//! Defines a finding: a period in which one operation of a service, or all operations together, had one symptom. The
+//! period itself is an [`Episode`]. A finding adds the number of affected requests, and the baseline, which says how
+//! the requests usually behave. A request is called bad if it failed or was slow, depending on the symptom.
 use super::deploys::Deploy;
 use super::figures::Micros;
 use super::harm::{Harm, LASTING};
@@ -10,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// An operation or attribute value is named if it has this share of the bad requests. The rest may be background noise.
+/// An operation or attribute value is named in an incident's description only if it has at least this share of the bad
+/// requests. The rest may be background noise.
 pub(crate) const NEARLY_ALL: f64 = 0.8;
 
 /// Which figures of a service are meant.
@@ -33,8 +35,8 @@ pub(crate) struct Outcome {
     pub(crate) stored: f64,
 }
 
-/// The usual values that the description of an incident quotes. They are absent from findings that an earlier release
-/// stored.
+/// The usual values that the description of an incident quotes. Findings that were stored by an earlier release of
+/// metlog lack these values.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Usually {
@@ -42,11 +44,11 @@ pub(crate) struct Usually {
     pub(crate) share: Option<f64>,
     /// The median duration of the worst operation.
     pub(crate) ms: Option<f64>,
-    /// For a silence, the expected number of rows in a minute.
+    /// For a silence, in which requests or messages have stopped, the expected number of rows in a minute.
     pub(crate) per_minute: Option<f64>,
 }
 
-/// The requests of an episode. An open episode counts only its last minutes, and an ended one counts all minutes.
+/// How many requests an episode had, and how many of them were bad. For an open episode, only its last minutes count.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Extent {
     pub(crate) all: f64,
@@ -76,7 +78,7 @@ pub(crate) struct Finding {
     pub(crate) trickle_max: Option<f64>,
     /// The start of the rows that had been read when the finding was first made.
     pub(crate) read_from: Micros,
-    /// The deploy that an earlier judgement blamed.
+    /// The deploy that an earlier run of the rules blamed.
     pub(crate) deploy: Option<Deploy>,
     #[serde(default)]
     pub(crate) usually: Usually,

@@ -1,4 +1,5 @@
-//! Rates how much a finding harms requests or jobs, and decides whether the harm is certain enough to page somebody.
+//! Rates how much a finding (a period in which requests fail or are slow, for example) harms requests or jobs. Also
+//! decides whether the harm is certain enough to page somebody.
 //!
 //! | finding | severity | pages |
 //! |---|---|---|
@@ -27,7 +28,7 @@ pub enum Severity {
     Warning,
     /// Some requests are not served.
     Error,
-    /// Most requests of a service are not served.
+    /// At least half of a service's requests are not served.
     Critical,
 }
 
@@ -56,7 +57,7 @@ pub struct Harm {
 
 impl Harm {
     /// Rates an open episode. Returns `None` if about as many requests are bad as usual. `part` is the share of the
-    /// service's requests that were judged.
+    /// service's requests that the episode is about, which is below 1 for a single operation among several.
     pub(super) fn new(episode: &Episode, judged: &Judged, shares: Shares, part: f64) -> Option<Harm> {
         let start = minute_of(episode.since);
         let own = &judged.minutes[judged.minutes.partition_point(|minute| minute.first < start)..];
@@ -86,12 +87,14 @@ impl Harm {
     /// Returns true if someone who was notified of the `earlier` harm must be notified again. A share that wavers
     /// around the boundary between two severities does not count.
     pub fn is_clearly_worse_than(&self, earlier: &Harm) -> bool {
-        // A large share cannot double, but the odds of going unserved can.
+        // A large share cannot double, but the odds of going unserved can: from 50 % to 75 %, the odds grow from 1:1 to
+        // 3:1.
         let have_odds_doubled = self.size * (1.0 - earlier.size) >= FACTOR * earlier.size * (1.0 - self.size);
         match (self.severity.cmp(&earlier.severity), earlier.severity) {
             (Ordering::Greater, Severity::Warning) => true,
             (Ordering::Greater, _) => have_odds_doubled,
-            // The share must grow by half the distance from the outage threshold to a total outage.
+            // The share must grow by more than 25 percentage points, which is half the distance from `OUTAGE` to a
+            // total outage.
             (Ordering::Equal, Severity::Critical) => self.size - earlier.size > (1.0 - OUTAGE) / FACTOR,
             (Ordering::Equal, _) => self.size >= FACTOR * FACTOR * earlier.size,
             (Ordering::Less, _) => false,
@@ -113,7 +116,7 @@ fn clear_outage(minutes: &[Tally]) -> Option<f64> {
     (lost >= CLEAR_OUTAGE as f64 && all.bad >= SAMPLES_MIN).then(|| Tally::sum(&latest[1..]).share())
 }
 
-/// Sums the samples without the worst minutes, which a single clump of failures could explain.
+/// Sums the minutes, except for the [`CLUMP_MINUTES`] worst. A single brief burst of failures could explain those.
 fn without_worst(minutes: &[Tally]) -> Tally {
     let mut minutes = minutes.to_vec();
     minutes.sort_by(|one, two| two.bad.total_cmp(&one.bad));

@@ -1,4 +1,4 @@
-//! Joins the findings that have the same cause at the same time, so that one fault is one incident.
+//! Joins the [`Finding`]s that have the same cause at the same time, so that one fault is one incident.
 //!
 //! For example, when Redis goes down:
 //!
@@ -20,8 +20,8 @@ use super::system::{Node, Sent, Source, System};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A slowdown with less than this share of another slowdown's weight, in the same services, is only a side effect. A
-/// starved service makes its neighbours a little slower too.
+/// A slowdown is only a side effect if it lost less than this share of the time that another slowdown lost in the same
+/// services. A starved service makes its neighbours a little slower too.
 const SIDE_EFFECT: f64 = 0.25;
 
 /// A finding, together with the verdict of the traces.
@@ -59,7 +59,7 @@ impl Explained {
     }
 }
 
-/// What is wrong with one node.
+/// What is wrong with one [`Node`], which is a service or something that services call.
 #[derive(Debug, Clone)]
 pub(crate) struct Trouble {
     pub(crate) node: Node,
@@ -99,8 +99,8 @@ impl Trouble {
         own.into_iter().flatten().collect()
     }
 
-    /// Returns the findings with a considerable weight. Minor findings have few requests, so their times are less
-    /// exact.
+    /// Returns the findings that have at least [`SIDE_EFFECT`] of the weight of the heaviest finding with the same
+    /// symptom. The other findings have few requests, so their times are less exact.
     fn major(&self) -> impl Iterator<Item = &Finding> {
         let all = self.findings.iter().map(|it| &it.finding);
         all.clone().filter(move |finding| {
@@ -134,7 +134,7 @@ pub(crate) struct Diagnosis {
     pub(crate) companions: Vec<Trouble>,
     /// The worst finding with this cause.
     pub(crate) worst: Explained,
-    /// True if most calls to the cause have been failing since the incident began.
+    /// True if at least half of one service's calls to the cause are failing, and began to fail with the incident.
     has_failing_calls: bool,
 }
 
@@ -143,8 +143,8 @@ impl Diagnosis {
         let worst = members[0].clone();
         let chosen =
             |is_wanted: &dyn Fn(&Explained) -> bool| Vec::from_iter(members.iter().filter(|it| is_wanted(it)).cloned());
-        // Describe the cause by its own requests if possible, then by its own calls, and then by the calls closest to
-        // the cause. While any finding is open, a view that has only ended findings is skipped.
+        // The cause is described by the first of these lists that has a current finding: its own requests, its own
+        // calls, or the calls closest to the cause. Current means open, unless all findings have ended.
         let views = [
             chosen(&|it| it.service() == node && !it.is_of_calls()),
             chosen(&|it| it.service() == node),
@@ -206,8 +206,8 @@ impl Diagnosis {
         ended.flat_map(Trouble::current).find_map(|finding| releases::rollback(system, finding))
     }
 
-    /// Returns the worst harm among the findings that page, or else the worst harm of all. Returns `None` if no
-    /// requests or jobs suffer.
+    /// Returns the worst harm among the findings that justify paging somebody, or else the worst harm of all. Returns
+    /// `None` if no requests or jobs suffer.
     ///
     /// Findings that began together page together. Otherwise one fault would be notified again as each of its symptoms
     /// becomes certain.
@@ -287,7 +287,8 @@ impl Group {
 pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
     let mut groups: Vec<Group> = Vec::new();
     for explained in all {
-        // The chain is bounded, since services may call each other in a cycle.
+        // Follow each finding to the one that explains it. The chain is bounded, since services may call each other in
+        // a cycle.
         let chain = std::iter::successors(Some(explained), |effect| deeper(all, effect)).take(all.len());
         let node = chain.last().unwrap_or(explained).node(system);
         match groups.iter_mut().find(|group| group.takes(&node, explained)) {
@@ -372,7 +373,8 @@ fn attach(incidents: &mut Vec<Diagnosis>, system: &System, follows: impl Fn(&Exp
     for follower in followers {
         let end = follower.until().unwrap_or(system.observed.end);
         let sent = |incident: &Diagnosis| system.services.get(&incident.worst.finding.service);
-        // Among services that send only metrics, nothing shows which one is the cause, so the leader must have traces.
+        // Among services that send only metrics, nothing shows which one is the cause. Such a service is therefore
+        // attached only to an incident whose worst finding is in a service with traces.
         let is_timed = sent(&follower).is_some_and(|sent| matches!(sent.source, Source::Timer(_)));
         let needs_traces = is_timed && follower.worst.symptom() != Symptom::MoreErrors;
         let leads = |leader: &Diagnosis| {

@@ -1,11 +1,12 @@
-//! Keeps findings from one judgement to the next, so that an incident can last longer than the hours that are read.
+//! Keeps [`Finding`]s from one judgement (one run of the rules) to the next, so that an incident can last longer than
+//! the hours that are read.
 //!
 //! Say a service has been slow for ten hours, and a judgement reads the last three. All these rows are slow, so the
 //! slowness would look usual. The remembered finding still has the limits from before the slowdown, and keeps the
 //! incident open.
 //!
-//! A finding and its baseline come from the rows of one service, so any reader of that service may use the finding.
-//! Causes involve other services, and are worked out anew for each reader.
+//! A finding and its limits come from the rows of one service, so any user who may read that service may use the
+//! finding. Causes involve other services, and are worked out anew for each user.
 use super::figures::Micros;
 use super::findings::{Finding, Measure};
 use super::releases;

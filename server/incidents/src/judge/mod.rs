@@ -1,6 +1,7 @@
 //! The rules that find incidents. They are pure functions of figures and spans, which run no query and read no clock.
 //!
-//! One run of the rules is called a judgement, and has these steps:
+//! One run of the rules is called a judgement. It produces findings, which are periods in which a service or an
+//! operation had one symptom, and joins them into incidents. These are the steps:
 //!
 //! 1. `system` holds the `figures` of every service by minute.
 //! 2. `search` compares each `series` of operations or calls with a `baseline`. `rules` finds failures and slowness in

@@ -1,4 +1,8 @@
-//! Chooses the traces that can explain the findings: the minutes to read, and the spans that the traces must contain.
+//! Chooses the traces that can explain the [`Finding`]s: the minutes to read, and the spans that the traces must
+//! contain.
+//!
+//! Findings that began together form an [`Onset`]. For each onset, traces are sought for a few [`Suspect`]s, such as
+//! the requests to one operation.
 use super::figures::Micros;
 use super::findings::{Finding, Measure};
 use super::harm::LASTING;
@@ -7,11 +11,11 @@ use super::system::System;
 use metlog_model::time::{MINUTE, minute_of};
 use std::ops::Range;
 
-/// The most onsets that are examined, starting with the worst findings. Each onset takes four queries.
+/// The most onsets that are examined, starting with the worst findings. Each onset takes up to four queries.
 const ONSETS_MAX: usize = 6;
 /// The most operations of one finding for which traces are sought, which leaves room for the other findings.
 const OPERATIONS_MAX: usize = 3;
-/// The most operations of one onset for which traces are sought. Each operation adds a column to a query.
+/// The most suspects of one onset. Each suspect adds a column to a query.
 const SUSPECTS_MAX: usize = 24;
 
 /// Findings that began together, and so can share a sample of traces.
@@ -21,7 +25,8 @@ pub(crate) struct Onset {
     pub(crate) findings: Vec<usize>,
     pub(crate) before: Range<Micros>,
     pub(crate) during: Range<Micros>,
-    /// True if all the findings are silences. The traces then only have to show who sent the last requests.
+    /// True if all the findings are silences, in which requests have stopped. The traces then only have to show who
+    /// sent the last requests.
     pub(crate) is_silence: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Finds the deploy that caused a finding and the rollback that ended the finding, from each version's own figures.
+//! Finds the deploy that caused a [`Finding`], and the rollback that ended it. Where possible, a deploy is judged by
+//! comparing the figures of the old and the new version.
 use super::deploys::Deploy;
 use super::figures::{Micros, during};
 use super::findings::{Finding, Measure};
@@ -11,7 +12,7 @@ use std::ops::Range;
 
 /// A version that has run well for longer than this is not blamed: in a busy team, some deploy is always recent.
 const DEPLOY_LEAD: Micros = 10 * MINUTE;
-/// An episode that ends within this time of a rollback counts as ended by the rollback, since both times are known only
+/// A finding that ends within this time of a rollback counts as ended by the rollback, since both times are known only
 /// to about a minute.
 const NEAR_ROLLBACK: Micros = 2 * MINUTE;
 
@@ -46,7 +47,9 @@ fn changes<'s>(system: &'s System, finding: &Finding) -> impl Iterator<Item = &'
     system.deploys.iter().filter(|deploy| deploy.service == finding.service && is_in(finding, &deploy.environment))
 }
 
-/// Returns the recent deploy whose new version shows the finding's symptom clearly more than the old version does.
+/// Returns the deploy that is blamed for a finding. A deploy that the finding remembers stays blamed. Otherwise, this
+/// is a recent deploy whose new version shows the symptom clearly more than the old version does or, without figures by
+/// version, the latest recent deploy.
 pub(crate) fn deploy<'s>(system: &'s System, finding: &'s Finding) -> Option<&'s Deploy> {
     if finding.deploy.is_some() {
         return finding.deploy.as_ref();
@@ -73,7 +76,7 @@ pub(crate) fn deploy<'s>(system: &'s System, finding: &'s Finding) -> Option<&'s
     recent.filter(is_worse).min_by_key(|deploy| deploy.at)
 }
 
-/// The rollback with which a finding ended.
+/// Returns the rollback with which a finding ended.
 pub(crate) fn rollback<'s>(system: &'s System, finding: &Finding) -> Option<&'s Deploy> {
     let until = finding.episode.until?;
     let requests = &system.services.get(&finding.service)?.requests;

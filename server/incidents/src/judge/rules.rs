@@ -1,8 +1,9 @@
-//! Finds the episodes in which requests or calls were failing or slow, from figures by minute.
+//! Finds the [`Episode`]s, or periods, in which requests or calls were failing or slow, from figures by minute.
 //! `docs/reference/incidents.md` states these rules.
 //!
-//! Failures, slowness and logged errors are all judged alike. The share of bad samples in the last minutes is compared
-//! with the share in the baseline. An episode begins when the share is both large enough to matter and too high to be
+//! Failures, slowness and logged errors are all judged alike. A sample is one stored request, call or message, and is
+//! bad if it failed, was slow or is an error. The share of bad samples in the last minutes is compared with the usual
+//! share, called the baseline. An episode begins when the share is both large enough to matter and too high to be
 //! chance.
 //!
 //! # Example
@@ -22,8 +23,9 @@ use metlog_model::time::{MINUTE, minute_of};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// Real latency drifts, so a few barely slow requests begin no episode. Averaged over all requests, the excess must be
-/// at least this share of the limit. For example, one request in ten takes twice the limit.
+/// Real latency drifts, so a few barely slow requests begin no episode. Averaged over all requests, the time beyond the
+/// limit for a slow request must be at least this share of that limit. For example, it is just enough if one request in
+/// ten takes twice the limit.
 const EXCESS_MIN: f64 = 0.1;
 /// The lowest usual share of bad requests. Without this floor, a stray failure would be a surprise in a service that
 /// has had no failures.
@@ -36,21 +38,23 @@ pub(super) const MINUTES_MAX: usize = 15;
 /// An episode ends at the latest when requests have been good for this long, since a quiet service has too few samples
 /// to prove a recovery sooner. Findings that begin within this time of each other count as beginning together.
 pub(crate) const CALM: Micros = 3 * MINUTE;
-/// The limits on how long to wait for a minute's slowest request before that minute can end an episode. A request is
-/// dated by its start but arrives after its end, so the newest minutes have only the quick requests.
+/// The least and the most time to wait after a minute is over, before that minute can end an episode. Within these
+/// limits, the wait grows with the episode's slowest request. A request is dated by its start but arrives after its
+/// end, so the newest minutes have only the quick requests.
 const ARRIVAL: Range<Micros> = MINUTE / 6..2 * MINUTE;
 /// This many messages a minute are added to the total when the share of errors is computed, since some logs have only
 /// errors.
 const IMAGINED_MESSAGES: f64 = 100.0;
 /// Once this share of requests fails, a user is more likely refused than served, whatever is usual.
 pub(super) const OUTAGE: f64 = 0.5;
-/// A smaller share of a service's requests or messages is within most budgets for errors.
+/// The smallest share of errors, among a service's requests or messages, that can be an episode. Most error budgets
+/// allow a smaller share.
 pub(super) const NOTABLE: f64 = 0.01;
-/// The share of requests that are slower than the p95 by definition. The same share of failures is an episode even
-/// without a baseline.
+/// The share of requests that are slower than the p95 by definition. If a service has no earlier days to compare with,
+/// the same share of failures is an episode too.
 const COMMON: f64 = 0.05;
 
-/// What is wrong, the worst first.
+/// What is wrong. The variants are ordered from the worst to the mildest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Symptom {
     /// Unusually many requests or calls fail.
@@ -142,7 +146,7 @@ impl Shares {
     }
 }
 
-/// An episode that an earlier judgement found, when the rows from before the episode were still being read.
+/// An episode that an earlier run of the rules found. That run could still see the rows from before the episode.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EarlierFinding {
     pub(super) episode: Episode,
@@ -198,8 +202,9 @@ fn episodes(symptom: Symptom, mut minutes: Vec<Tally>, shares: Shares, end: Micr
 struct Scan<'s> {
     symptom: Symptom,
     minutes: &'s [Tally],
-    /// The usual share of bad requests. `bar` is the share from which an episode can begin.
+    /// The usual share of bad requests.
     expected: f64,
+    /// The share of bad requests from which an episode can begin.
     bar: f64,
     clump_size: f64,
 }
@@ -243,7 +248,7 @@ impl Scan<'_> {
         })
     }
 
-    /// The first minute of an episode that has become certain by the minute `now`.
+    /// Returns the first minute of a new episode, if the episode has become certain by the minute `now`.
     fn beginning(&self, start: usize, now: usize) -> Option<usize> {
         if self.minutes[now].share() < self.bar || self.expected >= 1.0 {
             return None;
@@ -256,7 +261,8 @@ impl Scan<'_> {
         (surprise / tally::clump_size_in(&self.minutes[first..=now], self.clump_size) >= BEGINS).then_some(first)
     }
 
-    /// The first good minute after the episode that began at `start`, if that is certain by the minute `now`.
+    /// Returns the first good minute after the episode that began at `start`, if the recovery is certain by the minute
+    /// `now`.
     fn ending(&self, start: usize, now: usize) -> Option<usize> {
         let before = |first: usize| Tally::sum(&self.minutes[start..first]);
         // A few stray errors must not keep a far worse episode open. One or two better minutes may be luck, so more are

@@ -1,5 +1,5 @@
-//! A sample of whole traces, in which each moment of a request is assigned to one part: a service's own work, or a
-//! call.
+//! A sample of whole traces, in which each moment of a request is assigned to one [`Part`]: a service's own work, or a
+//! call. A span's own time is the time in which it waits for no child.
 //!
 //! Say a request to `web` takes 100 ms, and makes one call to `cart`:
 //!
@@ -34,7 +34,7 @@ pub enum Role {
     Step,
 }
 
-/// A span of a trace that explains a finding.
+/// A span of a trace that is read to find the cause of a fault.
 #[derive(Debug, Clone, Default)]
 pub struct Span {
     /// The span's ID. Like `parent`, this includes the trace's ID, and so is unique across traces.
@@ -110,7 +110,8 @@ pub(super) struct Placed {
     pub(super) children: Vec<usize>,
     /// The part of the span's duration that no awaited child covers.
     pub(super) own_ms: f64,
-    /// The share of the children's total duration that delayed the span. Below 1 if the children ran in parallel.
+    /// The share of the children's total duration that delayed the span. For two equally long children that ran in
+    /// parallel, this is 0.5.
     children_weight: f64,
 }
 

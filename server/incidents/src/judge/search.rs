@@ -1,4 +1,5 @@
-//! Runs the rules over all services and collects the findings. Also continues the findings of earlier judgements.
+//! Runs the rules over all services and collects the [`Finding`]s. Also continues the findings of earlier runs, which
+//! are called judgements.
 use super::baseline;
 use super::figures::{Figures, Micros, Minutes, during, merged};
 use super::findings::{Extent, Finding, Measure, Usually};
@@ -12,10 +13,10 @@ use crate::requests::is_probe;
 use metlog_model::time::MINUTE;
 use std::collections::BTreeSet;
 
-/// An episode younger than this is judged anew each time, since late rows may still change the result.
+/// A finding younger than this is not continued but judged anew each time, since late rows may still change the result.
 pub(super) const SETTLED: Micros = 15 * MINUTE;
-/// The silence of a single operation counts only if the operation had this share of the service's requests. Smaller
-/// operations come and go.
+/// A silence is a time in which requests have stopped. The silence of a single operation counts only if the operation
+/// had this share of the service's requests. Smaller operations come and go.
 const MISSED_SHARE: f64 = 0.25;
 
 /// Returns all findings, ordered by [rank](Finding::rank). `recalled` has the findings of earlier judgements, with the
@@ -51,7 +52,8 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
     for silence in findings.iter_mut().filter(|it| it.episode.symptom == Symptom::Silent) {
         silence.harm = silence.episode.until.is_none().then(|| harm_of_silence(system, silence));
     }
-    // Errors in the log are no news while something else is wrong with the service.
+    // Extra errors in the log are dropped as a finding if the service's requests or jobs have a finding at the same
+    // time.
     let mut logging = Vec::from_iter(findings.extract_if(.., |it| it.episode.symptom == Symptom::MoreErrors));
     logging.retain(|logged| {
         let mut own = findings.iter().filter(|it| it.service == logged.service);
@@ -115,7 +117,8 @@ fn resume_silence(sent: &Sent, earlier: &Finding) -> Option<Finding> {
 fn is_clear_outage(system: &System, silence: &Finding) -> bool {
     let Some(sent) = system.services.get(&silence.service) else { return false };
     let mut reported_until = sent.reported_until;
-    // A trickle may come from the one instance whose rows are on time.
+    // The latest row counts only if the requests have stopped entirely. A remaining trickle of requests may come from
+    // the one instance whose rows are on time.
     if silence.trickle_max.is_none() {
         let own = sent.requests.iter().filter(|(it, _)| silence.environment.as_ref() == Some(&it.environment));
         let latest = own.filter_map(|(_, minutes)| minutes.values().next_back());

@@ -1,4 +1,5 @@
-//! Judges the operations of one service, measure and environment for failures and slowness: together, and one by one.
+//! Looks for failures and slowness in a series: the operations that share a service, an environment and a [`Measure`],
+//! such as the requests to `api` in production. The operations are judged together, and one by one.
 use super::baseline::{self, Baseline};
 use super::figures::{Figures, Micros, Minutes, during, merged, quantiles};
 use super::findings::{Extent, Finding, Measure, Outcome, Usually};
@@ -12,12 +13,12 @@ use metlog_model::time::{MINUTE, minute_of};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The limit in ms for an operation that has no baseline yet. The value is finite because limits are stored as JSON,
-/// which has no infinity.
+/// The duration in ms above which a request is slow, for an operation that has no [`Baseline`] yet. The value is finite
+/// because limits are stored as JSON, which has no infinity.
 const NO_LIMIT: f64 = 1e15;
 /// An open episode is dropped if no request has come for this long, since nothing shows whether the fault persists.
 const FORGOTTEN: Micros = 30 * MINUTE;
-/// Queues exist to absorb bursts, so a shorter wait is never a symptom. In ms.
+/// The shortest wait in a queue, in ms, that can be a symptom. Queues exist to absorb bursts.
 pub(crate) const WAIT_MIN: f64 = 10_000.0;
 
 /// One operation of a series, with its baseline.
@@ -39,7 +40,7 @@ pub(super) struct Series<'s> {
 /// The symptom to look for, and the operations of a series in which to look.
 struct Question<'q> {
     symptom: Symptom,
-    /// `None` selects all operations except health checks.
+    /// The operation to judge. `None` selects all operations, without the health checks unless there is nothing else.
     operation: Option<&'q String>,
     /// The finding whose episode and baseline are continued.
     earlier: Option<&'q Finding>,

@@ -1,4 +1,4 @@
-//! Finds silences: periods in which requests or messages have stopped, or are far fewer than the baseline predicts.
+//! Finds silences: periods in which requests or messages have stopped, or are far fewer than usual.
 //!
 //! How long a pause may be depends on the pauses that the sender ordinarily makes:
 //!
@@ -20,7 +20,7 @@ use std::ops::Range;
 
 /// A pause must be longer than this to be a silence, since even a busy service's rows arrive in batches.
 pub(super) const SILENCE_MIN: Micros = MINUTE;
-/// Fewer minutes with rows show neither a rate nor a schedule.
+/// The fewest minutes with rows from which a rate or a schedule is inferred.
 const BUSY_MINUTES_MIN: usize = 5;
 /// A scheduled job is silent after this many of its usual pauses. Two runs are then missing, and the second run is not
 /// just late.
@@ -64,7 +64,7 @@ fn count_in(rows: &[Rows], time: Range<Micros>) -> f64 {
     count
 }
 
-/// The pauses between some rows, the longest first.
+/// Returns the pauses between consecutive minutes or buckets, with the longest first.
 fn pauses(rows: &[Rows]) -> Vec<Micros> {
     let mut pauses = Vec::from_iter(rows.windows(2).map(|two| two[1].first - two[0].last));
     pauses.sort_unstable_by_key(|pause| -pause);
@@ -87,7 +87,8 @@ fn ordinary_pauses(days: &Daily<Vec<Rows>>, recent: &[Rows]) -> Vec<Micros> {
     let worst = (0..by_day.len()).max_by_key(|day| by_day[*day].first()).unwrap_or_default();
     let left_out = by_day.remove(worst);
     if earlier_days == 1 && worst == 0 {
-        // Today is too short to refute the only earlier day, so that day loses just its longest pause.
+        // Today's few hours cannot show that the only earlier day's pauses were unusual, so only the longest pause of
+        // that day is left out.
         by_day.push(left_out.into_iter().skip(1).collect());
     }
     let mut ordinary = by_day.concat();

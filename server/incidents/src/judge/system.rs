@@ -1,4 +1,5 @@
-//! The input of a judgement: the figures, by minute, of all services and of the peers that the services call.
+//! The input of the rules: the [`Figures`], by minute, of all services and of the peers that the services call. A peer
+//! is a database, a cache, a queue or a host.
 use super::baseline::{DAYS, on_earlier_days};
 use super::deploys::Deploy;
 use super::figures::{Figures, Micros, Minutes, merged};
@@ -56,17 +57,18 @@ pub struct Sent {
     pub lacks_statuses: bool,
     /// Queries that chart the source, if the source is a Prometheus histogram.
     pub charts: Option<Charts>,
-    /// The source has reported all requests up to this time, even if there were none. The value is 0 for a source that
-    /// sends nothing without requests, and whose rows may be late.
+    /// The time up to which the source has reported all requests, even if there were none. The value is 0 for a source
+    /// that sends nothing without requests, and whose rows may be late.
     pub reported_until: Micros,
     /// The figures of the service's log messages. Messages with the severity `error` or worse count as errors.
     pub messages: Minutes,
     /// How long a sample of the service's jobs waited in a queue, by the minute in which each job began to run.
     pub(crate) waits: Operations,
-    /// The request spans, split by version. `messages_by_version` splits the messages in the same way.
+    /// The request spans, split by version.
     pub(crate) requests_by_version: BTreeMap<String, Operations>,
+    /// The messages, split by version.
     pub(crate) messages_by_version: BTreeMap<String, Operations>,
-    /// What the service sent before the recent minutes, for the baseline.
+    /// What the service sent before the recent minutes, which shows what is usual.
     pub earlier: Earlier,
 }
 
@@ -126,7 +128,7 @@ pub struct Target {
 pub struct Peer {
     /// The name to display. The calls without an address are collected in one peer with an empty name.
     pub name: String,
-    /// `database`, `cache`, `queue` or `host`.
+    /// `database`, `cache`, `queue` or `host`. Empty for the peer without a name.
     pub kind: &'static str,
     /// The services that answer at the peer's address. A dependency has none.
     pub services: BTreeSet<String>,
@@ -184,7 +186,7 @@ pub enum Node {
 }
 
 impl System {
-    /// The time whose incidents are wanted.
+    /// Returns the time range whose incidents are wanted.
     pub(crate) fn judged(&self) -> Range<Micros> {
         self.judged_from.max(self.read_from).min(self.observed.end)..self.observed.end
     }
@@ -206,7 +208,7 @@ impl System {
         }
     }
 
-    /// All requests of a service, or all calls to a peer.
+    /// Returns all requests of a service, or all calls to a peer.
     pub fn requests(&self, node: &Node) -> Minutes {
         match node {
             Node::Service(name) => merged(self.services.get(name).into_iter().flat_map(|sent| sent.requests.values())),

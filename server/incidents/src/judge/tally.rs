@@ -1,4 +1,5 @@
-//! Counts samples and bad samples, and measures how surprising a count is.
+//! Counts samples and bad samples, and measures how surprising a count is. A sample is one stored request, call or
+//! message, and [`Bad`] says what makes it bad.
 //!
 //! For example, if 0.1 % of the requests are expected to be bad:
 //!
@@ -20,7 +21,8 @@ pub(super) const SAMPLES_MIN: f64 = 20.0;
 /// The [`surprise`] from which two shares count as different. Chance reaches this value less than once in a thousand
 /// times.
 pub(super) const DIFFERS: f64 = 7.0;
-/// A clump of bad requests is over within a minute, so it touches at most this many minutes of the clock.
+/// A clump is a burst of bad requests that is over within a minute. It therefore touches at most this many minutes of
+/// the clock.
 pub(super) const CLUMP_MINUTES: usize = 2;
 
 /// What makes a request bad.
@@ -43,20 +45,23 @@ impl Bad {
 /// The samples of some minutes, and how many of them were bad.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Tally {
-    /// The times of the first and of the last sample.
+    /// The time of the first sample.
     pub(super) first: Micros,
+    /// The time of the last sample.
     pub(super) last: Micros,
     pub(super) all: f64,
     pub(super) bad: f64,
-    /// By how much the slow samples exceeded their limits, in multiples of the limits.
+    /// The total by which the slow samples exceeded their limits, in multiples of the limits. A sample of 300 ms with a
+    /// limit of 100 ms adds 2.
     pub(super) excess: f64,
     /// The duration of the longest sample.
     pub(super) longest: Micros,
 }
 
 impl Tally {
-    /// Tallies several operations, each with its own criterion. The share of bad requests is weighted by sampling
-    /// probability, but the counts are scaled to the stored samples, since only these are evidence.
+    /// Tallies several operations, each with its own criterion. The share of bad requests makes up for sampling, but
+    /// the counts are scaled down to the stored samples, since only these are evidence. For example, 10 stored samples
+    /// that stand for 100 requests count as 10.
     pub(super) fn new(operations: &[(&Figures, Bad)]) -> Tally {
         let mut weighted = Tally { first: Micros::MAX, last: Micros::MIN, ..Tally::default() };
         let mut samples = 0.0;
@@ -80,7 +85,7 @@ impl Tally {
                 bad_samples += figures.stored_errors;
             }
         }
-        // A bad sample may weigh more than the others do, and is still only one sample.
+        // A bad sample may stand for more requests than the others do, but must still count as at most one sample.
         let scale = if weighted.all > 0.0 { samples / weighted.all } else { 0.0 };
         let scale = if weighted.bad * scale > bad_samples { bad_samples / weighted.bad } else { scale };
         Tally { all: weighted.all * scale, bad: weighted.bad * scale, excess: weighted.excess * scale, ..weighted }
@@ -106,7 +111,8 @@ impl Tally {
         if self.all > 0.0 { self.bad / self.all } else { 0.0 }
     }
 
-    /// The share to expect of further requests. Few samples do not prove that the share is 0 or 1.
+    /// Returns the share to expect of further requests. The result stays away from 0 and 1, which a few samples cannot
+    /// prove: 0 bad samples of 9 give 5 %.
     pub(super) fn expected_share(self) -> f64 {
         (self.bad + 0.5) / (self.all + 1.0)
     }
@@ -133,7 +139,8 @@ pub(super) fn surprise(tally: Tally, expected: f64) -> f64 {
     tally.all * (term(tally.share(), expected) + term(1.0 - tally.share(), 1.0 - expected))
 }
 
-/// How many bad samples usually come together; 1 if they come one by one. A [`surprise`] is divided by this.
+/// Returns how many bad samples usually come together, or 1 if they come one by one. Callers divide a [`surprise`] by
+/// this size, since the samples of a clump are not independent.
 ///
 /// This is the median clump, and not the variance between minutes, which one brief outage would inflate for hours.
 pub(super) fn clump_size(minutes: &[Tally], usual: f64) -> f64 {

@@ -1,4 +1,7 @@
-//! Keeps the results of queries from one judgement to the next, within a limit on memory.
+//! Keeps the results of queries from one search for incidents to the next, within a limit on memory.
+//!
+//! Most results are stored with a digest, a number that the caller changes when the underlying rows may have changed.
+//! Such a result is returned only for the same digest.
 use super::error::Error;
 use crate::judge::figures::Micros;
 use arrow::array::{AsArray, RecordBatch, UInt32Array};
@@ -13,8 +16,8 @@ const BYTES_MAX: usize = 16 << 20;
 const AGE_MAX: Duration = Duration::from_mins(10);
 /// How long a result about the past is kept if it has a digest. That digest changes each hour anyway.
 const PAST_AGE_MAX: Duration = Duration::from_hours(1);
-/// How long a result without a digest is kept. The alert rule for incidents needs an hour of an earlier day for this
-/// long.
+/// How long a result without a digest is kept. Such a result covers one hour of an earlier day, and the alert rule for
+/// incidents keeps asking for that hour for about this long.
 const HOUR_AGE_MAX: Duration = Duration::from_hours(5);
 
 /// The results of recent queries.
@@ -53,8 +56,8 @@ impl Cache {
         self.insert(sql, digest, batches, if digest.is_some() { PAST_AGE_MAX } else { HOUR_AGE_MAX });
     }
 
-    /// Adds a result, unless the cache is full. Nothing is evicted to make room: a judgement with more results than fit
-    /// would otherwise evict each result before the next judgement could use it.
+    /// Adds a result, unless the cache is full. Nothing is evicted to make room: a search with more results than fit
+    /// would otherwise evict each result before the next search could use it.
     fn insert(&self, sql: String, digest: Option<u64>, batches: Vec<RecordBatch>, age_max: Duration) {
         let bytes = sql.len() + batches.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
         let mut entries = self.entries();
@@ -65,7 +68,7 @@ impl Cache {
     }
 }
 
-/// The values of a column of times, in a normalised batch.
+/// Returns the values of a column of times. The column must be in microseconds, as `warehouse::normalised` leaves it.
 pub(super) fn times_in<'b>(batch: &'b RecordBatch, name: &str) -> Result<&'b [Micros], Error> {
     let column = batch.column_by_name(name).and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
     Ok(column.ok_or_else(|| Error::from_column(name))?.values())

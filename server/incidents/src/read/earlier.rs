@@ -1,7 +1,7 @@
 //! Reads what the services sent at the same time of day on earlier days.
 //!
-//! Each query covers whole hours, in coarse buckets. The results are [`Kept`], so most judgements run none of these
-//! queries. The first judgement of an hour reads one more hour of each day.
+//! Each query covers whole hours, in coarse buckets. The results are cached by [`Kept`], so most searches for incidents
+//! run none of these queries. The first search of an hour reads one more hour of each day.
 use super::figures::{self, Counted};
 use super::histograms::Names;
 use super::kept::Kept;
@@ -17,7 +17,8 @@ use metlog_model::table::Table;
 use metlog_model::time::{HOUR, MINUTE};
 use std::ops::Range;
 
-/// The length of a bucket. The slack around a time of day must be a multiple of this length.
+/// The length of a bucket. `baseline::SLACK`, by which the earlier times are widened, must be a multiple of this
+/// length.
 const BUCKET: Micros = 10 * MINUTE;
 /// For a service without earlier days, one bucket is read at each of these distances before the recent minutes. The
 /// buckets reveal a slowdown that fills all recent minutes.
@@ -81,7 +82,8 @@ fn lacks_days(sent: &Sent) -> bool {
     !sent.requests.is_empty() && sent.earlier.requests.is_empty()
 }
 
-/// Reads the request spans in `times`. Like the query for the recent minutes, this one is answered from stored tallies.
+/// Reads the request spans in `times`. Like the query for the recent minutes, this one is answered from tallies, the
+/// aggregates that are stored with the rows.
 async fn requests(kept: &Kept<'_>, times: &[Range<Micros>], chosen: &Chosen) -> Result<Vec<Counted>, Error> {
     let is_request = condition(Table::Spans, REQUESTS)?;
     let columns = figures::of_span("true", chosen);

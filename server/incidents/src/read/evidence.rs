@@ -2,8 +2,8 @@
 //! a new exception.
 //!
 //! Each detail takes a query over the first minutes of the incident, so the detail does not change after these minutes.
-//! The results are then [`Kept`] until late or erased rows change the service's counts, or until the age of the minutes
-//! has doubled.
+//! [`Kept`] then caches the results until late or erased rows change the service's counts, or until the age of the
+//! minutes has doubled.
 use super::kept::Kept;
 use super::traces;
 use super::warehouse::{Error, NewException, Warehouse, condition, select, some_traces, within};
@@ -33,8 +33,9 @@ const ALL_SHARE_MAX: f64 = 0.6;
 const COUNT_MIN: f64 = 10.0;
 /// Above this number of requests, only a sample is compared.
 const REQUESTS_MAX: f64 = 20_000.0;
-/// The most operations of a finding that are compared. `VALUES_MAX` limits the attribute values in the same way.
+/// The most operations of a [`Finding`] whose requests are compared.
 const OPERATIONS_MAX: usize = 20;
+/// The most attribute values that are compared.
 const VALUES_MAX: usize = 300;
 
 #[derive(Debug, Default)]
@@ -86,9 +87,9 @@ pub(crate) async fn read(
     Ok(Evidence { error: None, attribute: outstanding(&attributes).cloned(), exception })
 }
 
-/// Returns a digest that changes with the count of rows, and each time that the age of the rows doubles. A late span
-/// that is not a request changes no count. Such a span goes unseen for a minute, or at most for as long again as the
-/// span was late.
+/// Returns the number that tells the cache when to read the evidence again. It changes with the `count` of rows, and
+/// when their `age` reaches 1, 2, 4, 8 and so on minutes. A late span that is not a request changes no count. Such a
+/// span goes unseen for a minute, or at most for as long again as the span was late.
 fn digest(count: u64, age: Micros) -> u64 {
     let doublings = (age / MINUTE).max(0).cast_unsigned().checked_ilog2().map_or(0, |log| log + 1);
     (count << 8) | u64::from(doublings)

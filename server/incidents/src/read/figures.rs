@@ -1,8 +1,9 @@
 //! Builds the query for figures by minute, and parses the resulting rows.
 //!
 //! The query has one aggregate over the rows, in which the time range appears only as a predicate. The engine's cache
-//! of aggregates can therefore answer for every object that was read before. Other objects are answered from their
-//! stored tallies, as long as the warehouse's writer tallies by all the keys that the query groups by.
+//! of aggregates can therefore answer for every stored object that was read before. Other objects are answered from
+//! their tallies, which are aggregates that were computed when the object was written. This works as long as the
+//! tallies have all the keys that the query groups by.
 use super::operations::Chosen;
 use super::warehouse::{Error, Row};
 use crate::judge::baseline::Durations;
@@ -95,8 +96,8 @@ impl Counted {
     }
 }
 
-/// Gives a rare span name its own operation if all its requests are slow compared with the pool of rare names. Within
-/// the pool, a few slow exports in a row would look like a slowdown.
+/// Gives a rare span name its own operation if all its requests are slow compared with the service's other rare names.
+/// Rare names are otherwise pooled into one operation, in which a few slow exports in a row would look like a slowdown.
 pub(super) fn separate_slow_names<'r>(requests: impl Iterator<Item = &'r mut Counted>) {
     let mut pools: BTreeMap<(String, Operation), Vec<&mut Counted>> = BTreeMap::new();
     for row in requests.filter(|row| !row.rare_name.is_empty()) {

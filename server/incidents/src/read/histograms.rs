@@ -19,7 +19,7 @@ const ROUTE_LABELS: [&str; 6] = ["http_route", "route", "handler", "uri", "path"
 static LABEL: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"(\w+)=("(?:[^"\\]|\\.)*")"#).expect("a constant pattern is valid"));
 
-/// The [`HISTOGRAMS`] and [`COUNTERS`] of each job.
+/// Maps each Prometheus `job` to the names from [`HISTOGRAMS`] and [`COUNTERS`] that the job has.
 pub(super) type Names = BTreeMap<String, Vec<String>>;
 
 pub(super) async fn names(warehouse: &dyn Warehouse, time: &str) -> Result<Names, Error> {
@@ -54,8 +54,9 @@ fn group<'j>(names: &'j Names, is_wanted: impl Fn(&str) -> bool) -> Jobs<'j> {
     jobs
 }
 
-/// Reads each job's histogram up to `end`, and offers the result as the source of the job's requests. `kept` is a
-/// warehouse that caches results for an hour.
+/// Reads the histograms up to `end`, and offers each as the source of its job's requests. Jobs that already have a
+/// complete source are skipped. `kept` is a warehouse that caches results for an hour, and `is_present` is true if
+/// `end` is now.
 pub(super) async fn add(
     warehouse: &dyn Warehouse,
     kept: &dyn Warehouse,
@@ -85,8 +86,8 @@ pub(super) async fn add(
     Ok(())
 }
 
-/// Looks up the last scrapes of the jobs whose requests have just stopped. A scraper writes `up` even if a scrape
-/// fails, which tells a dead job from late samples.
+/// Looks up the last scrapes of the jobs whose requests have just stopped, and records up to when each job has
+/// reported. A scraper writes the series `up` even if a scrape fails, so a dead job can be told from late samples.
 async fn add_scrapes(
     warehouse: &dyn Warehouse,
     system: &mut System,
@@ -124,7 +125,7 @@ async fn add_scrapes(
 }
 
 /// Returns the traced jobs whose spans were about as complete as the histogram in the last whole hour. Reading such a
-/// histogram would only add queries to each judgement.
+/// histogram would only add queries to each search for incidents.
 async fn fully_traced(kept: &dyn Warehouse, system: &System, names: &Names, end: Micros) -> Result<Vec<String>, Error> {
     let hour = end.div_euclid(HOUR) * HOUR;
     let traced = |job: &str| system.services.get(job).filter(|sent| sent.is_traced && sent.source == Source::Spans);

@@ -1,4 +1,5 @@
-//! Caches the results of queries about the past hour by hour, so that a later judgement reads only the missing hours.
+//! Caches the results of queries about the past hour by hour, so that a later judgement (a search for incidents) reads
+//! only the missing hours.
 //!
 //! ```text
 //! judgement   needs the hours   reads the hours
@@ -20,7 +21,8 @@ type Rows<'r> = BoxFuture<'r, Result<Vec<RecordBatch>, Error>>;
 /// A wrapper around a warehouse that caches the results of queries.
 pub(super) struct Kept<'w> {
     warehouse: &'w dyn Warehouse,
-    /// A cached result with a different digest is stale. The caller changes the digest when the rows may have changed.
+    /// A number that the caller changes when the rows may have changed. A result that was cached with another digest is
+    /// stale.
     digest: u64,
 }
 
@@ -101,8 +103,9 @@ fn hours(time: &Range<Micros>) -> impl Iterator<Item = Range<Micros>> {
     starts.map(|start| start.max(time.start)..time.end.min(start + HOUR))
 }
 
-/// Splits the rows by hour. Each row goes to the nearest hour, because a window of metrics that ends exactly at the
-/// start of a range has its bucket just before that range.
+/// Splits the rows by hour. A row outside all `hours` goes to the nearest one. For example, a metric's row with the
+/// timestamp 10:00 is read with the hour from 10:00, but its bucket lies just before 10:00, since the timestamp is the
+/// end of the time that the row covers.
 fn split(batches: &[RecordBatch], column: TimeColumn, hours: &[Range<Micros>]) -> Result<Vec<Vec<RecordBatch>>, Error> {
     let mut parts = vec![Vec::new(); hours.len()];
     for batch in batches {

@@ -41,7 +41,8 @@ pub(super) async fn counts(
     rows(&warehouse.query_buckets(times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
 }
 
-/// Reads the requests in access logs. No stored tally covers these requests, so the query has to read the rows.
+/// Reads the requests in access logs. The aggregates that are stored with the messages do not cover these requests, so
+/// the query has to read the rows.
 pub(super) async fn accesses(
     warehouse: &dyn Warehouse,
     times: &[Range<Micros>],

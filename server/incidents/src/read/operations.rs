@@ -1,5 +1,5 @@
-//! Chooses the operations that are judged by themselves. A service's other operations are pooled and judged together,
-//! which keeps the figures small even if every span has a different name.
+//! Chooses the operations, or span names, that are judged for incidents by themselves. A service's other operations are
+//! pooled and judged together, which keeps the figures small even if every span has a different name.
 use super::spans::Digests;
 use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
 use crate::judge::figures::Micros;
@@ -13,15 +13,15 @@ use std::ops::Range;
 
 /// An operation with fewer spans than this has too little history to be judged alone.
 pub(super) const SPANS_MIN: u64 = 40;
-/// The busiest operations are chosen until they could produce this many rows of figures, or their names take
-/// `TEXT_BYTES_MAX` bytes of a query's text.
+/// If there are too many operations, the busiest are chosen until they could produce this many rows of figures.
 const ROWS_MAX: u64 = 40_000;
+/// If there are too many operations, the chosen names take at most this many bytes of a query's text.
 const TEXT_BYTES_MAX: usize = 24_000;
 /// A service with more span names than this is assumed to have IDs in the names.
 const NAMES_MAX: usize = 1_000;
 /// A longer name would take too much room, since the name is repeated in the row of each minute.
 const NAME_BYTES_MAX: usize = 500;
-/// The most rows that the census reads. Each row counts one operation in one hour.
+/// The most rows that the [`Census`] reads. Each row counts one operation in one hour.
 const COUNTED_MAX: usize = 20_000;
 
 /// The count of one service's requests or calls with one span name.
@@ -92,13 +92,15 @@ fn totals(mut hourly: Vec<Counted>) -> Vec<Counted> {
     totals
 }
 
-/// Which kinds of spans occur in a time range. The queries for the absent kinds are skipped.
+/// The result of a first query, which counts the spans in a time range: which kinds of spans occur, and which
+/// operations are chosen. The later queries for the absent kinds are skipped.
 pub(super) struct Census {
     pub(super) has_spans: bool,
     pub(super) has_calls: bool,
     pub(super) requests: Chosen,
     pub(super) calls: Chosen,
-    /// `None` if there are too many names to count them all.
+    /// A hash of each hour's counts, which tells whether cached results are still valid. `None` if there are too many
+    /// names to count them all.
     pub(super) digests: Option<Digests>,
 }
 
@@ -142,7 +144,8 @@ pub(super) struct Chosen {
     /// The chosen span names, by service.
     operations: BTreeMap<String, BTreeSet<String>>,
     services_with_ids: Vec<String>,
-    /// True if any service outside `services_with_ids` has such spans. For these services, even rare names are read.
+    /// True if any service outside `services_with_ids` has spans of the counted kind (requests or calls). For these
+    /// services, even rare names are read.
     has_names: bool,
     /// True if a query would return too many rows unless the query itself pooled the operations that were not chosen.
     is_crowded: bool,
@@ -186,8 +189,8 @@ impl Chosen {
         self.operations.get(service).is_some_and(|names| names.contains(name))
     }
 
-    /// Returns the SQL for the name by which the inner aggregate groups spans. The expression rarely changes, so that
-    /// aggregate stays cached.
+    /// Returns the SQL for the name by which the inner aggregate of `figures::sql` groups spans. The expression rarely
+    /// changes, so that aggregate stays cached.
     pub(super) fn span_name(&self) -> String {
         if !self.has_names {
             return "''".to_owned();

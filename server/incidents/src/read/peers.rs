@@ -1,7 +1,7 @@
 //! Reads the peers that services call, according to client and producer spans: databases, caches, queues and hosts.
 //!
-//! A few example traces show whether a host is really another service, by having a server span for the call. All other
-//! peers are dependencies.
+//! A host is really another service if that service has a server span for the call, which is checked in a few example
+//! traces. All other named peers are dependencies.
 use super::figures::{self, Counted};
 use super::operations::Chosen;
 use super::spans::Spans;
@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
-/// Where a span says what it calls, in today's conventions of OpenTelemetry and in older ones.
+/// The SQL for the kind of database that a span calls. Here and below, OpenTelemetry's current attribute names come
+/// before its older ones.
 const STORE: &str = "coalesce(attributes['db.system.name'], attributes['db.system'], '')";
 const QUEUE: &str = "coalesce(attributes['messaging.system'], '')";
 const HOST: &str = "coalesce(attributes['server.address'], attributes['net.peer.name'], attributes['peer.hostname'], \
@@ -24,15 +25,15 @@ const HOST: &str = "coalesce(attributes['server.address'], attributes['net.peer.
 const PORT: &str =
     "coalesce(attributes['server.port'], attributes['net.peer.port'], attributes['network.peer.port'], '')";
 
-/// The official spellings of common systems, for display.
+/// The official spellings of common databases, for display.
 const STORES: [&str; 8] =
     ["PostgreSQL", "MySQL", "MariaDB", "SQLite", "MongoDB", "Elasticsearch", "Cassandra", "ClickHouse"];
 const CACHES: [&str; 3] = ["Redis", "Valkey", "Memcached"];
 const QUEUES: [&str; 4] = ["Kafka", "RabbitMQ", "ActiveMQ", "Pulsar"];
 
-/// The number of calls that are looked up for each host. One would not do, since a trace may lack spans. `EXAMPLES_MAX`
-/// limits the total.
+/// The number of calls that are looked up for each host. One would not do, since a trace may lack spans.
 const EXAMPLES_PER_HOST: usize = 3;
+/// The most calls that are looked up for all hosts together.
 const EXAMPLES_MAX: usize = 300;
 /// The length of the trace ID in an example call, which is written as the trace ID followed by the span ID.
 const TRACE_ID_CHARS: usize = 32;
@@ -97,7 +98,7 @@ impl Peer {
     }
 }
 
-/// The parts of a span's [`Target`], in SQL.
+/// Returns the SQL columns for the parts of a span's [`Target`].
 pub(super) fn target_columns() -> String {
     format!("{STORE} as store,\n  {QUEUE} as queue,\n  {HOST} as host,\n  {PORT} as port")
 }

@@ -11,9 +11,11 @@ use std::ops::Range;
 
 /// Above this number of producer and consumer spans, only a sample is read.
 const SPANS_MAX: f64 = 20_000.0;
-/// The IDs of the producer's span, which identify a job on both sides of the queue. For a batch, the first job counts.
+/// The SQL for the trace ID of a job's producer. Together with [`PRODUCER_SPAN`], this identifies a job on both sides
+/// of the queue. For a batch, the first job counts.
 const PRODUCER_TRACE: &str =
     "case when kind = 'producer' then trace_id else coalesce(links[1]['trace_id'], trace_id) end";
+/// The SQL for the span ID of a job's producer.
 const PRODUCER_SPAN: &str =
     "case when kind = 'producer' then span_id else coalesce(links[1]['span_id'], parent_span_id) end";
 
@@ -36,7 +38,8 @@ pub(super) async fn add_waits(
     add(warehouse, system, std::slice::from_ref(time), spans, MINUTE, |sent| &mut sent.waits).await
 }
 
-/// Adds the waits on earlier days. No stored tally covers waits, so the query runs only if a recent wait was long.
+/// Adds the waits on earlier days. The query has to read the spans themselves, so it runs only if a recent wait was
+/// long.
 pub(super) async fn add_earlier_waits(
     warehouse: &dyn Warehouse,
     system: &mut System,

@@ -1,4 +1,5 @@
-//! Runs queries about spans, and reuses the results of earlier judgements that are still valid.
+//! Runs queries about spans, and reuses the results of earlier judgements (searches for incidents) that are still
+//! valid.
 //!
 //! The engine's cache avoids reading rows again, but would still merge the figures of every operation and minute each
 //! time. This module caches the merged results. A judgement begins by counting the spans of each operation and hour

@@ -1,7 +1,8 @@
 //! Reads all services' spans, calls, messages, access logs, request timers and histograms.
 //!
-//! Each query is grouped by minute, over a range that begins and ends at whole hours. The query text therefore stays
-//! the same from one judgement to the next, and the engine's cache of aggregates leaves only new objects to be read.
+//! The queries are grouped by minute. For a judgement (a search for incidents) of the present, their range begins and
+//! ends at whole hours. The query text therefore stays the same from one judgement to the next, and the engine's cache
+//! of aggregates leaves only new objects to be read.
 use super::earlier;
 use super::figures::{self, Counted};
 use super::kept::Kept;
@@ -22,9 +23,10 @@ use metlog_model::time::{HOUR, MINUTE, minute_of};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// A judgement reads twice the length of the requested range, within these limits, and extends that back to a whole
+/// A judgement reads twice the length of the requested range, but at least this much, and extends that back to a whole
 /// hour.
 const PAST_MIN: Micros = 2 * HOUR;
+/// The most that a judgement reads, before the extension to a whole hour.
 const PAST_MAX: Micros = 6 * HOUR;
 /// A range that ended less than this long ago is about the present.
 const RECENT: Micros = 5 * MINUTE;
@@ -114,8 +116,8 @@ pub(crate) async fn read<'w>(
     for (service, timed) in timers::requests(warehouse, &system.services, &timers, end) {
         system.services.entry(service).or_default().offer(timed);
     }
-    // The time of the first row serves as the cache's digest. That time changes each hour, and also when old rows
-    // arrive, as when a history is imported.
+    // The cache of earlier days uses the time of the first row to notice changes. That time changes each hour, and also
+    // when old rows arrive, as when a history is imported.
     let kept = Kept::new(warehouse, first_row(&system, &spans).cast_unsigned());
     let mut histogram_error = histograms::add(warehouse, &kept, &mut system, &histograms, end, end == now).await.err();
     system.observed = first_row(&system, &spans).min(end)..end;
@@ -155,8 +157,8 @@ fn add_rows(system: &mut System, spans: &[Versioned], messages: &[Versioned]) {
     }
 }
 
-/// Gives each service without request spans the requests in its access log. No stored tally covers access logs, so the
-/// query runs only if there is such a service.
+/// Gives each service without request spans the requests in its access log. The query has to read the messages
+/// themselves, so it runs only if there is such a service.
 async fn add_accesses(
     warehouse: &dyn Warehouse,
     system: &mut System,
@@ -217,7 +219,8 @@ mod tests {
     use metlog_search::dimensions::OF_TABLES;
     use std::collections::BTreeSet;
 
-    /// If a field were missing from the tallies, the first load of the overview would read every row.
+    /// Tallies are the aggregates that are stored with the rows. If a field were missing from them, the first load of
+    /// the overview would read every row.
     #[test]
     fn stored_tallies_have_every_field_that_the_passes_over_all_rows_use() {
         let sql = [

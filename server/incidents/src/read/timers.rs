@@ -10,10 +10,12 @@ use std::ops::Range;
 
 /// The most names that a query lists. With more names, the query selects the series by a general condition.
 const NAMES_MAX: usize = 100;
-/// The quantiles that approximate a timer's distribution in a minute, as `(rank, share of the samples)`.
+/// The quantiles that approximate a timer's distribution in a minute, as `(rank, share of the samples)`. For example,
+/// 75 % of the samples are treated as if they took as long as the median.
 const QUANTILES: [(f64, f64); 4] = [(0.5, 0.75), (0.85, 0.15), (0.95, 0.07), (0.99, 0.03)];
 
-/// One bucket of time of the series with one name and owner.
+/// The figures of one time bucket, for the series that share a name and an owner. The owner is the service to which a
+/// series belongs.
 pub(super) struct Window {
     name: String,
     /// The values of the [`OWNER_TAGS`].
@@ -61,7 +63,7 @@ impl Window {
 }
 
 /// Reads the series that can stand in for request spans. A cheap first query reads the names, so that the second query
-/// can skip all other series. Merging the sketches of these would be most of the work.
+/// can skip all other series. Merging the sketches of those other series would be most of the work.
 pub(super) async fn read(
     warehouse: &dyn Warehouse,
     times: &[Range<Micros>],
@@ -122,7 +124,8 @@ pub(super) fn requests(
         let known = prefixes(&window.name).filter(|owner| services.contains_key(*owner));
         let mut owners = BTreeSet::from_iter(named.chain(known));
         if owners.is_empty() && stem(warehouse, &window.name).is_some() {
-            // The shortest stem gives `shop.api.request_time` and `shop.response.500` the same owner.
+            // Take the shortest prefix that is the `stem` of any name. This gives `shop.api.request_time` and
+            // `shop.response.500` the same owner, `shop`.
             owners.extend(prefixes(&window.name).find(|prefix| stems.contains(prefix)));
         }
         // A series that the reader may see can be tagged with a service that the reader may not see.
@@ -159,7 +162,7 @@ fn from_windows(windows: &[&Window], current: Option<&Source>) -> Option<Sent> {
     })
 }
 
-/// The service that a name alone suggests, such as `shop` for `shop.http.request`.
+/// Returns the service that a name alone suggests, such as `shop` for `shop.http.request`.
 fn stem<'n>(warehouse: &dyn Warehouse, name: &'n str) -> Option<&'n str> {
     let is_own_name = |prefix: &&str| {
         let part = prefix.rsplit('.').next().unwrap_or(prefix).to_ascii_lowercase();

@@ -1,5 +1,5 @@
-//! Reads the traces that explain an onset: some that contain bad spans, and some with the same operations from before
-//! the onset.
+//! Reads the traces that explain an [`Onset`], the beginning of a fault: some that contain bad (failed or slow) spans,
+//! and some with the same operations from before the onset. Each [`Suspect`] selects one kind of span to look for.
 use super::peers::target_columns;
 use super::spans::Spans;
 use super::warehouse::{Error, Row, condition, one_of, rows, within};
@@ -20,8 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// The most traces and spans in a sample.
+/// The most traces in a sample.
 const TRACES_MAX: usize = 1_000;
+/// The most spans in a sample.
 const SPANS_MAX: usize = 60_000;
 /// Further suspects are left out once their conditions take this much of a query's text.
 const TEXT_BYTES_MAX: usize = 32_000;
@@ -32,7 +33,8 @@ const STATEMENT: &str = "left(coalesce(attributes['db.query.text'], attributes['
 static LITERAL: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"'[^']*'?|\$?\b[0-9][0-9.]*").expect("a constant pattern is valid"));
 
-/// The samples before and during an onset.
+/// Reads two samples of traces: one from before an onset, and one from during it. If the onset is a silence, in which
+/// requests have stopped, the second sample is empty.
 pub(crate) async fn samples(
     spans: &Spans<'_>,
     system: &System,
@@ -71,7 +73,7 @@ pub(crate) async fn samples(
     Ok([before, during])
 }
 
-/// The SQL condition for a bad span.
+/// Returns the SQL condition for a bad span.
 pub(crate) fn is_bad(criterion: Bad) -> String {
     match criterion {
         Bad::Failed => "status = 'error'".to_owned(),
@@ -91,7 +93,8 @@ fn spans_of(system: &System, Suspect { finding, operation }: Suspect<'_>) -> Str
     terms.join(" and ")
 }
 
-/// The SQL condition for the spans of one of a finding's operations.
+/// Returns the SQL condition for the spans of one of a finding's operations. The empty name stands for all spans that
+/// belong to no named operation.
 pub(super) fn has_name(finding: &Finding, operation: &str) -> String {
     match operation {
         "" => format!("not ({})", one_of("name", finding.outcomes.keys().filter(|name| !name.is_empty()))),
@@ -114,8 +117,7 @@ fn classified(wanted: &str, is_silence: bool) -> Result<String, Error> {
     ))
 }
 
-/// Reads the IDs of up to four traces of each suspect, which are enough to tell who called a service before the
-/// silence.
+/// Reads the IDs of a few traces of each suspect, which are enough to tell who called a service before the silence.
 async fn last_requests(
     spans: &Spans<'_>,
     time: &Range<Micros>,

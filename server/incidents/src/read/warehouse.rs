@@ -23,7 +23,7 @@ pub struct NewException {
 /// A function that writes a query for the rows in a time range.
 pub type SqlForTime<'s> = &'s (dyn Fn(&Range<Micros>) -> String + Sync);
 
-/// Runs queries over the rows that one reader may see.
+/// Runs queries over the rows that one reader, the user or alert rule that asks for incidents, may see.
 pub trait Warehouse: Sync {
     /// Runs an SQL query and returns the whole result.
     fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
@@ -150,17 +150,17 @@ pub(super) fn normalised(batch: &RecordBatch) -> Result<RecordBatch, Error> {
     RecordBatch::try_from_iter(columns).map_err(Error::new)
 }
 
-/// A time in RFC 3339.
+/// Formats a time in RFC 3339.
 pub(crate) fn iso(at: Micros) -> String {
     DateTime::from_timestamp_micros(at).unwrap_or_default().to_rfc3339_opts(SecondsFormat::AutoSi, true)
 }
 
-/// A time as an SQL literal.
+/// Formats a time as an SQL literal.
 pub(super) fn timestamp(at: Micros) -> String {
     format!("timestamp '{}'", iso(at))
 }
 
-/// The SQL condition for the rows of a time.
+/// Returns the SQL condition for the rows in a time range.
 pub(super) fn within(time: &Range<Micros>) -> String {
     format!("timestamp >= {} and timestamp < {}", timestamp(time.start), timestamp(time.end))
 }
@@ -186,7 +186,8 @@ pub(super) fn one_of(expression: &str, texts: impl IntoIterator<Item = impl AsRe
 }
 
 /// Returns an SQL condition that samples whole traces, so that at most about `wanted` of `spans` spans remain. The
-/// sampled share is a power of two, so that the query rarely changes and stays cached.
+/// sampled share is a power of two, so that the query rarely changes and stays cached. For example, to keep 100 of 300
+/// spans, a quarter of the traces is sampled.
 pub(super) fn some_traces(trace_id: &str, wanted: f64, spans: f64) -> String {
     match (spans / wanted).log2().ceil().clamp(0.0, 16.0) as u32 {
         0 => "true".to_owned(),

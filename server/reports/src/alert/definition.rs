@@ -17,7 +17,7 @@ const SECOND: Micros = 1_000_000;
 const EVERY: Micros = 60 * SECOND;
 /// The longest duration that a rule may specify.
 const TIME_MAX: Micros = 366 * 86_400 * SECOND;
-/// The default span from `:from` to `:to`.
+/// The default length of the time from `:from` to `:to`.
 const WINDOW: Micros = 3_600 * SECOND;
 
 /// Everything that a report says about its alert. Other programs build a [`Rule`] with a struct literal, so new
@@ -138,7 +138,8 @@ fn default_values(report: &Report, root: &Section<'_>) -> (Named<Literal>, Named
     (single, lists)
 }
 
-/// The query that the rule runs.
+/// Returns the query that the rule runs, with the parameters' default values filled in where the text needs them.
+/// `is_zero_a_breach` is true if the value 0 crosses the threshold, as with `< 1`.
 fn statement(
     report: &Report,
     single: &[(String, Literal)],

@@ -35,7 +35,7 @@ impl Details {
         expand(&self.description, labels, value).chars().take(DESCRIPTION_MAX).collect()
     }
 
-    /// The URL of one alert's runbook, if the rule has one.
+    /// Returns the URL of one alert's runbook, if the rule has one.
     pub(super) fn runbook_of(&self, labels: &Labels, value: f64) -> Option<String> {
         Some(expand(&self.runbook, labels, value)).filter(|url| !url.is_empty())
     }
@@ -54,7 +54,8 @@ impl Details {
         PLACEHOLDER.replace_all(description, name).into_owned()
     }
 
-    /// Adds the rule's labels to each breach. As in Prometheus, the rule's labels override the labels of the row.
+    /// Adds the rule's labels to each row that breaches the threshold, and makes the row's own label names valid. As in
+    /// Prometheus, the rule's labels override the labels of the row.
     pub(super) fn label(&self, evaluation: Evaluation) -> Evaluation {
         let labelled = evaluation.breaches.into_iter().map(|(of_row, value)| {
             let of_row: Labels =

@@ -1,4 +1,5 @@
-//! Finds threshold breaches in a rule's rows: one instance per label set.
+//! Finds the rows of a rule's result that cross the threshold, which are called breaches. Each distinct set of labels
+//! among these rows is one instance, and becomes one alert.
 use super::rule::Rule;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::compute::cast;
@@ -130,9 +131,10 @@ fn label_columns(batch: &RecordBatch) -> Vec<(String, arrow::array::StringArray)
 
 /// Converts a column name to a label name of letters, digits and `_`, as Alertmanager requires.
 ///
-/// A name that every alert already has gets the prefix `exported_`. Otherwise rows that differ only in that column
-/// would share a fingerprint. `severity` is prefixed only for a chart's group, which has that name by chance. A query
-/// or a rule that says `severity` means to set the label.
+/// The names `alertname` and `rule`, which every alert already has, get the prefix `exported_`. Otherwise rows that
+/// differ only in that column would look like one alert to the receiver. `severity` is prefixed only if a chart is
+/// grouped by that column, and so has the name by chance. A query or a rule that says `severity` means to set the
+/// label.
 pub(super) fn label_name(name: &str, is_group_of_chart: bool) -> String {
     if matches!(name, "alertname" | "rule") || (is_group_of_chart && name == "severity") {
         return format!("exported_{name}");

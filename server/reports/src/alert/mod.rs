@@ -15,7 +15,8 @@
 //!
 //! # Invariants
 //!
-//! - An alert is recorded before it is posted, and is resent until the receiver accepts it, even after a restart.
+//! - An alert is recorded before it is posted. It is resent, even after a restart, until the receiver accepts it or
+//!   refuses it permanently.
 //! - An alert resolves with the same labels, and at the same receiver, as it fired.
 //! - A rule that cannot be read or evaluated raises an alert about that. The rule's other alerts stay unchanged.
 //! - A partial result resolves nothing, and fires only alerts that the missing rows could not undo.

@@ -72,7 +72,8 @@ impl Alerts {
         self.log.get_or_init(|| log);
     }
 
-    /// Returns the shared log if any receiver needs it. An Alertmanager does not, since it merges duplicates itself.
+    /// Returns the log of notifications that servers share, if any receiver needs it. An Alertmanager does not, since
+    /// it merges duplicates itself.
     pub(super) fn shared_log(&self) -> Option<&NotificationLog> {
         self.log.get().filter(|_| self.receivers().iter().any(|receiver| !receiver.is_alertmanager()))
     }
@@ -120,7 +121,8 @@ impl Alerts {
         self.state.lock().forget_resolved(|name| self.receiver(name).is_none());
     }
 
-    /// Like [`Alerts::tell`], for one receiver. If `pacing` has begun a round, sending stops at the end of that round.
+    /// Like [`Alerts::tell`], for one receiver. If `pacing` has begun a round, which is a short time slice for sending,
+    /// sending stops at the end of that round.
     pub(super) async fn tell_one(&self, receiver: &Receiver, pacing: &mut Pacing, mut now: Micros) -> bool {
         let repeat = receiver.repeat_interval();
         let expires = receiver.is_alertmanager();

@@ -23,9 +23,10 @@ use tokio::time::Instant;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 /// For how long an Alertmanager expects a resolution to be repeated.
 const RESOLUTION_TIME: Micros = 5 * MINUTE;
-/// The time in which a [`Rate`] counts requests.
+/// The length of the sliding window in which requests count towards a [`Rate`].
 const RATE_WINDOW: Duration = Duration::from_mins(1);
-/// A round of sending ends after this time, so that a new urgent alert need not wait for earlier warnings.
+/// Notifications are sent in rounds, each of which starts with the most urgent alerts. A round ends after this time, so
+/// that a new urgent alert need not wait for earlier warnings.
 const ROUND_TIME: Duration = Duration::from_secs(1);
 
 /// The state that a receiver's task keeps between rounds of sending.

@@ -13,10 +13,11 @@ use serde_json::{Map, Value, json};
 const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 /// The placeholder end time for an ongoing alert.
 const NO_END: &str = "0001-01-01T00:00:00Z";
-/// The most alerts that a message lists, and the most characters for each. Slack cuts a text at 40,000 characters.
+/// The most alerts that a message lists. Slack cuts a text at 40,000 characters.
 const LINES_MAX: usize = 20;
+/// The most characters in the line for one alert.
 const CHARACTERS_MAX: usize = 350;
-/// How much JSON the lines of a card may take. Teams refuses a message of more than 28 KB.
+/// The most bytes of JSON for the lines of a card. Teams refuses a message of more than 28 KB.
 const TEAMS_BYTES_MAX: usize = 16_000;
 /// The longest subject. Mail programs do not show more.
 const SUBJECT_CHARACTERS_MAX: usize = 160;
@@ -155,7 +156,7 @@ fn headline(tracked: &Tracked) -> String {
     format!("{summary}{threshold}{labels}").replace(is_unprintable, " ")
 }
 
-/// The body for PagerDuty's Events API v2, for a group of one alert.
+/// Returns the body for PagerDuty's Events API v2, for a group of one alert.
 pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     let Some(tracked) = group.alerts.values().next() else { return Value::Null };
     let labels = labels(group, tracked);
@@ -223,7 +224,7 @@ fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
     (lines, link(url, group, if changed.is_empty() { &alerts } else { &changed }))
 }
 
-/// The body for Slack's incoming webhook.
+/// Returns the body for Slack's incoming webhook.
 pub fn for_slack(url: &str, group: &Group) -> Value {
     let (mut lines, link) = lines_and_link(url, group);
     lines.push(link);
@@ -232,7 +233,7 @@ pub fn for_slack(url: &str, group: &Group) -> Value {
     json!({ "text": text, "mrkdwn": false, "unfurl_links": false })
 }
 
-/// The body for the webhook of a workflow in Teams.
+/// Returns the body for the webhook of a workflow in Teams.
 pub fn for_teams(url: &str, group: &Group) -> Value {
     // A `RichTextBlock` is not interpreted as Markdown, unlike a `TextBlock`.
     let paragraph = |text: &str| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text }] });
@@ -273,8 +274,8 @@ pub fn for_mail(url: &str, group: &Group) -> Mail {
 
 /// Returns a text that identifies a notification among the rule's notifications, and stays the same across retries.
 ///
-/// An alert's value is not part of the text. The time of the alert's last notification is, so that a reminder or a
-/// worsened incident becomes a new mail.
+/// An alert's value is not part of the text. The time of the alert's last notification is included, so that a reminder
+/// or a worsened incident becomes a new mail.
 pub fn news(group: &Group) -> String {
     let mut alerts = Vec::new();
     for (key, tracked) in &group.alerts {

@@ -272,7 +272,7 @@ impl Endpoint {
         (!text.is_empty()).then(|| text.chars().take(REASON_CHARACTERS_MAX).collect())
     }
 
-    /// The URL of another part of Alertmanager's API.
+    /// Returns the URL of another part of Alertmanager's API: `["silences"]` gives `/api/v2/silences`.
     fn beside_alerts(&self, segments: &[&str]) -> Url {
         let mut url = self.url.clone();
         if let Ok(mut path) = url.path_segments_mut() {
@@ -345,7 +345,7 @@ impl Receiver {
         }
     }
 
-    /// How often alerts that are still firing must be resent.
+    /// Returns how often alerts that are still firing must be resent.
     pub(super) fn repeat_interval(&self) -> Micros {
         if self.is_alertmanager() { REPEAT_ALERTMANAGER } else { REPEAT }
     }
@@ -373,7 +373,7 @@ impl Receiver {
     }
 }
 
-/// The body for Alertmanager's `/api/v2/silences`.
+/// Returns the body for Alertmanager's `/api/v2/silences`.
 fn silence_for_alertmanager(silence: &Silence, now: Micros) -> Value {
     let labels = silence.labels.iter().map(|(name, value)| (name.as_str(), value)).chain([("rule", &silence.rule)]);
     let matchers: Vec<Value> =

@@ -87,11 +87,11 @@ pub struct Rule {
     pub threshold: f64,
     /// The column to compare; defaults to the last numeric one.
     pub column: Option<String>,
-    /// How long a breach must last before a notification is sent, in µs.
+    /// How long the threshold must stay breached before a notification is sent, in µs. The file calls this `for`.
     pub hold: Micros,
     /// Time between two evaluations, in µs.
     pub every: Micros,
-    /// The span from `:from` to `:to`, in µs.
+    /// The length of the time from `:from` to `:to`, in µs.
     pub window: Micros,
     /// The `severity` label.
     pub severity: String,

@@ -1,4 +1,4 @@
-//! The set of rules for one round of evaluation, and the reading of rule files from the reports folder.
+//! The set of rules that are in force at one moment, and the reading of rule files from the reports folder.
 use super::definition::Definition;
 use super::details::Details;
 use super::rule::{Rule, RuleError};
@@ -9,7 +9,7 @@ use std::path::Path;
 /// Maximum number of rules.
 pub const RULES_MAX: usize = 200;
 
-/// The rules of one round.
+/// The rules that were found in one reading of the files and the saved reports.
 #[derive(Debug, Default)]
 pub struct Rules {
     /// The rules that can be evaluated.

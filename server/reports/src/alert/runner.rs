@@ -87,9 +87,9 @@ pub struct Alerts {
     notifying: Mutex<BTreeSet<String>>,
     pub(super) saved_rules: SavedRules,
     pub(super) state: Mutex<State>,
-    /// Rules that could be read.
+    /// The rules that were valid when they were last read.
     pub(super) rules: Mutex<Vec<Rule>>,
-    /// To avoid a deadlock, lock this before `state`.
+    /// The silences as they were last read. To avoid a deadlock, lock this before `state`.
     pub(super) silences: Mutex<LoadedSilences>,
     pub(super) log: OnceLock<NotificationLog>,
     pub(super) baselines: Baselines,
@@ -148,7 +148,8 @@ impl Alerts {
         })
     }
 
-    /// Evaluates rules until the last reference to the result is dropped. Needs a runtime.
+    /// Starts the background tasks, which evaluate rules and notify receivers until the last reference to the result is
+    /// dropped. Needs a Tokio runtime.
     ///
     /// # Errors
     /// Same as [`Alerts::new`].
@@ -203,12 +204,12 @@ impl Alerts {
         }
     }
 
-    /// The state of each rule.
+    /// Returns the state of each rule.
     pub fn seen(&self) -> Vec<Seen> {
         self.seen_with(true)
     }
 
-    /// The state of each rule, without the alerts that a silence covered when silences were last read.
+    /// Returns the state of each rule, without the alerts that a silence covered when silences were last read.
     pub fn unsilenced(&self) -> Vec<Seen> {
         self.seen_with(false)
     }
@@ -296,7 +297,7 @@ async fn evaluate_periodically(alerts: Weak<Alerts>, peers: Option<Arc<dyn Peers
         let now = now();
         let jobs = alerts.due_jobs(now).await;
         let peers = peers.clone().filter(|_| !jobs.is_empty());
-        // The next round does not wait for this one's slow rules.
+        // Evaluate in a separate task, so that slow rules do not delay the rules that become due next.
         tokio::spawn(async move {
             let stored_until = match peers {
                 Some(peers) => peers.stored_until().await,

@@ -10,13 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long another server's change to a remote store may go unnoticed. Each listing is a paid request.
+/// How long a listing of a remote store is reused, since each listing is a paid request. Another server's change goes
+/// unnoticed in the meantime.
 pub(super) const REMOTE_INTERVAL: Duration = Duration::from_secs(30);
 /// Takes the place of [`REMOTE_INTERVAL`] while no saved report is a rule. The server that saves the first rule
 /// evaluates that rule at once.
 const REMOTE_INTERVAL_WITHOUT_RULES: Duration = Duration::from_secs(5 * 60);
 
-/// A user's current permissions; `None` if the user no longer has access.
+/// A function that returns a user's current permissions, or `None` if the user no longer has access.
 type Users = Box<dyn Fn(&str) -> Option<Permissions> + Send + Sync>;
 
 /// The rules of a [`Library`].
@@ -40,7 +41,7 @@ struct Loaded {
 }
 
 impl Loaded {
-    /// How long the last listing of a remote store is used.
+    /// Returns how long the last listing of a remote store is reused.
     fn remote_interval(&self) -> Duration {
         let has_no_rules = self.error.is_empty() && self.items.is_some() && self.grants.is_empty();
         if has_no_rules { REMOTE_INTERVAL_WITHOUT_RULES } else { REMOTE_INTERVAL }
@@ -48,7 +49,8 @@ impl Loaded {
 }
 
 struct Grant {
-    /// The loggers that the rule can ever have read. `None` means all loggers.
+    /// The loggers that the saved report's creator could read, which limit the rule whoever edits it later. `None`
+    /// means all loggers.
     loggers: Option<BTreeSet<String>>,
     /// The permissions that the rule runs with now, or `None` if the rule is invalid and does not run.
     permissions: Option<Permissions>,
@@ -135,7 +137,7 @@ impl SavedRules {
         let listed = self.library.list(Kind::Report).await;
         let mut loaded = self.loaded.lock();
         loaded.listed = Some((Instant::now(), changes));
-        // Most reports have no threshold, and need not be parsed for every round.
+        // Most reports have no `[alert]`, and need not be parsed each time that the rules are read.
         let may_be_rule = |item: &Item| item.text.as_ref().map_or(true, |text| text.contains("alert"));
         match listed {
             Ok(items) => {
@@ -171,7 +173,8 @@ impl SavedRules {
         self.loaded.lock().grants.contains_key(rule)
     }
 
-    /// The permissions that a rule runs with, as of the last [`SavedRules::add_to`]. A file's rule sees everything.
+    /// Returns the permissions that a rule runs with, as of the last [`SavedRules::add_to`]. A rule from a file sees
+    /// everything, and an invalid saved rule gets `None`.
     pub(super) fn permissions(&self, rule: &str) -> Option<Permissions> {
         self.loaded.lock().grants.get(rule).map_or(Some(Permissions::everything()), |grant| grant.permissions.clone())
     }
@@ -182,7 +185,7 @@ impl SavedRules {
     }
 }
 
-/// The rule that `alert.incidents` turns on.
+/// Returns the rule that `alert.incidents` turns on.
 pub(super) fn incident_rule() -> Result<Option<Rule>, RuleError> {
     let alert = "threshold = 'any'\nwindow = '5m'\nevery = '30s'";
     Rule::read(incidents::RULE, &format!("title = 'Incidents'\nsql = {:?}\n[alert]\n{alert}", incidents::RULE_SQL))

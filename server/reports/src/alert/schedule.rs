@@ -8,12 +8,13 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-/// How long a rule waits for the previous rule to finish before starting anyway. Quick rules therefore run one after
-/// another, and share one query worker and its caches.
+/// The shortest time that a rule waits for the previous rule to finish before starting anyway. Quick rules therefore
+/// run one after another, and share one query worker and its caches.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// The wait for each rule in a round, when the previous rule lists the store for the whole round. A second worker would
-/// have to repeat that listing.
+/// Among rules that are due together, the first lists the store for all. The next rule then waits this long for each of
+/// these rules, since a second worker would have to repeat that listing.
 const PATIENCE_PER_RULE: Duration = Duration::from_millis(20);
+/// The longest that a rule waits for the previous rule's turn to end.
 const PATIENCE_MAX: Duration = Duration::from_secs(3);
 
 pub(super) struct Schedule {

@@ -1,4 +1,5 @@
-//! Lets servers with the same rule and receiver send each notification once, through a record in the warehouse.
+//! Keeps servers with the same rule and receiver from repeating each other's notifications, through a record in the
+//! warehouse.
 //!
 //! Every server evaluates every rule. A server with something to send reads the rule's record, and skips the alerts
 //! that the receiver has already accepted. To send the rest, the server must create the record's next version, which
@@ -12,8 +13,8 @@
 //! records the accepted alerts   later reads version 5, and marks these alerts as sent
 //! ```
 //!
-//! The new version gives A a lease until the other servers have evaluated the rule again. They therefore cannot
-//! contradict A with older results.
+//! The new version gives A a lease: the sole right to notify, for long enough that the other servers evaluate the rule
+//! again. They therefore cannot contradict A with older results.
 //!
 //! **Invariant.** If the store fails or is read-only, the server notifies anyway, since twice is better than never. The
 //! server checks the store at start-up, and reports such a problem.
@@ -43,7 +44,7 @@ const MEMORY: Micros = 24 * HOUR;
 /// The number of versions that are kept. A few must stay, since a stalled server could create a deleted version again.
 const VERSIONS_KEPT: u64 = 8;
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
-/// After a timeout, notifications do not wait for the store for this long.
+/// After a timeout, notifications are sent without consulting the store for this long.
 const PAUSE: Micros = 10 * SECOND;
 /// The name of a record that only serves to test whether the server can write records.
 const CHECK: &str = "check";
@@ -82,7 +83,7 @@ struct Record {
 
 /// A notification that is due.
 pub(super) struct Notification<'n> {
-    /// The receiver's URL.
+    /// The receiver's addresses and key, by which servers recognise the same receiver.
     pub(super) webhook: &'n str,
     pub(super) to: Audience<'n>,
     pub(super) rule: &'n str,
@@ -95,7 +96,8 @@ pub(super) struct Notification<'n> {
 pub(super) enum Turn {
     /// Another server has sent the notification, or may be about to.
     Skip,
-    /// This server sends the notification, and records the outcome if there is a claim.
+    /// This server sends the notification. With a [`Claim`], it also records the outcome. There is no claim if the
+    /// store could not be used.
     Notify(Option<Claim>),
 }
 

@@ -20,9 +20,9 @@ const DAYS_MAX: i64 = 366;
 pub const REASON_MAX: usize = 500;
 /// Maximum length of an author's name that is typed in, in characters.
 pub const AUTHOR_MAX: usize = 100;
-/// The longest that a notification waits for the store.
+/// The longest wait for one listing of the silences.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How many expired silences are deleted with each new one.
+/// The most expired silences that are deleted when a new one is created.
 const DELETES_MAX: usize = 4;
 
 /// A request to hold back a rule's notifications until a given time.
@@ -147,7 +147,8 @@ impl Alerts {
         self.state.lock().silence(|rule, state, labels| known.all.iter().any(|it| it.covers(rule, state, labels, now)));
     }
 
-    /// Marks the silenced alerts. The store is read only while alerts are firing, and always right before one is sent.
+    /// Marks the silenced alerts. The silences are read only while the receiver has firing alerts. They are read afresh
+    /// right before a notification, unless the last reading of a remote store failed.
     pub(super) async fn apply_silences(&self, to: Audience<'_>, now: Micros) {
         let is_firing = self.state.lock().is_firing(to.receiver);
         if is_firing {
@@ -175,8 +176,8 @@ impl Alerts {
         (all, error.map(|why| if user.is_restricted() { "The warehouse cannot be read.".to_owned() } else { why }))
     }
 
-    /// Creates a silence. If the rule notifies an Alertmanager, the silence is copied there. Returns a warning if only
-    /// the copy failed.
+    /// Creates a silence, and deletes a few expired ones. If the rule notifies Alertmanagers, the silence is copied to
+    /// the first of them. Returns a warning if that copy failed, or if there are further Alertmanagers.
     ///
     /// # Errors
     /// If the user may not silence the rule, a field is invalid, or the warehouse fails.

@@ -30,13 +30,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The file format version.
 const VERSION: u32 = 1;
-/// The changes of phase that are kept for each rule.
+/// The most changes of phase that are kept for each rule.
 const HISTORY_MAX: usize = 20;
 /// The most resolved alerts of one rule that wait for an unreachable receiver. Beyond this, the oldest are dropped.
 const RESOLVED_MAX: usize = 5 * INSTANCES_MAX;
 /// The key of the alert for a rule that cannot be evaluated. No label set serialises to this text.
 const BROKEN: &str = "broken";
-/// Stands in for a rule's name in the alert about partial results. No file or saved rule can have this name.
+/// The name that stands in for a rule's name in the alert about partial results. No file or saved rule can have this
+/// name.
 pub const OUTAGE: &str = "metlog/outage";
 
 /// An alert's lifecycle phase.
@@ -102,7 +103,7 @@ pub struct Tracked {
     /// The end of the latest window with a breach. An earlier window cannot resolve the alert.
     #[serde(default)]
     seen_until: Micros,
-    /// When the alert fired, if the breach was found in a missed window and was over by the present window.
+    /// When the alert fired, if the breach was found while catching up on the past, and was already over by then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     found_late: Option<Micros>,
     /// When the alert went from pending to firing.
@@ -269,7 +270,7 @@ pub struct RuleState {
     pub examined: Option<Examined>,
 }
 
-/// The end of the last window that a rule has read.
+/// How far a rule has read. A window is the time range that one run of the rule's query reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Examined {
     /// The end of the last window with a complete result.
@@ -303,7 +304,7 @@ pub struct Group {
 }
 
 impl Group {
-    /// A notification that only shows that a receiver works.
+    /// Creates a notification that only shows that a receiver works.
     pub fn test(receiver: &str, user: Option<&str>, now: Micros) -> Group {
         let title = "Test notification".to_owned();
         let mut tracked =
@@ -315,7 +316,7 @@ impl Group {
 }
 
 impl State {
-    /// An empty state.
+    /// Creates an empty state.
     pub fn new() -> State {
         State { version: VERSION, rules: BTreeMap::new(), backlogs_since: Some(0) }
     }
@@ -422,7 +423,8 @@ impl State {
         (!alerts.is_empty()).then(|| Group { rule: rule.to_owned(), title: known.title.clone(), alerts })
     }
 
-    /// Records that the receiver accepted a notification. The alerts may have changed while the request was in flight.
+    /// Records that the receiver accepted a notification, and drops the alerts whose resolution it has now accepted.
+    /// The alerts may have changed while the request was in flight.
     pub fn accepted(&mut self, group: &Group, now: Micros) {
         let Some(known) = self.rules.get_mut(&group.rule) else { return };
         known.alerts.retain(|key, tracked| {

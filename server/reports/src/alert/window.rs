@@ -24,10 +24,10 @@ use metlog_engine::Measure;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// How much of a chart a link shows before the window in which an alert began.
+/// How much earlier than the window in which an alert began the chart in the alert's link starts.
 const LEAD: Micros = 30 * 60_000_000;
 
-/// PromQL that ends with a comparison with a number.
+/// Matches PromQL that ends in a comparison with a number, such as `up < 1`.
 static CONDITION: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?s)^(.*[^<>=!\s])\s*([<>=!]=|[<>])\s*([-+]?[0-9.]+(?:[eE][-+]?[0-9]+)?)\s*$")
         .expect("a constant pattern is valid")
@@ -43,8 +43,8 @@ impl Rule {
     where
         F: Future<Output = Result<Vec<RecordBatch>, E>>,
     {
-        // Only the result shows how the value is measured, and whether the rows really have a bucket length that the
-        // SQL names.
+        // Try each bucket length that the SQL names. Only the result shows whether the rows really have that length,
+        // and whether the value is a total or belongs to one bucket.
         for length in self.bucket_lengths() {
             let until = |end: Micros| run(self.prepare_between(bucket::start(end - self.window, length), end));
             // Guess that the value is a count, as most are. A right guess saves the second query.
@@ -70,8 +70,8 @@ impl Rule {
         self.statement().with(&self.parameters).with(&[time_zone(Calendar::default())]).at_end_of(&range)
     }
 
-    /// Returns true if the rule ignores the open bucket for this kind of value. A count that is still growing would
-    /// wrongly breach a lower threshold.
+    /// Returns true if the rule ignores the last, unfinished bucket for this kind of value. A count that is still
+    /// growing would wrongly breach a threshold such as `< 10`.
     pub fn waits_for_buckets(&self, measure: Measure) -> bool {
         self.minds_low_values() && measure.grows
     }
@@ -87,7 +87,8 @@ impl Rule {
     }
 
     /// Turns a comparison at the end of the rule's PromQL into the threshold, so that a chart can show the values on
-    /// both sides. Returns `None` if there is no such comparison, or if that comparison is not the only condition.
+    /// both sides: `up < 1` becomes the query `up` with the threshold `< 1`. Returns `None` if there is no such
+    /// comparison, or if that comparison is not the only condition.
     pub fn with_own_threshold(&self) -> Option<Rule> {
         let statement = self.statement().with(&self.parameters);
         let (expression, comparison, threshold) = split_condition(&statement.text)?;
@@ -125,8 +126,9 @@ fn has_buckets(batch: &RecordBatch, length: Micros) -> bool {
     })
 }
 
-/// Splits PromQL that ends in a comparison with a number into the expression, the comparison and the number. Gives up
-/// on set operators, which alone bind less tightly than a comparison, and on comments.
+/// Splits PromQL that ends in a comparison with a number into the expression, the comparison and the number. Returns
+/// `None` if the text has a comment, or one of `and`, `or` and `unless`, which are the only operators that bind less
+/// tightly than a comparison.
 fn split_condition(promql: &str) -> Option<(&str, Comparison, f64)> {
     let mut words = promql.split(|c: char| !c.is_alphanumeric() && c != '_');
     if promql.contains('#') || words.any(|word| ["and", "or", "unless"].iter().any(|it| word.eq_ignore_ascii_case(it)))

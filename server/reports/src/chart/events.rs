@@ -12,11 +12,12 @@ use metlog_read::filter::{Filter, term};
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
-/// A term or a keyword of a search.
+/// Matches a term or a keyword of a search.
 pub(super) static WORD: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"(?:"(?:\\"|[^"])*"|[^\s()"])+"#).expect("a constant pattern is valid"));
 
-/// The last instant of a window of metrics, which decides the window's bucket. A row's `timestamp` is the window's end.
+/// The SQL for the time that decides the bucket of a row of `metrics`. Such a row covers a short window, and its
+/// `timestamp` is the window's end, so the row at 10:00:00 belongs to the bucket before 10:00.
 pub(super) const LAST_INSTANT: &str = "timestamp - interval '1 microsecond'";
 /// In an alert, an idle group that has had rows since this time counts as 0 instead of disappearing.
 pub(super) const SEEN_SINCE: &str = ":from - interval '7 days'";
@@ -137,14 +138,15 @@ impl Buckets {
         Buckets { length: length.to_owned(), stride: length.to_owned() }
     }
 
-    /// The SQL for the end of the bucket at `start`. A bucket can be an hour longer than usual when the clocks change.
+    /// Returns the SQL for the end of the bucket at `start`. A bucket can be an hour longer than usual when the clocks
+    /// change.
     pub(super) fn end(&self, start: &str) -> String {
         let Buckets { length, stride } = self;
         let bucket_at = |more: &str| format!("calendar_bucket({length}, {start} + {stride}{more}, :time_zone)");
         format!("coalesce(nullif({}, {start}), {})", bucket_at(""), bucket_at(" + interval '1 hour'"))
     }
 
-    /// The SQL for the seconds of the bucket at `start` that lie in the time range.
+    /// Returns the SQL for the seconds of the bucket at `start` that lie in the time range.
     pub(super) fn seconds_covered(&self, start: &str) -> String {
         format!("extract(epoch from least({}, :to) - greatest({start}, :from))", self.end(start))
     }

@@ -59,7 +59,7 @@ impl Field {
         matches!(self.place, Place::Items(_))
     }
 
-    /// The column that may have been meant by the name of a field, such as `hostname` by `host`.
+    /// Returns the column that the user may have meant by the name of a field, such as `hostname` for `host`.
     pub fn similar_column(&self, table: Table) -> Option<String> {
         matches!(self.place, Place::Entries(_)).then_some(())?;
         let names = filter::names(table);
@@ -119,7 +119,8 @@ impl Field {
         format!("case when not isnan({0} * 0) then {0} end", self.number())
     }
 
-    /// The search for the rows whose number is at least `from`, and less than `below` if that is given.
+    /// Returns the search for the rows whose number is at least `from` and less than `below`. Either bound can be left
+    /// out.
     pub fn search_between(&self, from: Option<f64>, below: Option<f64>) -> String {
         let between = |name: &str, factor: f64| {
             let compared =

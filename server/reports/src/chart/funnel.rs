@@ -183,7 +183,7 @@ impl Funnel {
     }
 }
 
-/// The SQL for the number of users who took a step, counted from 1.
+/// Returns the SQL for the number of users who took a step, counted from 1.
 fn reached(step: usize) -> String {
     format!("count(*) filter (where steps >= {step})")
 }

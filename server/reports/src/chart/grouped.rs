@@ -285,7 +285,7 @@ impl Grouped {
         measured.measure.aggregates(&measured.input_column(), self.weight(&measured.measure).is_some(), only)
     }
 
-    /// The SQL for each value of one measure.
+    /// Returns the SQL for each value of one measure.
     fn values_of(&self, measured: &Measured, buckets: Option<&Buckets>) -> Vec<String> {
         let only = measured.condition_column().map(|name| format!(" filter (where {name})")).unwrap_or_default();
         let aggregates = self.aggregates(measured, &only);
@@ -373,8 +373,9 @@ impl Grouped {
 
     /// Returns the query for the leading groups, with a column for each field followed by the values.
     ///
-    /// If the chart [ranks by rows](Grouped::ranks_by_rows), the query has no values. It then also counts the rows that
-    /// lack the measured field, which is much faster, unless `needs_field` is true.
+    /// If the chart [ranks by rows](Grouped::ranks_by_rows), the query has no values, and only counts each group's
+    /// rows. The count includes the rows that lack the measured field, which is much faster. With `needs_field`, a
+    /// chart of one measure leaves these rows out.
     pub fn ranking_sql(&self, limit: usize, needs_field: bool) -> String {
         if !self.ranks_by_rows() {
             return format!("{}\n{} limit {limit}", self.select(None, &self.keys()), self.order());

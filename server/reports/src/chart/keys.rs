@@ -78,7 +78,7 @@ impl Keys {
         if at == 0 { format!("{prefix}{key}") } else { format!("{prefix}{key}.{}", at + 1) }
     }
 
-    /// The reverse of [`Keys::from_fields`].
+    /// Returns the keys as form fields whose names begin with `prefix`. This is the reverse of [`Keys::from_fields`].
     pub fn to_fields(&self, prefix: &str) -> Vec<(String, String)> {
         let each = self.0.iter().flat_map(|(key, values)| {
             values.iter().enumerate().map(move |(at, value)| (Keys::field_name(prefix, key, at), value.clone()))
@@ -86,7 +86,7 @@ impl Keys {
         each.collect()
     }
 
-    /// The reverse of [`Keys::new`].
+    /// Returns the pairs of name and value. This is the reverse of [`Keys::new`].
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().flat_map(|(key, values)| values.iter().map(move |value| (key.as_str(), value.as_str())))
     }
@@ -116,7 +116,7 @@ impl Keys {
         keys
     }
 
-    /// All values of a key.
+    /// Returns all values of a key.
     pub fn all(&self, key: &str) -> &[String] {
         self.0.get(key).map(Vec::as_slice).unwrap_or_default()
     }
@@ -126,7 +126,7 @@ impl Keys {
         self.all(key).first().map(String::as_str)
     }
 
-    /// The name of the chart's kind.
+    /// Returns the name of the chart's kind. The default is `measure`.
     pub fn kind(&self) -> &str {
         self.get("kind").unwrap_or("measure")
     }

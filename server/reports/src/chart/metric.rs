@@ -16,7 +16,8 @@ pub const ROWS_MAX: usize = 100_000;
 pub(super) const EVERY_MIN: i64 = 10;
 /// Buckets per chart, unless their length is chosen.
 const BUCKETS: i64 = 120;
-/// The SQL for the number of ms in a line's unit. The result is null if the line mixes several units.
+/// The SQL for the number of ms in the unit of one line of the chart, such as 1,000 for seconds. The result is null if
+/// the line mixes several units.
 const UNIT_MS: &str =
     "case when min(unit_ms(tags['unit'])) = max(unit_ms(tags['unit'])) then max(unit_ms(tags['unit'])) end";
 /// The SQL expressions that together identify a series.
@@ -194,7 +195,8 @@ impl Metric {
         format!("select distinct {unit} as unit from metrics where {within} and {} limit 2", self.condition(None))
     }
 
-    /// Returns the query for an alert. A line that has counted nothing gets the value 0 instead of disappearing.
+    /// Returns the query for an alert. For a rate, a count or a sum, an idle line gets the value 0 instead of
+    /// disappearing. The same holds for any statistic of a set, but never for a gauge.
     pub(super) fn alert_sql(&self) -> String {
         let service = service_label(&self.filter);
         let measured = self.table_sql(&Windows::until_present(), None);

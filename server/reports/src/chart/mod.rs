@@ -126,7 +126,7 @@ impl Description {
         Ok(Description { keys: keys.only(kind.keys()).with("kind", keys.kind()), kind })
     }
 
-    /// The same chart with another value for a key.
+    /// Returns the same chart with another value for a key.
     ///
     /// # Errors
     /// If the value is wrong.
@@ -211,7 +211,8 @@ impl Description {
     }
 
     /// Returns the query for an alert, with one row for each group over the alert's whole window. Groups that have
-    /// fallen silent are costly to find, so they need only be included if `is_zero_a_breach`.
+    /// fallen silent are costly to find, so they need only be included if `is_zero_a_breach`, which means that the
+    /// value 0 crosses the alert's threshold.
     ///
     /// # Errors
     /// If this kind of chart has no single value to compare.

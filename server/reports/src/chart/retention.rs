@@ -1,8 +1,9 @@
 //! The chart kind `retention`: how many of the users who were first seen in a day, week or month came back in that
 //! period and in each later one.
 //!
-//! The time range selects the users who start, so returns are also read beyond the end of the range. For example, if
-//! ann and bob match `first` on Monday, and the only match of `again` is by ann on Wednesday:
+//! The time range selects the users who start, so returns are also read beyond the end of the range. The users who
+//! start in the same period form a cohort. For example, if ann and bob match the search `first` on Monday, and the only
+//! match of the search `again` is by ann on Wednesday:
 //!
 //! | cohort | period | returned | users |
 //! |---|---|---|---|
@@ -17,7 +18,7 @@ use metlog_read::filter::Filter;
 pub(super) const KEYS: &[&str] = &["of", "filter", "user", "first", "again", "every", "new"];
 /// The length of each supported period in seconds, and for how many days after the time range returns are read.
 const PERIODS: [(i64, i64); 3] = [(DAY_SECONDS, 30), (WEEK_SECONDS, 84), (MONTH_SECONDS, 366)];
-/// The period that is assigned to all events before the time range.
+/// The period that is assigned to all events before the time range, so that earlier users can be left out.
 const LONG_AGO: &str = "timestamp '1970-01-01T00:00:00Z'";
 
 /// The settings of a retention chart.

@@ -301,8 +301,8 @@ impl Scraped {
         self.expression("$__rate_interval", &format!("{}s", self.increase_seconds))
     }
 
-    /// Returns the PromQL for an alert. A counter whose series have ended counts as 0. A ratio without a whole is 100 %
-    /// if there is a part, and otherwise 0.
+    /// Returns the PromQL for an alert. If `is_zero_a_breach`, a count whose series have ended gets the value 0. A
+    /// ratio of counts whose whole is 0 or missing is 100 % if the part is above 0, and otherwise 0.
     pub(super) fn alert_promql(&self, is_zero_a_breach: bool) -> String {
         let mut value = self.expression("$__range", "$__range");
         let is_count = self.kind != Type::Gauge && self.statistic.is_total();

@@ -1,8 +1,8 @@
 //! The statistics that can be charted for a series, and the SQL that computes a statistic over any bucket and any
 //! number of series.
 //!
-//! Percentiles come from merged sketches. Unlike percentiles of percentiles, they are therefore correct across hours
-//! and hosts.
+//! Percentiles come from merged sketches, which are compact summaries of all values. Unlike percentiles of percentiles,
+//! they are therefore valid across hours and hosts.
 use super::keys::{InvalidChart, Keys};
 
 /// Maximum length of a percentile's number, in characters.
@@ -87,7 +87,7 @@ impl Statistic {
         digits.parse().ok()
     }
 
-    /// The reverse of [`Statistic::read`].
+    /// Returns the name that [`Statistic::read`] parses.
     pub fn name(&self) -> String {
         match self {
             Statistic::Rate => "rate".to_owned(),
@@ -107,7 +107,7 @@ impl Statistic {
         matches!(self, Statistic::Rate | Statistic::Count | Statistic::Sum)
     }
 
-    /// The default statistics for a kind of series.
+    /// Returns the default statistics for a kind of series.
     pub(super) fn usual(kind: &str) -> Vec<Statistic> {
         match kind {
             "counter" => vec![Statistic::Rate],

@@ -1,4 +1,5 @@
-//! Reads exceptions from messages and spans, and merges the reports of the same exception.
+//! Reads exceptions from messages and spans, and merges the reports of the same exception. Occurrences that are the
+//! same bug, by their type and stack trace, form a [`Group`].
 //!
 //! One exception is often logged once and also recorded on a span and on the span's parent. The messages are therefore
 //! counted, unless there are too many spans for the messages to explain:
@@ -191,8 +192,8 @@ pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> R
     Ok(joined(Groups::by_source(failures)))
 }
 
-/// Returns the earliest time in `period` whose rows arrived only after the period. Returns the period's end if no rows
-/// were late.
+/// Returns the earliest time in `period` whose rows arrived only after the period, or a time a few minutes before that.
+/// Returns the period's end if no rows were late.
 pub(super) async fn backlog_start(run: Run<'_>, period: std::ops::Range<Micros>) -> Result<Micros, Error> {
     let batches = run(rows::earliest_late(&period, period.end)).await?;
     let columns = batches.iter().filter_map(|batch| batch.column(0).as_primitive_opt::<TimestampMicrosecondType>());

@@ -6,9 +6,10 @@
 //! A mark belongs to an exception's ID, but a warehouse may also have marks in two older forms:
 //!
 //! - A mark under an exception's name applies to every exception that has had that name. When first read, such a mark
-//!   is copied to these exceptions' IDs. The original is then closed to exceptions that begin later, since another bug
-//!   may move to the same line.
-//! - A mark under an ID from the earlier rules of grouping is treated like a mark under a name.
+//!   is copied to these exceptions' IDs. The original is then closed: it no longer applies to exceptions that begin
+//!   later, since another bug may move to the same line of code.
+//! - A mark under an ID from the rules by which earlier releases grouped exceptions is treated like a mark under a
+//!   name.
 use super::found::Exception;
 use crate::range::Micros;
 use crate::saved::{self, Kind, Library};
@@ -88,7 +89,7 @@ pub fn may_decide(user: &Permissions, service: &str) -> bool {
     user.can_edit() && user.sees_logger(service)
 }
 
-/// Loads the mark of each exception in `all`.
+/// Loads the mark of each exception in `all`. Also copies a few marks in the older forms to the exceptions' IDs.
 ///
 /// # Errors
 /// If any mark cannot be read. The other exceptions still get their marks.

@@ -22,9 +22,10 @@ pub const PARAMETER: &str = "new_exceptions";
 /// The path of an exception's page, which takes `service` and `id`.
 pub const PAGE: &str = "/exceptions/one";
 
+/// How far before a time range an exception's first occurrence is searched for.
 const HISTORY: Micros = 7 * DAY;
 /// Rows that arrive up to this late are a backlog, and their exceptions can still be announced as new. Older rows are
-/// an import.
+/// taken to be an import of history, and announce nothing.
 const BACKLOG_MAX: Micros = DAY;
 
 /// The state of an exception, which tells whether the exception needs attention.
@@ -73,8 +74,9 @@ impl Exception {
         }
     }
 
-    /// Returns the status for an alert. With `backlogs_since`, an exception also counts as new if its first rows are
-    /// older but arrived in `range`, after that time.
+    /// Returns the status for an alert. With `backlogs_since`, late rows count by their arrival, if that is in `range`
+    /// and after `backlogs_since`. An exception is then new if its first rows are older than `range` but arrived in it.
+    /// A regression from before `range` counts only if its last rows arrived in it.
     fn status_on_arrival(&self, range: &Range, backlogs_since: Option<Micros>) -> Status {
         let Some(since) = backlogs_since else { return self.status(range) };
         let is_in_range = |at: Micros| (range.start.max(since)..range.end).contains(&at);

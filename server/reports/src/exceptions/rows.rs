@@ -45,8 +45,9 @@ pub(super) fn failed_request(period: &Range<Micros>) -> String {
     )
 }
 
-/// The rows that meet a condition, with the same columns for either source: `timestamp`, `service`, `version`, `host`,
-/// `received_at`, `trace`, `is_error`, and the `payload` and `fields` that the functions for exceptions take.
+/// Returns the query for the rows that may report an exception and meet `condition`. Both sources give the same
+/// columns: `timestamp`, `service`, `version`, `host`, `received_at`, `trace`, `is_error`, and the `payload` and
+/// `fields` that the SQL functions for exceptions take.
 pub(super) fn select(source: Source, condition: &str) -> String {
     match source {
         Source::Messages => format!(
@@ -89,7 +90,7 @@ pub fn has_id(id: &str) -> String {
     format!("json_get_str(exception_group(payload, fields), 'id') = {}", string(id))
 }
 
-/// The occurrences of one exception, with the columns of [`select`].
+/// Returns the query for the occurrences of one exception, with the columns of [`select`].
 pub fn occurrences(source: Source, service: &str, id: &str, period: &Range<Micros>) -> String {
     let time = within(period);
     let rows = match source {

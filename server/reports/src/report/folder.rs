@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// Maximum size of a file.
 const FILE_BYTES_MAX: u64 = 256 * 1024;
 
-/// The paths of the report files in a folder, sorted.
+/// Returns the sorted paths of the report files in a folder.
 ///
 /// # Errors
 /// If the folder cannot be listed.
@@ -22,10 +22,10 @@ pub fn name_of(file: &Path) -> String {
     file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// The contents of a report's file.
+/// Reads the text of a report's file.
 ///
 /// # Errors
-/// Why the file cannot be read.
+/// If the file cannot be read, is not a regular file, or is too large.
 pub fn text_of(file: &Path) -> Result<String, Vec<Problem>> {
     let text = match file.metadata() {
         Ok(metadata) if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX => {

@@ -164,7 +164,7 @@ fn read_query(root: &mut Section<'_>, parameters: &[Parameter]) -> Option<(State
     None
 }
 
-/// The chart that `[query]` describes.
+/// Reads the chart that `[query]` describes.
 fn read_description(root: &Section<'_>, table: &Section<'_>, parameters: &[Parameter]) -> Option<Template> {
     let mut fields = Vec::new();
     for (key, value) in table.entries() {

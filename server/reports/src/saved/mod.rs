@@ -31,7 +31,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use versions::Versions;
 
-/// Maximum number of reports, and of dashboards.
+/// Maximum number of items of one kind, such as reports, that [`Library::create`] allows.
 pub const ITEMS_MAX: usize = 500;
 /// The most items of one kind that [`Library::set`] keeps.
 const NAMED_MAX: usize = 5_000;
@@ -39,7 +39,7 @@ const NAMED_MAX: usize = 5_000;
 const NAMED_DAYS: i64 = 90;
 /// How many attempts [`Library::set`] makes when other writers keep taking the next version.
 const ATTEMPTS: usize = 3;
-/// Maximum size of a report or dashboard.
+/// Maximum size of an item's text.
 pub const TEXT_BYTES_MAX: usize = 64 * 1024;
 /// How much of a title becomes part of a name.
 const SLUG_BYTES_MAX: usize = 40;
@@ -257,7 +257,7 @@ impl Library {
     }
 }
 
-/// The ASCII words of a title, joined by hyphens.
+/// Returns the ASCII words of a title in lower case, joined by hyphens: `Errors by host` becomes `errors-by-host`.
 fn slug(title: &str) -> String {
     let words: Vec<&str> = title.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
     let mut slug = if words.is_empty() { "saved".to_owned() } else { words.join("-").to_ascii_lowercase() };

@@ -42,7 +42,7 @@ type Listing = BTreeMap<String, BTreeMap<u64, ObjectMeta>>;
 /// For each name, the object that was read last and the parsed item. The item is `None` for a deletion.
 type Cache = HashMap<(Kind, String), (ObjectMeta, Option<Item>)>;
 
-/// What is wrong with the file of a version, if anything.
+/// Returns what is wrong with the file of a version, if anything.
 pub fn damage_of(file: &[u8]) -> Option<String> {
     Origin::split(file).err().filter(|_| file != DELETED.as_bytes()).map(|damage| damage.to_string())
 }
@@ -149,7 +149,8 @@ impl Versions {
         found
     }
 
-    /// Writes a version, which deletes the item if `file` is `None`. Returns false if that version already exists.
+    /// Writes a version, which deletes the item if `file` is `None`, and then prunes old versions. Returns false if
+    /// that version already exists.
     pub(super) async fn create(
         &self,
         kind: Kind,

@@ -1,4 +1,4 @@
-//! Tests of the baseline from earlier days, and of which incidents page.
+//! Tests of how earlier days decide what is usual, and of which incidents page somebody.
 use super::recording::record;
 use crate::judge::figures::{Micros, Minutes};
 use crate::judge::sample::{Role, Span};

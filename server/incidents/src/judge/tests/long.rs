@@ -1,4 +1,5 @@
-//! Tests of incidents that last longer than the hours that are read, on a server that restarts after each judgement.
+//! Tests of incidents that last longer than the hours that are read, on a server that restarts after each run of the
+//! rules.
 use super::recording::{Recording, record};
 use super::requests;
 use crate::judge::figures::Micros;

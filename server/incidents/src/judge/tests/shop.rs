@@ -1,7 +1,7 @@
 //! Seeded traces of a small system with faults.
 //!
-//! nginx (an access log) stands before `api`, which calls `stock` and PostgreSQL. `stock` calls Redis, `mailer` takes
-//! jobs from `api`, and `cron` runs once a minute.
+//! nginx, which has only an access log, is a proxy for `api`, which calls `stock` and PostgreSQL. `stock` calls Redis,
+//! `mailer` takes jobs from `api`, and `cron` runs once a minute.
 use super::Random;
 use super::recording::{Recording, record};
 use crate::judge::figures::Micros;

@@ -1,4 +1,5 @@
-//! Runs one rule's query for all the windows that the rule has not seen yet.
+//! Runs one rule's query for all the windows that the rule has not seen yet. A window is the time range that one run of
+//! the query reads, and a breach is a value that crosses the rule's threshold.
 //!
 //! There are three kinds of window:
 //!
@@ -32,14 +33,16 @@ use tokio::time::Instant;
 const CATCH_UP_MAX: Micros = HOUR;
 /// The most time that one evaluation may spend on catching up.
 const CATCH_UP_TIME: Duration = Duration::from_secs(30);
-/// Missed evaluations of PromQL are spaced out to about this many.
+/// Missed evaluations of PromQL are spaced out so that there are at most about this many.
 const PROMQL_STEPS_MAX: i64 = 60;
+/// The most early windows in one evaluation.
 const EARLY_WINDOWS_MAX: i64 = 4;
-/// A query without an upper time bound may see rows after the window's end, for up to one part in this many of the
-/// window. Hiding the later rows would make the query slower.
+/// A query without an upper time bound is allowed to see rows after the window's end, for up to a hundredth of the
+/// window's length. Hiding the later rows would make the query slower.
 const OVERSHOOT_FRACTION: i64 = 100;
 
-/// The time and the shared query round of the rules that are due together.
+/// What the rules that are due together share: the time, and a [`Round`], in which their queries use one listing of the
+/// store.
 pub(super) struct Occasion {
     pub now: Micros,
     /// The same moment as `now`, by the monotonic clock.
@@ -176,7 +179,7 @@ impl Examination<'_> {
         Ok(Finding { end, evaluation, certainty, withstands_gaps, was_missed: false, gap, measure, notes, incidents })
     }
 
-    /// The length of the time that one query reads.
+    /// Returns the length of the time that one query reads.
     fn window(&self) -> Micros {
         if let Reach::Since(length) = self.reach { length } else { self.rule.window }
     }
@@ -215,7 +218,8 @@ impl Examination<'_> {
         exceptions::news(&run, self.alerts.library(), &range, self.backlogs_since()).await.unwrap_or_default()
     }
 
-    /// Runs a query after filling in its `:exceptions` and `:incidents` tables. Stores the incidents in `incidents`.
+    /// Runs a query after filling in its `:new_exceptions` and `:incidents` tables. Stores the incidents in
+    /// `incidents`.
     async fn rows_with_tables(
         &self,
         query: Prepared,

@@ -1,4 +1,6 @@
 //! Reads the rules, evaluates the due rules concurrently, and records the results in the state.
+//!
+//! The rules that are due together form a round, and their queries share one listing of the store.
 mod examine;
 mod reach;
 mod rounds;
@@ -123,7 +125,7 @@ impl Alerts {
         jobs
     }
 
-    /// The intervals of the rules whose regular evaluation is about to begin.
+    /// Returns the intervals of the rules whose regular evaluation is about to begin.
     fn due_intervals(&self, rules: &[Rule], state: &State, now: Micros) -> BTreeSet<Micros> {
         let begins = |rule: &&Rule| {
             let evaluated = state.rules.get(&rule.name).and_then(|own| own.evaluated);
@@ -134,7 +136,8 @@ impl Alerts {
         rules.iter().filter(begins).map(|rule| rule.every).collect()
     }
 
-    /// Evaluates `jobs` as one round. Rows from after `stored_until` may still be on their way.
+    /// Evaluates `jobs` as one round, updates the alert about partial results, and saves the state. Rows from after
+    /// `stored_until` may still be on their way.
     pub(super) async fn evaluate(&self, jobs: Vec<Job>, now: Micros, stored_until: Option<Micros>) {
         let stored_until = stored_until.map_or(now, |until| until.min(now));
         let occasion = Occasion { now, began: Instant::now(), stored_until, round: Arc::default() };

@@ -1,7 +1,8 @@
-//! Looks for incidents in the background whenever no page or rule has done so for a while. This notifies nobody.
+//! Looks for incidents in the background whenever no page or rule has done so for a while. Each such search is called a
+//! round, and notifies nobody.
 //!
-//! An incident's baseline comes from the healthy hours before the incident. Without these rounds, a long incident might
-//! first be seen when the healthy hours are no longer read, and would then look usual.
+//! An incident's baseline, which says what is usual, comes from the healthy hours before the incident. Without these
+//! rounds, a long incident might first be seen when the healthy hours are no longer read, and would then look usual.
 use crate::alert::runner::Alerts;
 use crate::incidents::{Baselines, Reader};
 use crate::range::{Micros, Range};
@@ -13,13 +14,13 @@ use metlog_model::time::{HOUR, MINUTE};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The time between rounds, which is a quarter of the shortest history that a judgement reads.
+/// The time between rounds, which is a quarter of the shortest history that a search for incidents reads.
 const INTERVAL: Micros = 30 * MINUTE;
 /// How often the wall clock is checked. Unlike a timer, the wall clock also advances while the host is suspended.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Alerts {
-    /// The baselines of this server's incidents.
+    /// Returns the baselines of this server's incidents.
     pub fn baselines(&self) -> &Baselines {
         &self.baselines
     }

@@ -1,4 +1,5 @@
-//! Mails a notification so that each recipient gets one copy, even if the server is slow or refuses some recipients.
+//! Mails a notification so that a retry does not send a second copy, even if the server is slow or refuses some
+//! recipients.
 //!
 //! The mailer remembers which recipients are still waiting, and a retry goes only to them:
 //!
@@ -26,7 +27,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// How long a session may delay the receiver's other notifications. The session continues in the background afterwards.
+/// The longest that an SMTP session delays the receiver's other notifications. The session continues in the background
+/// afterwards.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The most characters that fit into one encoded word of a header, at four bytes each.
 const WORD_CHARACTERS_MAX: usize = 4;

@@ -36,7 +36,7 @@ pub type Answers = Result<Vec<(Address, Result<(), Refusal>)>, Refusal>;
 pub struct Server {
     host: String,
     port: u16,
-    /// For TLS from the start of the connection.
+    /// The settings for TLS from the start of the connection, if that is configured.
     implicit_tls: Option<TlsParameters>,
     start_tls: Option<TlsParameters>,
     greeting: ClientId,
@@ -44,7 +44,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// `own_name` is the domain with which this client greets the server.
+    /// Prepares the settings, without connecting. `own_name` is the domain with which this client greets the server.
     pub fn new(config: &MailConfig, own_name: &str) -> Result<Server, Refusal> {
         let tls = |mode| (config.tls == mode).then(|| TlsParameters::new(config.host.clone())).transpose();
         if let Some((_, password)) = &config.login {

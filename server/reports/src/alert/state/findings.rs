@@ -1,4 +1,5 @@
-//! Applies the result of one window to a rule's alerts. A partial result changes only what it can prove:
+//! Applies the result of one window (the time range that one run of a rule's query reads) to the rule's alerts. A
+//! partial result changes only what it can prove:
 //!
 //! | result | starts alerts | resolves alerts |
 //! |---|---|---|
@@ -79,8 +80,8 @@ impl RuleState {
             kept.insert(new.key());
             let course = new.course.take();
             let tracked = self.alerts.entry(new.key()).or_insert(new);
-            // Replace the course, since the entry may be the resolved alert of an earlier fault that still waits for
-            // its receiver.
+            // Replace the fault's history, since the entry may be the resolved alert of an earlier fault that still
+            // waits for its receiver.
             tracked.course = course;
             if tracked.is_newer_than(end, now) {
                 continue;

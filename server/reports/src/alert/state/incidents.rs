@@ -29,15 +29,17 @@ const SAME_ONSET: Micros = 5 * MINUTE;
 /// The history of the fault behind an alert.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Course {
-    /// When the fault first began. `relapsed` is when its latest recurrence began.
+    /// When the fault first began.
     began: Micros,
+    /// When the fault's latest recurrence began.
     relapsed: Micros,
     /// When the fault ended, if the end has been seen.
     ended: Option<Micros>,
     /// All services and dependencies that the fault has involved.
     members: BTreeSet<String>,
-    /// The harm in the last notification. `as_bad_until` is when the fault was last about that bad.
+    /// The harm in the last notification.
     told: Harm,
+    /// When the fault was last about as bad as `told`.
     as_bad_until: Micros,
     /// When the receiver accepted the last notification from before the fault got worse.
     outdated: Option<Micros>,
@@ -64,8 +66,8 @@ impl Course {
         }
     }
 
-    /// Returns true if the receiver must be notified of `harm`. If a fault has long been milder than notified, the
-    /// milder harm becomes the reference, so that a relapse is notified again.
+    /// Records the current `harm`, and returns true if the receiver must be notified of it. If a fault has long been
+    /// milder than notified, the milder harm becomes the reference, so that a relapse is notified again.
     fn weigh(&mut self, harm: Harm, now: Micros) -> bool {
         let is_news = harm.pages && harm.is_clearly_worse_than(&self.told);
         let is_milder = self.told.is_clearly_worse_than(&harm);
@@ -135,8 +137,9 @@ impl Tracked {
 }
 
 impl RuleState {
-    /// Returns the open alert that `incident` continues, or else `new` with the incident's severity. Returns `None` if
-    /// the incident should not page.
+    /// Returns the alert that stands for `incident`. That is the open alert that the incident continues, or else `new`
+    /// with the incident's severity. If the fault has got clearly worse, the open alert is made due again, or `new`
+    /// takes over with the higher severity. Returns `None` if the incident should not page.
     pub(super) fn alert_for(
         &mut self,
         mut new: Tracked,

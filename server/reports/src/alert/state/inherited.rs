@@ -26,7 +26,8 @@ impl Inherited {
 }
 
 impl State {
-    /// Returns the alerts that a successor would have to resolve. Receivers without a `destination` are left out.
+    /// Returns the alerts that a server that replaces this one would have to resolve. `destination` maps a receiver's
+    /// name to a digest of its address, and receivers for which it returns `None` are left out.
     pub fn unresolved(&self, destination: impl Fn(&str) -> Option<String>) -> Vec<Inherited> {
         let mut all = Vec::new();
         for (rule, known) in &self.rules {

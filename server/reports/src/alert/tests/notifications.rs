@@ -154,8 +154,8 @@ fn undelivered_resolutions_and_history_are_bounded() {
     assert!(known.alerts.values().all(|tracked| tracked.alert.since > 0), "the oldest are dropped");
 }
 
-/// Whatever happens to responses and to the rule, the next acknowledged notification leaves the receiver with exactly
-/// the alerts that fire.
+/// Whatever happens to responses and to the rule, the next accepted notification leaves the receiver with exactly the
+/// alerts that fire.
 #[tokio::test]
 async fn receiver_converges_on_the_firing_alerts() {
     let mut scenario = Scenario::new().await;

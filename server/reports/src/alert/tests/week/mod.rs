@@ -33,9 +33,11 @@ const KINDS: [Kind; 8] = [
 ];
 /// A service counts as busy from this many samples a minute.
 const BUSY: f64 = 30.0;
-/// The deadline for notifying the outage of a busy service, or its death if other data confirms the death.
+/// The deadline for notifying that all requests of a busy service fail, or that the service has stopped (its death) if
+/// other data confirms that.
 const CLEAR_SECONDS_MAX: i64 = 180;
-/// The deadline for a death that looks like late rows: five minutes of waiting, plus the time to the next evaluation.
+/// The deadline for a death, in which a service stops sending, if it looks like late rows: five minutes of waiting,
+/// plus the time to the next evaluation.
 const UNWITNESSED_SECONDS_MAX: i64 = 365;
 
 #[derive(Debug, Default)]
@@ -78,7 +80,8 @@ impl Score {
         self.needless += pages.len();
     }
 
-    /// Scores the pages for one fault. Returns false if they are missing, late, repeated or otherwise wrong.
+    /// Scores the pages (notifications) for one fault. Returns false if they are missing, late, repeated or otherwise
+    /// wrong.
     fn add_fault(&mut self, fault: &Fault, pages: &[Page]) -> bool {
         self.faults += 1;
         let seconds = pages.first().map_or(i64::MAX, |page| (page.at - fault.time.start) / SECOND);

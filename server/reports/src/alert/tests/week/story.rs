@@ -7,7 +7,7 @@ use crate::range::Micros;
 use metlog_model::time::{DAY, HOUR, MINUTE, SECOND};
 use std::ops::Range;
 
-/// What is different about a node for a while.
+/// What is different about a node, which is a service or a dependency, for a while.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Change {
     /// This share of the node's requests fails immediately.

@@ -1,4 +1,5 @@
-//! Turns a story into figures and traces, as the real queries would return them. Requests are drawn a minute at a time.
+//! Turns a `Story`, the events of a simulated week, into figures and traces, as the real queries would return them.
+//! Requests are drawn a minute at a time.
 use super::applications::{Hop, Path, Rhythm, Telemetry};
 use super::chance::Chance;
 use super::story::{Change, Event, Story};
@@ -13,10 +14,10 @@ use std::ops::Range;
 
 /// The length of the buckets of earlier days.
 const BUCKET: Micros = 10 * MINUTE;
-/// The share of each hop's requests that always fails.
+/// The share of the requests to each service or dependency that fails even without a fault.
 const BACKGROUND: f64 = 0.001;
 /// A coarse normal distribution. Each entry is a z-score, and its share of the requests that the earlier entries leave
-/// over.
+/// over. For example, the second entry takes 0.375 of the remaining 80 %.
 const POINTS: [(f64, f64); 6] = [(-1.3, 0.2), (-0.4, 0.375), (0.4, 0.58), (1.2, 0.71), (1.9, 0.83), (2.7, 1.0)];
 /// The bounds of a histogram's buckets, in ms.
 const BOUNDS: [f64; 12] = [0.0, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1e3, 2.5e3, 5e3, 1e4];
