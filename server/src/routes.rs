@@ -25,7 +25,7 @@ pub fn router(
     site: Site,
     graphite: metlog_graphite::Config,
 ) -> Router {
-    // A host that cannot run queries shows only local messages, and none from the other listeners.
+    // On a host that cannot run queries, the live tail shows only local messages, and none from the other listeners.
     let peers = fleet.clone().filter(|_| site.pool.is_some());
     let process =
         Arc::new(Monitored { pool: site.pool.clone(), alerts: site.alerts.clone(), watch: Arc::clone(&site.watch) });

@@ -1,8 +1,8 @@
 //! Implements the engine's `Cluster` trait, which gives a worker two roles.
 //!
 //! As the coordinator of an attempt (one run of a query), a worker borrows workers from other servers at the first
-//! large scan, and returns them when the attempt ends. As a lent worker, a worker runs the coordinator's tasks until
-//! the loan ends.
+//! large scan, and returns them when the attempt ends. That arrangement is a *loan*, and all workers in the attempt
+//! know it by the same random ID. As a lent worker, a worker runs the coordinator's tasks until the loan ends.
 use crate::link::{Peer, Request};
 use crate::nodes::Plan;
 use crate::plan::{Planner, Thresholds, has_large_scan};

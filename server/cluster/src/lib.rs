@@ -10,9 +10,11 @@
 //! The worker process that gets this query is the *coordinator*. The coordinator takes the snapshot and lists the
 //! objects, as on a single server.
 //!
-//! 1. The scan is large, so the coordinator *borrows* one worker from each other server.
+//! 1. The scan is large, so the coordinator *borrows* one worker from each other server that has one free. This *loan*
+//!    lasts until the run of the query ends.
 //! 2. `plan` cuts the scan into one share for each server, by a hash of each object's key. The scan, the filter and the
-//!    partial count become a *stage* with one *task* for each server. Only the coordinator's task has the hot rows.
+//!    partial count become a *stage* with one *task* for each server. Only the coordinator's task has the hot rows,
+//!    which are the recent rows that are not in the warehouse yet.
 //! 3. `encoding` serializes the task of each borrowed worker, and `worker` streams the partial counts back.
 //! 4. The coordinator adds up the partial counts.
 //!

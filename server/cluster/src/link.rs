@@ -1,6 +1,9 @@
 //! The socket between a server and one of its workers, on which both sides make requests.
 //!
 //! The worker's query result travels on a separate channel, so a client that reads slowly holds up no other server.
+//!
+//! Most requests name a *loan*: the arrangement in which other servers lend workers for one run of a query. The field
+//! `loan` is its ID.
 use crate::packet::{HEAD_BYTES_MAX, pack, unpack};
 use bytes::Bytes;
 use futures::future::BoxFuture;

@@ -1,5 +1,8 @@
 //! The server's part in distributed queries: borrows and lends workers, and forwards calls between workers without
 //! decoding the calls.
+//!
+//! In a *loan*, other servers each lend one worker to the borrower, the server that coordinates a query. A loan lasts
+//! for one run of the query, and has the same ID on all servers.
 use crate::link::{Link, Peer, Reply, Request, ready};
 use crate::plan::Thresholds;
 use bytes::Bytes;

@@ -1,4 +1,5 @@
-//! Serves the scripts, styles and images that are embedded in the binary. Each file is compressed once.
+//! Serves the scripts, styles and images that are embedded in the binary. Each file is compressed when it is first
+//! needed, and the result is kept.
 //!
 //! All files are in one folder, whose name is a hash of all their contents. Modules can therefore import each other by
 //! plain name, and browsers can cache each file forever.

@@ -1,5 +1,7 @@
-//! Tracks why a part of a page is missing rows. Every query records the reason in a task-local, so the part gets one
-//! banner even if the view ignores the flag on the result.
+//! Tracks why a part of a page is missing rows. A *part* is a section of a page that is built and streamed on its own.
+//!
+//! A query with a partial result records the reason in a task-local, so the part gets one banner even if the view
+//! ignores the flag on the result.
 use std::cell::RefCell;
 
 tokio::task_local! {

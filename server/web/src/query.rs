@@ -17,7 +17,7 @@ pub struct ViewError {
     pub message: String,
     /// Line and column, if the error is in the user's SQL.
     pub position: Option<(u64, u64)>,
-    /// True if retrying, or asking for less, may help.
+    /// True if retrying, or asking for less, might help.
     pub is_temporary: bool,
 }
 

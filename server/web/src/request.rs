@@ -133,7 +133,8 @@ impl RequestContext {
             .map(|(_, value)| value.as_str())
     }
 
-    /// Returns the URL for a path, with this request's range and zone and the extra parameters.
+    /// Returns the URL for a path, with the range and zone from this request's URL and the parameters in `more`. A
+    /// parameter in `more` replaces one of the same name.
     pub fn link(&self, path: &str, more: &[(&str, &str)]) -> String {
         let frame = self.parameters.iter().filter(|(key, _)| matches!(key.as_str(), "from" | "to" | "zone"));
         let kept = frame.filter(|(key, _)| more.iter().all(|(other, _)| other != key));
@@ -141,7 +142,8 @@ impl RequestContext {
         address(path, kept.chain(more.iter().copied()))
     }
 
-    /// Like `link`, but with an explicit range even if this URL has none, since the other view's default may differ.
+    /// Like `link`, but with an explicit range even if this URL has none, since the other view can have another
+    /// default.
     pub fn link_with_range(&self, path: &str, more: &[(&str, &str)]) -> String {
         let range =
             [("from", self.range.from.as_str()), ("to", if self.range.to == "now" { "" } else { &self.range.to })];
@@ -197,8 +199,8 @@ impl RequestContext {
         self.run(&Statement { language: Language::Sql, text: sql }.over(range)).await
     }
 
-    /// Builds the query that a worker receives, after resolving any exceptions and incidents that the query reads.
-    /// `make` is [`Query::batches`] or [`Query::streamed`].
+    /// Builds the query that a worker receives, after filling in the time zone and looking up any exceptions and
+    /// incidents that the query reads. `make` is [`Query::batches`] or [`Query::streamed`].
     pub(crate) async fn query_of(
         &self,
         prepared: &Prepared,

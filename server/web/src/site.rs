@@ -9,7 +9,8 @@ use std::sync::Arc;
 /// The page's data sources. Clones share the same state.
 #[derive(Clone)]
 pub struct Site {
-    /// Runs queries. `None` under `metlog listen`, which cannot run SQL and shows only the listener's state.
+    /// The workers that run queries. `None` under `metlog listen`, which cannot run SQL and shows only the listener's
+    /// state.
     pub pool: Option<Arc<Pool>>,
     /// The listener of this process; `None` for `metlog serve`, which only reads a warehouse.
     pub live: Option<Arc<dyn Live>>,
@@ -19,7 +20,7 @@ pub struct Site {
     pub reports: Option<PathBuf>,
     /// The warehouse location, for display.
     pub warehouse: String,
-    /// Alerts, if this server evaluates any.
+    /// The alert rules and their state, or `None` if this server does not evaluate rules.
     pub alerts: Option<Arc<Alerts>>,
 }
 

@@ -1,5 +1,5 @@
-//! Renders received data as inert text: display control characters are shown rather than interpreted, and a
-//! terminal's colour codes are dropped.
+//! Renders received data as harmless text. Characters that control the display, such as a right-to-left override, are
+//! shown as codes instead of taking effect. Cells and blocks also drop a terminal's colour codes.
 use maud::{Markup, html};
 pub(crate) use metlog_model::colours::without_colours;
 use std::borrow::Cow;
@@ -7,12 +7,13 @@ use std::borrow::Cow;
 /// The number of characters that a cell shows before the link `show all`.
 const CELL_CHARACTERS_MAX: usize = 240;
 
-/// Maximum bytes per cell in a page; SQL and the API return the full value.
+/// The most bytes of one value that a page shows. Downloads and the API return the full value.
 const CELL_BYTES_MAX: usize = 64 * 1024;
 
-/// How many lines at the start and the end of a long text are always shown. Java and JavaScript name the exception and
-/// the location at the start of a stack trace, and Python at the end.
+/// How many lines at the start of a long text stay unfolded. Java and JavaScript name the exception and its location at
+/// the start of a stack trace.
 const HEAD_LINES: usize = 9;
+/// How many lines at the end of a long text stay unfolded. Python names the exception and its location there.
 const TAIL_LINES: usize = 13;
 
 /// Returns true for characters that are invisible, or that reorder or join the surrounding text.
@@ -97,6 +98,7 @@ pub(crate) fn headline(text: &str) -> Markup {
 }
 
 /// Renders text with line breaks and indentation. The middle of a long text is folded, so that both ends stay in sight.
+/// Beyond [`CELL_BYTES_MAX`], the middle is left out.
 pub(crate) fn block(text: &str) -> Markup {
     let text = without_colours(text);
     let text = text.trim_end_matches(['\r', '\n']);

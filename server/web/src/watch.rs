@@ -1,5 +1,5 @@
 //! Samples the listener's state, and keeps the last hour: when each problem began, and how the counts changed. Also
-//! caches the warehouse's status and whether there is a mesh.
+//! caches the warehouse's status and whether there is a mesh of network probers.
 //!
 //! The history lives only in this process, so a freshly started server has none.
 use crate::live::{Live, Snapshot, compat};
@@ -14,7 +14,7 @@ use tokio::sync::watch::{Receiver, channel};
 /// How often the state is sampled.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Samples kept: an hour's worth.
+/// The most samples that are kept, which cover one hour.
 const SAMPLES_MAX: usize = 720;
 
 /// The most characters of a problem's text that are used to recognize the problem in later samples.
@@ -46,8 +46,9 @@ struct Seen {
     problems: BTreeMap<String, i64>,
     /// When a loss was last counted.
     last_loss: Option<i64>,
-    /// Whether probers have reported recently, and when that was last checked.
+    /// True if probers have reported recently.
     has_mesh: bool,
+    /// When the last check for probers began.
     mesh_asked_at: Option<i64>,
     /// When a check last found that no prober has reported.
     mesh_absent_at: Option<i64>,
@@ -57,13 +58,13 @@ struct Seen {
 #[derive(Debug, Default)]
 pub struct Watch {
     seen: Mutex<Seen>,
-    /// The sources of the warehouse's status. These cannot be fields of `Site`, which other programs build with a
-    /// struct literal.
+    /// The source of the warehouse's status. This and `merging` cannot be fields of `Site`, which other programs build
+    /// with a struct literal.
     warehouse: OnceLock<Receiver<WarehouseStatus>>,
     merging: OnceLock<Receiver<MergeStatus>>,
 }
 
-// Programs may use a `Watch` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
+// Programs might use a `Watch` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
 impl std::panic::RefUnwindSafe for Watch {}
 impl std::panic::UnwindSafe for Watch {}
 

@@ -22,7 +22,7 @@ enum Scalar {
     Listed,
     /// The function at this index in [`unlisted_functions`].
     Unlisted(usize),
-    /// An expression that the engine has wrapped in a function. A [`SealedBody`] follows.
+    /// An expression that the engine has *sealed*, that is, wrapped in a function. A [`SealedBody`] follows.
     Sealed(SealedOutline),
 }
 
@@ -32,7 +32,7 @@ enum Aggregate {
     Listed,
     /// DataFusion's own function of this name.
     Default,
-    /// The encoding of the function inside [`sound_groups`] follows.
+    /// A function that the engine has wrapped with [`sound_groups`]. The encoding of the wrapped function follows.
     SoundGroups,
 }
 

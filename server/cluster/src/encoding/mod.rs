@@ -46,7 +46,7 @@ enum OwnNode {
     NetworkBoundary,
 }
 
-/// Encodes and decodes the plans of one attempt.
+/// Encodes and decodes the plans of one attempt (one run of a query).
 pub(crate) struct Codec {
     attempt: Arc<Attempt>,
     context: TaskContext,

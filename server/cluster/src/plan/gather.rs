@@ -32,7 +32,7 @@ pub(super) fn shuffle(member: &Member, repartition: &Plan, source: Plan, servers
     with_stage(member, &boundary, Arc::new(for_all))
 }
 
-/// Sets the plan of a boundary's input stage, and gives the stage a number that is unique in the attempt.
+/// Sets the plan of a boundary's input stage, and gives the stage a number that is unique in this run of the query.
 fn with_stage(member: &Member, boundary: &dyn NetworkBoundary, plan: Plan) -> Result<Plan> {
     let Stage::Local(mut stage) = boundary.input_stage().clone() else {
         return internal_err!("a stage was sent early");

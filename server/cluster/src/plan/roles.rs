@@ -1,5 +1,5 @@
-//! Which operators may run on several servers. These are allow-lists, so an operator that is new to DataFusion or to
-//! the engine stays on the coordinator.
+//! Decides which operators can run on several servers. The functions list the operators that are known to be safe, so
+//! an operator that is new to DataFusion or to the engine stays on the coordinator.
 use crate::nodes::{Plan, with_inputs};
 use datafusion::error::Result;
 use datafusion::physical_expr::AcrossPartitions;

@@ -6,7 +6,8 @@ use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Aggregates and joins are shuffled from this multiple of the size at which a scan is distributed.
+/// An aggregate or a join is shuffled between servers only if it reads at least this many times the size at which a
+/// scan is distributed.
 const SHUFFLE_FACTOR: u64 = 8;
 
 /// The sizes from which the parts of a query are distributed.
@@ -39,7 +40,8 @@ impl Thresholds {
         limit.filter(|_| !scan.is_filtered()).map(|limit| format!("it stops after {limit} rows"))
     }
 
-    /// Judges by the stored bytes. The number of groups is unknown, but a small input cannot have many groups.
+    /// Returns true if an aggregate or a join reads enough stored bytes to be shuffled. The number of groups would be a
+    /// better guide and is unknown, but a small input cannot have many groups.
     pub(super) fn is_worth_shuffling(self, plan: &Plan) -> bool {
         stored_bytes(plan) >= self.shuffle_bytes
     }

@@ -1,7 +1,7 @@
-//! Implements the transport through which `datafusion-distributed` calls other workers.
+//! Implements the transport through which `datafusion-distributed` ("the library") calls other workers.
 //!
 //! A call for this worker's own task stays in the process. The coordinator's task is therefore never encoded, and may
-//! hold data that only the coordinator has, such as hot rows.
+//! hold data that only the coordinator has, such as recent rows that are not in the warehouse yet.
 //!
 //! The library's traits are implemented without `#[async_trait]`, to save compile time. rustc takes seconds to prove
 //! that a `Member` is `Send`, and repeats that proof in every function with lifetime bounds. The trait methods have
@@ -63,8 +63,8 @@ fn task_of(key: TaskKey) -> Task {
 }
 
 impl Channel {
-    /// Starts a task. The stream of updates is always empty, because a task lasts until the loan ends, and statistics
-    /// arrive together with the rows.
+    /// Starts a task. The stream of updates is always empty, because a task lasts until this run of the query ends, and
+    /// statistics arrive together with the rows.
     fn open(&self, request: SetPlanRequest) -> BoxFuture<'_, Result<Updates>> {
         Box::pin(async move {
             self.start(request).await.map_err(|error| self.member.fail_with(error))?;

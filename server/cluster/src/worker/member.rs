@@ -1,5 +1,8 @@
-//! One worker's part in one attempt at a query: runs the worker's tasks, calls the other workers, and answers calls
-//! from them.
+//! One worker's part in an *attempt* (one run of a query). A [`Member`] runs the worker's tasks, calls the other
+//! workers, and answers calls from them.
+//!
+//! The worker either coordinates the attempt, or was lent to the coordinator by another server. The *loan* of workers
+//! lasts as long as the attempt. "The library" is `datafusion-distributed`.
 use super::channel::{Resolver, url_of};
 use super::outlet::{Chunk, Outlet};
 use super::protocol::{Answer, Call, Failure, Task};

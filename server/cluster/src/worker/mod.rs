@@ -1,5 +1,5 @@
 //! Runs tasks in a confined worker process and exchanges rows with other workers, both as the coordinator of a query
-//! and as a lent worker.
+//! and as a worker that was lent to another server's coordinator.
 mod channel;
 mod member;
 mod outlet;
@@ -28,7 +28,8 @@ pub(crate) struct Process {
     pub(crate) link: Arc<Link>,
     /// The runtime that executes plans.
     runtime: Handle,
-    /// This worker's parts in running attempts, by loan ID.
+    /// This worker's parts in running queries. The key is the loan ID, by which all workers of one run identify that
+    /// run.
     members: Mutex<HashMap<String, Weak<Member>>>,
 }
 

@@ -1,4 +1,5 @@
-//! The messages between the workers of one attempt, and the conversion of a worker's failure into a query error.
+//! The messages between the workers of one attempt (one run of a query), and the conversion of a worker's failure into
+//! a query error.
 use datafusion::error::DataFusionError;
 use metlog_engine::distribution::RemoteFailure;
 use metlog_engine::{Error, ErrorKind, Scanned};
@@ -26,7 +27,7 @@ pub(super) enum Call {
 /// The head of a reply. The reply's body is a chunk of rows, or empty if there are no rows yet.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Answer {
-    /// True if the partition has no further rows.
+    /// Whether the partition has no further rows, or the reason why the call failed.
     pub(super) is_last: Result<bool, Failure>,
     /// What the worker has read in this attempt.
     pub(super) scanned: Scanned,

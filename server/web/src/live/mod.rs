@@ -55,7 +55,7 @@ pub struct Snapshot {
     pub ok: bool,
     /// Descriptions of current problems.
     pub problems: Vec<String>,
-    /// The counts of messages that were received, stored, held and lost.
+    /// The counts of messages that were received, stored and lost, and of those that still wait to be stored.
     pub ledger: Ledger,
     /// The state of each sink.
     pub sinks: Vec<SinkRow>,

@@ -8,8 +8,8 @@ use metlog_reports::calendar::unit_name;
 use metlog_reports::number::{bytes, counted, grouped};
 use metlog_reports::range::Micros;
 
-/// Renders the placeholder for a part that has not arrived. The style sheet hides the placeholder for a moment at
-/// first, and for good once any content follows.
+/// Renders the placeholder for a part of the page that has not arrived. The style sheet hides the placeholder for a
+/// moment at first, and for good once any content follows.
 pub fn loading() -> Markup {
     html! { p.loading role="status" { "Loading…" } }
 }
@@ -29,7 +29,8 @@ pub(crate) fn cut_ends(request: &RequestContext, from: Micros, times: &[Micros],
     [first < from, end > request.range.end.min(request.now)]
 }
 
-/// Renders a note about the incomplete buckets that [`cut_ends`] finds, if buckets are an hour or longer.
+/// Renders a note about the incomplete buckets that [`cut_ends`] finds, if buckets are an hour or longer. A bucket is
+/// incomplete if the time range or the present cuts it short.
 pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros], seconds: i64) -> Markup {
     let noun = unit_name(seconds).unwrap_or("interval");
     html! { @if seconds >= 3_600 { @match cut_ends(request, from, times, seconds) {

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use metlog_reports::number::with_unit;
 use serde_json::json;
 
-/// Maximum series per chart; the rest are omitted, with a notice.
+/// The most series that a chart draws. The rest are omitted, with a notice.
 pub const SERIES_MAX: usize = 20;
 
 /// The most rows in a chart's data table, which keeps the latest points.
@@ -59,7 +59,7 @@ struct Point {
 }
 
 /// Returns the longest gap, in µs, that a line is drawn across. In a series with a value in most buckets, every gap is
-/// meaningful. In a sparse series, only a gap of several times the usual distance is.
+/// meaningful, so the result is 0. In a sparse series, only a gap of several times the usual distance is meaningful.
 fn reach(points: &[Point]) -> i64 {
     let mut distances = Vec::from_iter(points.windows(2).map(|pair| pair[1].at.saturating_sub(pair[0].at)));
     let gaps = points.windows(2).filter(|pair| pair[1].index > pair[0].index + 1).count();
@@ -88,7 +88,8 @@ pub struct Chart {
     pub range: Option<(i64, i64)>,
 }
 
-/// The URLs of the rows behind a chart. A click replaces `from` and `to` in a URL with the ends of the clicked bucket.
+/// The URLs of the pages that list the rows behind a chart. A click replaces `from` and `to` in a URL with the ends of
+/// the clicked bucket.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Links {
     /// The length of a bucket in µs, which is also the width of a bar.

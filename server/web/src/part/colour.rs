@@ -1,5 +1,5 @@
-//! Chooses the colours of series, as CSS classes. Colours follow from the names, so that a series keeps the same colour
-//! in different charts and in any order.
+//! Chooses the colours of series, as CSS classes. Colours follow from the names, so that a series usually keeps the
+//! same colour in different charts and in any order.
 //!
 //! | name of the series | colour |
 //! |---|---|
@@ -70,8 +70,8 @@ fn hue(colour: &str) -> Option<usize> {
     HUES.iter().position(|alike| alike.contains(&colour))
 }
 
-/// Resolves clashes of hue: the series that is later in the alphabet moves to an unused hue. Up to four series thus all
-/// differ in hue, and get the same colours in any order.
+/// Resolves clashes of hue: of two series with the same hue, the later in the alphabet moves to an unused hue if there
+/// is one. Up to four series thus all differ in hue, and get the same colours in any order.
 fn with_free_hues(names: &[&str], mut colours: Vec<&'static str>) -> Vec<&'static str> {
     let mut order = Vec::from_iter(0..names.len());
     order.sort_by_key(|at| names[*at]);

@@ -1,5 +1,5 @@
-//! Writes the SQL for counts and duration percentiles of spans. All views use this SQL, so the same spans always give
-//! the same numbers.
+//! Writes the SQL for counts and duration percentiles of spans. Views share this SQL, so that the same spans give the
+//! same numbers on different pages.
 //!
 //! Percentiles come from `binned_quantile`, as in charts. Each is a duration that occurred, and is at most 0.4 % too
 //! low.

@@ -1,6 +1,7 @@
 //! Computes the marks of an alert rule on a chart: the threshold, and the periods in which the rule would have fired.
 //!
-//! With `for = '2s'`, a breach fires only after lasting 2 s:
+//! A *breach* is a period in which a value is beyond the threshold. With `for = '2s'`, a breach fires only after
+//! lasting 2 s:
 //!
 //! ```text
 //! second    0 1 2 3 4 5 6 7

@@ -4,8 +4,9 @@ use maud::{Markup, html};
 use metlog_reports::number::{grouped, iso, rounded, with_unit};
 use metlog_reports::range::Range;
 
-/// The smallest changes that are coloured as better or worse: in percentage points, and as a factor between durations.
+/// The smallest change of a percentage that is coloured as better or worse, in percentage points.
 const POINTS_MIN: f64 = 1.0;
+/// A duration is coloured as better or worse if it has changed by more than this factor.
 const FACTOR_MIN: f64 = 1.25;
 
 /// A value for the time range, followed by the value for the previous period.
@@ -16,7 +17,8 @@ pub(crate) fn periods(request: &RequestContext) -> Periods<Range> {
     [pinned(request.range.start, request.range.end), request.shift().period(&request.range)]
 }
 
-/// Returns the time range, and an equally long period just before. Comparing the two shows what is new in the range.
+/// Returns the time range, and an equally long period just before, which is cut off at the start of 1970. Comparing the
+/// two shows what is new in the range.
 pub(crate) fn with_lead_up(range: &Range) -> Periods<Range> {
     let start = (range.start - (range.end - range.start)).max(range.start.min(0));
     [pinned(range.start, range.end), pinned(start, range.start)]

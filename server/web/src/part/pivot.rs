@@ -31,7 +31,7 @@ pub enum Missing {
 pub struct Pivot<'p> {
     /// The time column; each value is the start of a bucket.
     pub time: &'p str,
-    /// The name column; without one, each value column is a series.
+    /// The column whose values name the series. Without one, each value column is a series.
     pub name: Option<&'p str>,
     /// The names of the columns that hold the numbers to plot.
     pub values: Vec<&'p str>,
@@ -42,7 +42,7 @@ pub struct Pivot<'p> {
 }
 
 impl Pivot<'_> {
-    /// Builds a chart with every bucket of the range. The series with the largest sums come first.
+    /// Builds a chart with every bucket of the range. With a name column, the series with the largest sums come first.
     ///
     /// # Errors
     /// If a named column is missing from the rows.

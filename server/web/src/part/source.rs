@@ -91,7 +91,8 @@ impl<'o> Origin<'o> {
         })
     }
 
-    /// Renders a chart that `pivot` made. If the underlying rows are unknown, the chart links to the query in Explore.
+    /// Renders a chart that `pivot` made, with the report's style, the alert's marks and links to the rows. If the
+    /// underlying rows are unknown, the chart links to the query in Explore.
     pub(crate) fn show(&self, mut chart: Chart, pivot: &Pivot<'_>, rows: &ResultSet) -> Drawn {
         let range = &self.request.range;
         let declared = self.declared(&chart.times);

@@ -11,9 +11,9 @@ pub(crate) use metlog_reports::report::Summary;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
-/// A latest value is stale once older than both `BUCKETS_MAX` buckets and `AGE_MIN`, which exceeds the usual interval
-/// between a sender's metrics.
+/// A series' latest value is stale once it is older than this many buckets, and also older than [`AGE_MIN`].
 const BUCKETS_MAX: i64 = 3;
+/// A value that is younger than this is never stale. Two minutes exceed the usual interval between a sender's metrics.
 const AGE_MIN: Micros = 120_000_000;
 /// A big number with more characters gets a smaller font, to fit a narrow panel.
 const BIG_CHARACTERS_MAX: usize = 11;
@@ -49,7 +49,7 @@ impl Style {
         }
     }
 
-    /// Returns a copy that has `unit` if the style has no unit yet.
+    /// Returns a copy of the style, which takes `unit` if the style has no unit yet.
     pub(crate) fn or_unit(&self, unit: &str) -> Style {
         Style { unit: if self.unit.is_empty() { unit } else { self.unit.as_str() }.to_owned(), ..self.clone() }
     }

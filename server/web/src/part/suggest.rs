@@ -10,10 +10,10 @@ use maud::Markup;
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Range;
 
-/// Maximum bars in a suggested chart.
+/// The most bars in a suggested chart.
 const BARS_MAX: usize = 20;
 
-/// Maximum distinct names drawn as lines; more would be unreadable.
+/// No chart is suggested for more series than this, because the lines would be unreadable.
 const LINES_MAX: usize = 30;
 
 /// A rendered chart, and how much of the query's result the chart shows.

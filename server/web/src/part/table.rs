@@ -43,7 +43,7 @@ impl<'r> Table<'r> {
         self
     }
 
-    /// Turns cells into links, based on column name and row.
+    /// Turns cells into links. `link` gets the column's name and the row, and returns the URL or `None` for no link.
     pub fn link(mut self, link: impl Fn(&str, &[Cell]) -> Option<String> + Send + Sync + 'r) -> Table<'r> {
         self.link = Some(Box::new(link));
         self

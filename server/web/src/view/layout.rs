@@ -1,4 +1,4 @@
-//! The frame of every page: head, navigation, time range and zone.
+//! The frame around the content of a page: the HTML head, the navigation, and the controls for the time range and zone.
 use crate::assets::address as asset;
 use crate::cell::time;
 use crate::request::RequestContext;
@@ -9,6 +9,7 @@ use metlog_reports::calendar::Calendar;
 use metlog_reports::number::iso;
 use metlog_reports::range::{CALENDAR, Micros, QUICK, Zone, moment_in};
 
+/// The longest time range for which charts mark deploys.
 const DEPLOYS_RANGE_MAX: Micros = 7 * 24 * metlog_model::time::HOUR;
 
 /// Renders the `<head>` element, with the title, scripts and styles.
@@ -75,7 +76,8 @@ pub(crate) fn open(request: &RequestContext, title: &str) -> Markup {
 fn deploys_address(request: &RequestContext) -> Markup {
     let chosen = request.all("service").flat_map(view::reports::fields::chosen);
     let services: Vec<(&str, &str)> = chosen.map(|service| ("service", service)).collect();
-    // Trace searches get no marks, because users repeat them often and they read far less than finding deploys does.
+    // Trace searches get no marks, because users repeat them often, and a search reads far less than finding deploys
+    // does.
     let has_marks = request.site.pool.is_some() && request.path != "/traces";
     html! { @if has_marks && request.range.end - request.range.start <= DEPLOYS_RANGE_MAX {
         span hidden data-deploys-at=(request.link_with_range(view::services::DEPLOYS, &services)) {}

@@ -1,4 +1,4 @@
-//! Detects whether a mesh is running, which decides whether the navigation has a Mesh entry.
+//! Detects whether a mesh of network probers is running, which decides whether the navigation has a Mesh entry.
 use crate::request::RequestContext;
 use metlog_engine::output::MaybePartial;
 use metlog_engine::{Permissions, Query};
@@ -9,7 +9,8 @@ use std::time::Duration;
 /// How long a page waits for the check. An answer that comes later is used for the next page.
 const MESH_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Checks whether probers have reported in the last day, unless a check was started recently.
+/// Checks whether probers have reported in the last day, unless a check was started recently or the user is restricted.
+/// The answer is stored in the site's `Watch`.
 pub(super) async fn look_for_mesh(request: &RequestContext) {
     let watch = request.site.watch.clone();
     let Some(pool) = request.site.pool.clone() else { return };

@@ -1,4 +1,5 @@
-//! The view registry: one folder and one entry per view, and the frame that they share.
+//! The registry of views. Each view is a module with an entry in [`routes`]. The other modules here hold what views
+//! share, such as the page's frame and the navigation.
 mod alerts;
 mod charts;
 mod dashboards;

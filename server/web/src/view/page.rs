@@ -85,7 +85,7 @@ impl Page {
         self.push("</div>".to_owned());
     }
 
-    /// Adds a part that takes time, and may turn out to be empty.
+    /// Adds a part that takes time to build. The part gets no card or placeholder, so it can turn out to be empty.
     pub(crate) fn when_ready(&mut self, part: impl Future<Output = Markup> + Send + 'static) {
         self.parts.push(Part::Later(part.map(Markup::into_string).boxed()));
     }

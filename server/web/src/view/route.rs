@@ -1,5 +1,5 @@
-//! Describes routes as data, so that the router is built from the same list that the tests of restricted users must
-//! cover.
+//! Describes routes as data. The router is built from a list of routes, and the tests of restricted users read the same
+//! list, so that they cannot miss a route.
 use crate::site::Site;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;

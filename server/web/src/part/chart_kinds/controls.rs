@@ -1,5 +1,7 @@
 //! The form controls that edit a chart's description, on the chart's own page and in a report's form.
 //!
+//! A description is a set of *keys* with values, such as `kind=ratio` and `by=service`. Each control edits one key.
+//!
 //! The controls show the keys as typed, so a mistake loses no input. `charts.css` hides any control that the other
 //! choices make irrelevant.
 use crate::part::save::described::borrowed;
@@ -88,8 +90,8 @@ impl Controls<'_> {
         } }
     }
 
-    /// Renders the controls of one measure. Counters support only a count, so a ratio of counters gets no such
-    /// controls.
+    /// Renders the menu and the field of measure number `at`. For counters, which support only a count, renders nothing
+    /// unless the count is the only choice in `offered`.
     fn measure(&self, at: usize, offered: &Choices<'_>) -> Markup {
         let [key, field, _] = MEASURE_KEYS[at];
         let label = if at == 0 { "Measure".to_owned() } else { format!("Measure {}", at + 1) };
@@ -232,7 +234,8 @@ impl Controls<'_> {
         }
     }
 
-    /// Renders the controls that metrics and scraped metrics share, with `statistics` menus for statistics.
+    /// Renders the controls that metrics and scraped metrics share, where `statistics` is the number of menus for
+    /// choosing a statistic.
     fn series(&self, statistics: usize) -> Markup {
         let offered = Statistic::OFFERED.map(|(name, _)| (name, name));
         html! {

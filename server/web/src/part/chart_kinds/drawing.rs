@@ -1,4 +1,7 @@
 //! Draws a [`ChartTable`]: over time, as a table with bars, or as big numbers.
+//!
+//! A *line* is the table's entry for one group, such as one service, and a *column* is one measure, such as a count.
+//! Each pair of a line and a column becomes a series or a big number.
 use super::table::{Buckets, CURRENT, ChartTable, Line, OF_PREVIOUS, PREVIOUS};
 use crate::cell::{Cell, time};
 use crate::part::bars::{link_to, track};
@@ -18,7 +21,7 @@ use metlog_reports::range::{Micros, Range};
 /// The most big numbers that a chart shows when each line is summarized as one number.
 const SUMMARIES_MAX: usize = 12;
 
-/// What a report's "Chart type" asks for.
+/// How to draw the chart, as chosen under "Chart type" in a report's form.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(crate) enum Form {
     #[default]
@@ -113,8 +116,8 @@ impl<'d> Drawing<'d> {
         block::cut_ends(self.request, self.request.range.start, &buckets.starts, buckets.seconds)
     }
 
-    /// Renders a time series chart for each unit. `can_stack` allows stacked bars if the sum of the series is
-    /// meaningful.
+    /// Renders a time series chart for each run of adjacent columns with the same unit. A column of times gets a
+    /// warning instead. `can_stack` allows stacked bars if the sum of the series is meaningful.
     pub(super) fn over_time(&self, buckets: &Buckets, can_stack: bool) -> Markup {
         let has_same_unit = |one: &usize, two: &usize| self.table.columns[*one].unit == self.table.columns[*two].unit;
         let (times, numbers): (Vec<usize>, Vec<usize>) =
@@ -270,8 +273,8 @@ impl<'d> Drawing<'d> {
 
     /// Summarizes each line over time as one big number.
     ///
-    /// The total of an incomplete bucket looks too low, so the mean and the minimum skip such buckets. So does the
-    /// latest value if `waits_for_bucket` is set.
+    /// The total of an incomplete bucket looks too low, so the mean and the minimum of totals skip such buckets. If
+    /// `waits_for_bucket` is set, the latest value skips them too.
     pub(super) fn summaries(&self, buckets: &Buckets, summary: Summary, waits_for_bucket: bool) -> Markup {
         let [is_first_cut, is_last_cut] = self.cut(buckets);
         let complete = usize::from(is_first_cut)..buckets.starts.len().saturating_sub(usize::from(is_last_cut));

@@ -20,7 +20,7 @@ use metlog_reports::number::{grouped, length};
 use metlog_reports::period::Shift;
 use std::sync::Arc;
 
-/// Maximum groups that are shown by name.
+/// The most groups that are shown by name. The others share one row.
 const GROUPS_MAX: usize = 10;
 
 /// The number of users of one group at each step.

@@ -28,7 +28,7 @@ pub(super) async fn draw(
     }
     let chart = &chart;
     let count = chart.names().len();
-    // Only a table has room for the measures behind a quotient.
+    // If one measure is divided by another, only a table shows both as well. Other charts show just the quotient.
     let shown = if chart.has_quotient() && chart.show != Show::Top { count - 1..count } else { 0..count };
     let groups_max = (SERIES_MAX / (shown.len() * (1 + usize::from(chart.has_previous)))).saturating_sub(1).max(1);
     let top = if chart.show == Show::Time { chart.top.min(groups_max) } else { chart.top };

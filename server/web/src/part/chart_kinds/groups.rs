@@ -1,5 +1,5 @@
-//! Runs the queries for a chart of measures or of a ratio. A page gets the top groups and one line for the rest, and a
-//! download gets every group.
+//! Runs the queries for a chart of measures or of a ratio. A page gets the top groups and one line (an entry of the
+//! [`ChartTable`]) for the rest, and a download gets every group.
 use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::Cell;
 use crate::part::colour::severity_label;
@@ -90,7 +90,8 @@ impl Reader<'_> {
         ChartTable { title: chart.title(), keys, columns: chart.columns(), buckets, previous, ..ChartTable::default() }
     }
 
-    /// Reads the current values of the top groups and of a line for the rest. Also returns whether any other groups
+    /// Reads the current values of the top groups and of a line for the rest. With `needs_field`, a chart of one
+    /// measure ranks the groups only by the rows that have the measured field. Also returns whether any other groups
     /// exist. A chart without grouping fields has all rows in the line for the rest.
     async fn ranked(&self, top: usize, needs_field: bool) -> Result<(ChartTable, bool), ViewError> {
         let Reader { request, chart, .. } = *self;

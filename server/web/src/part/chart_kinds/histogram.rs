@@ -11,7 +11,7 @@ use metlog_reports::chart::{BINS_MAX, Description, Histogram, Source, all_of};
 use metlog_reports::number::with_unit;
 use serde::Deserialize;
 
-/// Maximum labels on the axis.
+/// The most labels on the horizontal axis.
 const LABELS_MAX: usize = 6;
 
 #[derive(Deserialize)]

@@ -163,7 +163,7 @@ async fn points(
     Ok(rows.parse::<Point>()?.into_iter().zip(rows.numbers(&metric.columns())).collect())
 }
 
-/// Sorts the lines by descending sum, and then by label.
+/// Sorts the lines by the sum of their current values, largest first, and then by label.
 fn sort_by_size(lines: &mut Vec<Line>) {
     let size = |line: &Line| line.cells[CURRENT].values().flatten().flatten().filter(|it| it.is_finite()).sum::<f64>();
     let mut sized = Vec::from_iter(lines.drain(..).map(|line| (size(&line), line)));

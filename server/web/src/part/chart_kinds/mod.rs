@@ -1,9 +1,9 @@
-//! Draws *described charts*, which are defined by keys such as `kind` and `by` instead of by SQL. Each kind has a file
-//! here, and `controls` has the form for the keys.
+//! Draws *described charts*, which are defined by keys such as `kind` and `by` instead of by SQL. The kinds with a
+//! drawing of their own have a file here, and `controls` has the form for the keys.
 //!
-//! [`metlog_reports::chart`] parses the description and writes the queries. Measures and metrics are read into a
-//! `table`, which is the source for both `drawing` and downloads. Every other kind uses the result of one query
-//! directly.
+//! [`metlog_reports::chart`] parses the description and writes the queries. Measures and metrics are read into the
+//! structure in `table`, which `drawing` renders. Their downloads use that structure too, unless one query already
+//! gives the rows. The other kinds use their query results directly.
 pub(crate) mod controls;
 mod drawing;
 mod funnel;

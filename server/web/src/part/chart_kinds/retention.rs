@@ -16,8 +16,8 @@ use std::collections::HashMap;
 
 /// The most periods in a table, whose size grows with the square of this number.
 const PERIODS_MAX: i64 = 100;
-/// The most periods that the SQL function `cohorts` supports, less the incomplete periods at the ends of the time range
-/// and one period for earlier users.
+/// The most periods for which the in-memory query is tried. This is the limit of the SQL function `cohorts`, less the
+/// incomplete periods at the ends of the time range and one period for earlier users.
 const IN_MEMORY_PERIODS_MAX: i64 = 125;
 /// The number of the darkest shade in the style sheet.
 const SHADES: f64 = 9.0;

@@ -1,4 +1,4 @@
-//! Draws a scraped metric over time, as bars, or as big numbers.
+//! Draws a scraped metric, which is queried with PromQL, over time, as bars, or as big numbers.
 use super::drawing::{Drawing, Form, Look, Order, period_note};
 use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::Cell;

@@ -1,5 +1,5 @@
-//! Holds the numbers of a grouped chart. Pages, panels and downloads are all made from this table, whatever the type of
-//! chart.
+//! Holds the numbers of a grouped chart. Pages and panels are drawn from this table whatever the type of chart, and so
+//! are the downloads that one query cannot produce.
 //!
 //! Requests by service, in two buckets, give two lines:
 //!
@@ -17,8 +17,9 @@ use metlog_reports::range::{Micros, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The indexes of the two periods in [`Line::cells`].
+/// The index of the chart's own time range in [`Line::cells`].
 pub(super) const CURRENT: usize = 0;
+/// The index of the previous period in [`Line::cells`].
 pub(super) const PREVIOUS: usize = 1;
 /// The suffix for the name of a series or column of the previous period.
 pub(super) const OF_PREVIOUS: &str = ", previous period";
@@ -120,8 +121,8 @@ impl ChartTable {
         self.buckets.as_ref().map_or(1, |buckets| buckets.starts.len())
     }
 
-    /// Converts the table into a row for each bucket and group. A grouped table omits empty buckets, because with many
-    /// groups most buckets are empty.
+    /// Converts the table into a row for each bucket and group. A table with grouping fields omits empty buckets,
+    /// because with many groups most buckets are empty.
     pub(super) fn to_rows(&self) -> Result<ResultSet, ViewError> {
         let mut places = BTreeSet::new();
         for (rank, line) in self.lines.iter().enumerate() {

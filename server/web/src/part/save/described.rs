@@ -82,7 +82,8 @@ fn alert_fields(chart: &Description) -> Fields {
 }
 
 /// Renders the links that save a chart as an alert, a panel or a report. A panel or report gets the keys `shown`, which
-/// may add display settings.
+/// can have display settings besides the chart's own keys. The link for an alert is left out if the chart cannot become
+/// an alert.
 pub(crate) fn save_links(request: &RequestContext, chart: &Description, shown: &Keys) -> Markup {
     let panel = fields(shown, &chart.title());
     match chart.alert_statement(false) {

@@ -12,13 +12,13 @@ use metlog_read::filter::{self, quoted, typed};
 use metlog_read::service::OF_MESSAGE;
 use std::collections::HashSet;
 
-/// How many of the newest rows are looked at.
+/// How many of the newest rows are sampled for field names and values.
 pub(super) const SAMPLE: usize = 10_000;
 /// The most field names that one query returns.
 pub(super) const FIELDS_MAX: usize = 5_000;
-/// Maximum completions.
+/// The most completions in one response.
 const OFFERED_MAX: usize = 30;
-/// Maximum length of a value that is offered, in characters.
+/// The length of the longest value that is offered, in characters.
 const VALUE_MAX: usize = 200;
 /// The columns whose values are offered, in the tables that have them.
 const COLUMNS: [&str; 7] = ["service", "type", "logger", "hostname", "name", "kind", "status"];
@@ -67,7 +67,8 @@ pub(crate) async fn offer(request: RequestContext) -> Response {
     }
 }
 
-/// Returns the columns and fields in which a dot-separated part starts with `prefix`.
+/// Returns the names of the columns and fields in which a dot-separated part starts with `prefix`. For example, `sta`
+/// finds both `status` and `http.status_code`.
 async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<Vec<String>, ViewError> {
     let columns = filter::names(table);
     let mut names: Vec<String> = columns.iter().filter(|name| !name.ends_with("<key>")).cloned().collect();

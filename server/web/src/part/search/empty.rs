@@ -1,5 +1,5 @@
-//! Helps with a search that found nothing, by linking to similar searches that find rows: in another case, in another
-//! field, in another view, or outside the time range.
+//! Helps with a search that found nothing, by linking to similar searches that find rows: with other capitalization, in
+//! another field, in another view, or outside the time range.
 use super::complete;
 use super::count::count;
 use crate::request::RequestContext;
@@ -95,7 +95,7 @@ impl Searched {
         }
     }
 
-    /// Suggests longer field names that may have been meant, and lists the fields that no row has.
+    /// Suggests longer field names that the user might have meant, and lists the fields that no row has.
     async fn with_other_fields(&self, items: &mut Vec<Markup>) {
         let (_, named) = typed::with_longer_names(self.table, self.text(), &[]);
         if named.is_empty() {

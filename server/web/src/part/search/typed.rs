@@ -21,7 +21,7 @@ const TYPED: &str = "typed";
 /// suggests a field.
 const FIELDS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns true if a parameter comes from a search box. `base` exists only on the Compare page.
+/// Returns true if a URL parameter comes from a search box. The parameter `base` is the Compare page's second box.
 fn is_box(name: &str) -> bool {
     metlog_reports::chart::is_search(name) || name == "base"
 }

@@ -40,7 +40,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Returns `None` for a query that reads several tables or none, or that gives the table an alias.
+    /// Finds the source of a query. Returns `None` for a query that reads several tables or none, or that gives the
+    /// table an alias.
     pub(super) fn from_sql(sql: &str) -> Option<Source> {
         // Keep the escapes in strings, so that the tokens can be written back unchanged.
         let tokens = Tokenizer::new(&GenericDialect {}, sql).with_unescape(false).tokenize().ok()?;
@@ -88,7 +89,7 @@ impl Source {
         all.collect::<Vec<_>>().join(" and ")
     }
 
-    /// Returns the expression that the select list names `column`.
+    /// Returns the expression that the select list names `column`: `type` for `t` in `select type as t`.
     fn expression(&self, column: &str) -> Option<String> {
         self.selected.iter().find_map(|item| {
             let mut words = (0..item.len()).rev().filter(|at| !is_space(&item[*at]));
@@ -112,7 +113,8 @@ impl Source {
     }
 }
 
-/// The columns to show for tables that are too wide to show whole, and a special condition on time where one is needed.
+/// The tables that are too wide to show whole, each with the columns to show, and with a condition on time if the usual
+/// one does not fit.
 const LISTINGS: [(Table, &str, Option<&str>); 2] = [
     (Table::Spans, "timestamp, service, name, status, duration_nanos / 1e6 as ms, trace_id", None),
     (

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use metlog_reports::alert::{Alerts, Phase, Tracked};
 use metlog_reports::number::counted;
 
-/// Maximum alerts listed.
+/// The most alerts that the card lists.
 const ALERTS_MAX: usize = 50;
 
 /// Returns the sort key that lists firing alerts first, and then pending alerts.
@@ -18,7 +18,8 @@ fn order(phase: Phase) -> u8 {
     }
 }
 
-/// Returns true if an unsilenced alert is firing, or if notifications are not being delivered.
+/// Returns true if an unsilenced alert is firing, or if notifications are not being delivered. Restricted users are not
+/// told about delivery.
 pub(crate) fn needs_attention(request: &RequestContext, alerts: &Alerts) -> bool {
     let seen = alerts.snapshot_for(&request.rights);
     let mut all = seen.iter().flat_map(|(_, state, _)| state.alerts.values());

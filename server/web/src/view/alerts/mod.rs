@@ -20,7 +20,7 @@ use metlog_reports::number::{rounded, span};
 use std::cmp::Reverse;
 
 const REFRESH_SECONDS: u32 = 5;
-/// Maximum transitions listed, over all rules.
+/// The most changes of state that the history lists, for all rules together.
 const HISTORY_MAX: usize = 100;
 
 /// A rule's name, state and definition. The definition is `None` if the rule has no valid file.

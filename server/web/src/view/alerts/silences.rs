@@ -1,4 +1,5 @@
-//! The card of active silences, the form for a new silence, and the handler that ends a silence early.
+//! The card of active silences, the form for a new silence, and the handler that ends a silence early. A silence holds
+//! back a rule's notifications until a given time.
 use super::{Row, notice, to_the_second};
 use crate::part::alert::labels;
 use crate::part::alert::report_link;
@@ -21,7 +22,7 @@ const LABEL: &str = "label.";
 /// Renders a link to the silence form. Without labels, the silence covers the whole rule. Renders nothing for users who
 /// cannot save.
 pub(super) fn link(request: &RequestContext, rule: &str, labels: &Labels) -> Markup {
-    // Prefix each value with `=`, because a label may be empty and links omit empty parameters.
+    // Prefix each value with `=`, because a label's value can be empty and links omit empty parameters.
     let narrowed: Vec<_> = labels.iter().map(|(name, value)| (format!("{LABEL}{name}"), format!("={value}"))).collect();
     let mut fields = vec![("rule", rule)];
     fields.extend(narrowed.iter().map(|(name, value)| (name.as_str(), value.as_str())));

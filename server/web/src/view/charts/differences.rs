@@ -1,4 +1,5 @@
-//! Finds the values that some messages or spans have more often, or less often, than the rest.
+//! Finds the values that some messages or spans have more often, or less often, than the rest. The selected rows and
+//! the rest are the two *sides*.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_read::filter::Filter;
@@ -8,7 +9,7 @@ use serde::Deserialize;
 
 /// Roughly how many rows of each side are examined. A larger side is sampled at random.
 const SAMPLE: f64 = 20_000.0;
-/// Maximum values listed.
+/// The most values that are listed.
 const LISTED_MAX: usize = 60;
 
 /// A count among the selected rows, and among the rest.
@@ -46,7 +47,8 @@ struct Counted {
     all_rest: u64,
 }
 
-/// Returns the SQL for two parallel lists: a row's keys, and the row's values.
+/// Returns the SQL for two parallel lists: a row's keys, and the row's values. The keys name the row's columns and
+/// fields.
 ///
 /// A column's key begins with [`COLUMN`]. The first key is the bare prefix, and serves to count the rows. Tokens come
 /// last among the values and have no keys, so unnesting gives them a null key.
@@ -98,7 +100,8 @@ pub(super) async fn read(
     );
     let rows: Vec<Counted> = request.query(&sql).await?.parse()?;
     let seen = rows.first().map(|row| Sides { selected: row.all_selected, rest: row.all_rest });
-    // If the selection covers all rows, list the selection's values anyway.
+    // Leave out the values whose share is the same on both sides. If the selection covers all rows, there is no other
+    // side, so list the selection's values anyway.
     let differs = |it: &Counted| it.all_rest == 0 || it.selected * it.all_rest != it.rest * it.all_selected;
     let listed = rows.into_iter().filter(differs).map(|Counted { key, value, selected, rest, .. }| Difference {
         is_column: key.starts_with(COLUMN),

@@ -1,4 +1,4 @@
-//! The controls for editing a dashboard in place.
+//! The controls for editing a dashboard directly on its own page.
 //!
 //! `dashboard.js` moves and resizes the panels, and keeps the unsaved layout in the URL. Save posts the layout to the
 //! same handler as the settings form.
@@ -15,9 +15,9 @@ use maud::{Markup, html};
 use metlog_reports::report::Report;
 use metlog_reports::saved::Kind;
 
-/// The URL parameters for the version that is being edited, and for the unsaved panels. A report's parameter cannot
-/// have such a name.
+/// The URL parameter for the version that is being edited. A report's parameter cannot have a name with a hyphen.
 pub(super) const VERSION: &str = "edit-version";
+/// The URL parameter for the unsaved panels, as JSON.
 const LAYOUT: &str = "edit-layout";
 
 /// Replaces the dashboard's panels with the unsaved panels in the URL, if the URL has a valid layout.

@@ -78,7 +78,7 @@ pub(super) async fn submit(
     // Keep only the defaults that differ from the reports' own, so that later changes to a report's defaults apply.
     if catalog.error.is_none() {
         let own = Dashboard { panels: dashboard.panels.clone(), ..Dashboard::default() }.parameters(&catalog);
-        // Keep the default of an unknown parameter if a report is missing, since that report may be only temporarily
+        // Keep the default of an unknown parameter if a report is missing, since that report might be only temporarily
         // invalid.
         let is_any_missing = dashboard.panels.iter().any(|panel| catalog.find(&panel.report).is_none());
         dashboard.defaults.retain(|name, value| {
@@ -102,7 +102,8 @@ fn panel(report: &str) -> Panel {
     Panel { report: report.to_owned(), ..Panel::default() }
 }
 
-/// Applies a button such as `up 2`, and returns the control that gets the focus.
+/// Applies a button's action to the panels: `up 2` moves the panel at index 2 up by one. Returns the control that gets
+/// the focus.
 fn rearrange(panels: &mut Vec<Panel>, action: &str) -> Option<String> {
     if action == "add" {
         return Some("add".to_owned());
@@ -154,7 +155,7 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
     for (name, value) in fields.0.iter().filter_map(|(name, value)| Some((name.strip_prefix(DEFAULT)?, value))) {
         defaults.entry(name).or_default().extend(chosen(value));
     }
-    // Editing in place sends all panels as JSON in one field.
+    // The editor on the dashboard's own page sends all panels as JSON in one field.
     let arranged = serde_json::from_str(fields.get("layout")).ok();
     Dashboard {
         title: fields.text("title").unwrap_or_default(),

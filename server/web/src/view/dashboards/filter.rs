@@ -1,4 +1,5 @@
-//! A dashboard's search box, which filters all panels at once.
+//! A dashboard's search box, which filters the panels at once. The search applies only to charts that are defined
+//! without SQL.
 use super::variables::Filled;
 use crate::query::ViewError;
 use crate::request::RequestContext;

@@ -6,7 +6,7 @@
 //! | `list`, `one` | the list of dashboards, and the page of one |
 //! | `panels` | the cards of the reports |
 //! | `variables`, `filter` | the parameters and the search that apply to all panels |
-//! | `edit`, `arrange` | the settings form, and editing in place |
+//! | `edit`, `arrange` | the settings form, and editing on the dashboard's own page |
 mod arrange;
 mod edit;
 mod filter;

@@ -14,8 +14,9 @@ use axum::extract::Path;
 use maud::{Markup, html};
 use metlog_reports::saved::{Item, Kind, Library};
 
-/// The URL parameter for the refresh interval, and the intervals that the page offers.
+/// The URL parameter for the refresh interval.
 const REFRESH: &str = "auto-refresh";
+/// The refresh intervals that the page offers.
 const INTERVALS: [&str; 6] = ["off", "5s", "30s", "1m", "5m", "15m"];
 
 pub(super) async fn show(Path(name): Path<String>, library: Library, request: RequestContext) -> Page {

@@ -1,6 +1,7 @@
-//! Turns a dashboard's variables into the parameters of each report.
+//! Turns a dashboard's variables into the parameters of each report. A *variable* is a parameter that the user sets
+//! once for the whole dashboard.
 //!
-//! Reports share a variable by name, but may declare the parameter differently: with one value or several, and with
+//! Reports share a variable by name, but can declare the parameter differently: with one value or several, and with
 //! different choices. For a variable with several values and a report that needs exactly one:
 //!
 //! | the user chose | the report gets |
@@ -31,7 +32,7 @@ impl Variable {
     }
 
     /// Returns true if a report's parameter should become a list like this variable. That requires a parameter without
-    /// choices, and a query that can take a list there.
+    /// choices, and a query that can take a list in the parameter's place.
     fn is_adopted_by(&self, own: &Parameter, query: &Statement) -> bool {
         let is_only_named = !own.is_multiple && own.query.is_none() && own.choices.is_empty();
         // If the report has a default, the default stands for "all", so a list is needed only for several chosen

@@ -10,9 +10,9 @@ use metlog_reports::saved::Library;
 
 /// The URL parameters that identify one exception: the service, and the exception's ID or name.
 const DECIDED: [&str; 2] = ["of", "exception"];
-/// The ID of the bulk form, and the name of the field for each selected exception. The field's value is JSON, since a
-/// browser would change raw line breaks.
+/// The HTML ID of the form that acts on several exceptions at once.
 const SEVERAL: &str = "several";
+/// The form field for each selected exception. The value is JSON, since a browser would change raw line breaks.
 const CHOSEN: &str = "chosen";
 
 fn verbs(status: Status) -> &'static [&'static str] {

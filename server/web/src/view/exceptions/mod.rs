@@ -24,7 +24,7 @@ use metlog_reports::saved::Library;
 pub(super) const PATH: &str = "/exceptions";
 /// The number of buckets that a trend aims for.
 const BUCKETS: i64 = 30;
-/// Maximum exceptions listed.
+/// The most exceptions that the page lists.
 const LISTED_MAX: usize = 200;
 /// Each tab's value of `status` in the URL, and the statuses that the tab shows. The first tab is the default.
 const TABS: [(&str, &[Status]); 3] = [

@@ -1,4 +1,5 @@
-//! The overview's card of exceptions that have regressed, or that did not occur in the period before the time range.
+//! The overview's card of exceptions that have regressed (come back after being resolved), or that did not occur in the
+//! period before the time range.
 use super::{name_cell, service_cell, unknown_marks};
 use crate::cell::ago;
 use crate::part::block;
@@ -11,7 +12,7 @@ use metlog_reports::exceptions;
 use metlog_reports::number::grouped;
 use metlog_reports::saved::Library;
 
-/// Maximum exceptions listed.
+/// The most exceptions that the card lists.
 const LISTED_MAX: usize = 8;
 
 pub(in crate::view) async fn card(request: RequestContext, library: Library) -> Result<Markup, ViewError> {

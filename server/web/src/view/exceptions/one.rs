@@ -19,12 +19,13 @@ use metlog_reports::number::{grouped, iso, span};
 use metlog_reports::range::Range;
 use metlog_reports::saved::Library;
 
-/// Maximum versions, hosts and traces listed.
+/// The most entries in each of the lists of versions, hosts and traces.
 const LISTED_MAX: usize = 10;
-/// The most causes that are shown, and the most frames of each. The full stack trace follows as plain text.
+/// The most causes that are shown below the exception. The stack trace as it was printed follows as plain text.
 const CAUSES_MAX: usize = 10;
+/// The most frames that are shown for the exception, and for each cause.
 const FRAMES_MAX: usize = 200;
-/// A longer run of library frames is folded.
+/// A run of more than this many library frames is folded, provided that the application has frames to show.
 const LIBRARY_FRAMES_MAX: usize = 3;
 
 pub(super) async fn show(library: Library, mut request: RequestContext) -> Page {

@@ -1,4 +1,4 @@
-//! Exports results as files. The CSV variant opens in a spreadsheet without executing any cell.
+//! Exports results as files. CSV is written so that a spreadsheet does not execute any cell as a formula.
 use crate::part::chart_kinds::{self, Numbers};
 use crate::part::save::described::PREFIX;
 use crate::query::{ResultSet, ViewError};
@@ -25,7 +25,7 @@ const SPREADSHEET: &str = "spreadsheet";
 pub(super) const FORMATS: [(&str, &str); 5] =
     [(SPREADSHEET, "CSV"), ("json", "JSON"), ("ndjson", "NDJSON"), ("arrow", "Arrow"), ("parquet", "Parquet")];
 
-/// Serves `GET /explore/export?format=csv&sql=…`. In place of `sql`, the URL may have `promql`, or a chart's keys with
+/// Serves `GET /explore/export?format=csv&sql=…`. In place of `sql`, the URL can have `promql`, or a chart's keys with
 /// the prefix `query.`.
 pub(super) async fn download(request: RequestContext) -> Response {
     let refused = |status: StatusCode, why: String| {

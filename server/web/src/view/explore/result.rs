@@ -28,7 +28,7 @@ use tokio::sync::{mpsc, watch};
 /// The most rows that are shown. Further rows are counted, and included in downloads.
 const SHOWN_MAX: usize = 1_000;
 
-/// Maximum rows charted.
+/// No further batches are kept for the chart once it has this many rows.
 const DRAWN_MAX: usize = 20_000;
 
 /// The limit on the bytes of HTML for rows, and separately on the bytes of rows kept for the chart. Both take the
@@ -38,7 +38,7 @@ const BYTES_MAX: usize = 4 << 20;
 /// How often progress is reported.
 const TELL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Maximum chunks buffered for the reader.
+/// The most pieces of HTML that wait for the client to read them.
 const PIECES_MAX: usize = 8;
 
 /// Serves the result without the page around it, for the editor's script.
@@ -74,7 +74,8 @@ async fn say(pieces: &Pieces, markup: Markup) {
     say_text(pieces, markup.into_string()).await;
 }
 
-/// Sends a piece of HTML. An error means that the client has left, and the query is about to be dropped.
+/// Sends a piece of HTML. A failure is ignored, since it means that the client has left and the query is about to be
+/// dropped.
 async fn say_text(pieces: &Pieces, text: String) {
     let _ = pieces.send(text).await;
 }

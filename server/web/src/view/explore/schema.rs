@@ -1,4 +1,4 @@
-//! What can be queried: tables with their columns, types and descriptions, and functions.
+//! Lists what can be queried: tables with their columns, types and descriptions, and functions.
 use crate::part::table::kind;
 use crate::query::ResultSet;
 use crate::request::RequestContext;

@@ -9,10 +9,10 @@ use crate::view::route::Route;
 use maud::{Markup, html};
 
 const PATH: &str = "/live";
-/// Rate limits on offer, in messages per second.
+/// The rate limits that the user can choose from, in messages per second.
 const RATES: [u32; 4] = [5, DEFAULT_RATE, 100, 500];
 const DEFAULT_RATE: u32 = 20;
-/// Rows that the browser keeps.
+/// The number of newest rows that the browser keeps.
 const ROWS: u32 = 500;
 
 pub(crate) fn routes() -> Vec<Route> {

@@ -1,5 +1,5 @@
-//! The card of prober overhead: each prober's CPU, memory, packets, bytes and rows, and how often the host was too busy
-//! to measure.
+//! The card of what the mesh's probers (the processes that send probes) cost: each prober's CPU, memory, packets, bytes
+//! and rows, and how often the host was too busy to measure.
 use super::queries::{self, PROBERS_MAX};
 use crate::part::block;
 use crate::part::table::Table;

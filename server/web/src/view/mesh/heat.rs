@@ -1,4 +1,5 @@
-//! Renders the mesh's heat map. Each cell shows a number, or the reason for having none.
+//! Renders the mesh's heat map, whose rows and columns are *groups* of nodes: zones, racks or single nodes. Each cell
+//! shows a number, or the reason for having none.
 use super::matrix::{Cell, Grade, Matrix, Measure, Measured};
 use super::pattern::patterns;
 use super::queries::{self, LEVELS, level, selection};
@@ -10,7 +11,7 @@ use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::number::{rate, with_unit};
 
-/// Maximum groups per map, so that adjacent cells stay readable.
+/// The most groups in a map, so that adjacent cells stay readable.
 const GROUPS_MAX: usize = 64;
 
 /// Renders the form for choosing the measure and grouping.

@@ -1,5 +1,8 @@
-//! Computes the cells of the heat map from measurements, without any I/O. A pair without a value is classified by the
-//! reason: the source is silent, the pair is not probed, or the target is leaving.
+//! Computes the cells of the heat map from measurements, without any I/O. A cell belongs to a pair of a source and a
+//! target, each of which is a zone, a rack or a node.
+//!
+//! A pair without a value is classified by the reason: the source is silent, the pair is not probed, or the target is
+//! leaving.
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The quantity that the heat map shows.
@@ -7,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) enum Measure {
     /// The percentage of probes lost, in either or an unknown direction.
     Loss,
-    /// The median round trip, ms.
+    /// The median round-trip time, in ms.
     Median,
-    /// The 99th percentile round trip, ms.
+    /// The 99th percentile of the round-trip time, in ms.
     P99,
 }
 
@@ -61,9 +64,9 @@ pub(super) enum Grade {
 pub(super) enum Cell {
     /// The measured value.
     Value(f64),
-    /// Unknown, because the source is not reporting.
+    /// Unknown, because the source is not reporting or its measurements give no value.
     NoData,
-    /// The plan has no probes for this pair.
+    /// The source is reporting, but does not probe this target.
     NotProbed,
     /// The target is no longer probed, because the target announced that it is leaving, or all nodes have lost contact.
     Leaving,
@@ -77,11 +80,11 @@ pub(super) struct Measured {
     pub(super) value: Option<f64>,
     /// When the pair was last probed, in µs since 1970 UTC.
     pub(super) last: i64,
-    /// The time between two rows of the pair, in µs.
+    /// The interval at which the pair's measurements are reported, in µs.
     pub(super) interval: i64,
 }
 
-/// A node group counts as silent after this many intervals without a row.
+/// A group counts as silent once its last report is this many intervals older than the newest report of any group.
 const SILENT_INTERVALS: i64 = 4;
 
 /// The heat map's cells, with the same groups as rows and as columns.
@@ -93,7 +96,7 @@ pub(super) struct Matrix {
 }
 
 impl Matrix {
-    /// Builds the cells from measurements up to `end`, µs since 1970 UTC.
+    /// Builds the cells from measurements up to `end`, which is in µs since 1970 UTC.
     pub(super) fn new(measured: &[Measured], end: i64) -> Matrix {
         let names: BTreeSet<&str> =
             measured.iter().flat_map(|pair| [pair.source.as_str(), pair.target.as_str()]).collect();

@@ -11,10 +11,11 @@
 //! This map gives "White row and red column": `c` is down.
 use super::matrix::{Cell, Grade, Matrix, Measure};
 
-/// The fraction of cells needed to classify a row, column or map.
+/// The fraction of the probed cells that must agree for a row, a column or the whole map to count as bad, good or
+/// silent.
 const MOST: f64 = 0.8;
 
-/// Minimum number of groups for a pattern.
+/// A map with fewer groups (zones, racks or nodes) is too small to show a pattern.
 const GROUPS_MIN: usize = 3;
 
 /// Describes a map's patterns, with one sentence each. A fully healthy map gets a sentence too.
@@ -25,7 +26,7 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
     }
     let is_bad = |cell: Cell| matches!(cell, Cell::Value(value) if measure.grade(value) == Grade::Bad);
     let is_white = |cell: Cell| cell == Cell::NoData;
-    // A round trip has no direction.
+    // Only loss is described by direction, because a round-trip time covers both directions.
     let [symptom, outbound, inbound] = match measure {
         Measure::Loss => ["packet loss", "outbound packet loss", "inbound packet loss"],
         Measure::Median | Measure::P99 => ["high latency"; 3],

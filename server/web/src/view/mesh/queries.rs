@@ -5,10 +5,11 @@ use metlog_model::sql;
 
 pub(super) const NEWEST_PINGS: &str = "select * from pings where timestamp >= :from order by timestamp desc limit 100";
 
-/// Maximum probers listed, busiest first.
+/// The most probers in each table of overhead, which lists the busiest first.
 pub(super) const PROBERS_MAX: usize = 50;
 
-/// The levels of a map: a name, its plural, and the SQL for the group of `:side`, which is `source` or `target`.
+/// The levels at which a map can group nodes. Each has a name, its plural, and the SQL for a node's group. In that SQL,
+/// `:side` is replaced with `source` or `target`, so that `:side_zone` becomes `source_zone`.
 pub(super) const LEVELS: [(&str, &str, &str); 3] = [
     ("zone", "zones", "case when :side_zone = '' then '(no zone)' else :side_zone end"),
     ("rack", "racks", "case when :side_rack = '' then :side else :side_zone || '/' || :side_rack end"),

@@ -1,5 +1,6 @@
-//! The timeline of mesh faults. Runs the built-in verdicts report, and merges the windows that blame the same subject
-//! (a node, a pair, a rack and so on) into one row.
+//! The timeline of mesh faults. The built-in verdicts report divides time into windows. For each window it gives
+//! *verdicts*, each of which blames a subject (a node, a pair, a rack and so on) for a kind of fault. The timeline has
+//! one row for all windows with the same verdict and subject.
 use crate::cell::time;
 use crate::part::block;
 use crate::query::ViewError;
@@ -25,7 +26,7 @@ const RECENT_MINUTES: i64 = 5;
 struct Blamed {
     first: i64,
     last: i64,
-    /// The start of each window, µs since 1970 UTC.
+    /// The start of each window, in µs since 1970 UTC.
     windows: Vec<i64>,
     confidence: f64,
     lost: f64,

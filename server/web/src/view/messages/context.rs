@@ -1,5 +1,5 @@
 //! Shows the messages before and after one message, from the same process, the same logger, or anywhere. The URL says
-//! how many.
+//! how many messages to show on each side.
 use super::lookup::{self, Stretch};
 use super::message::{self, Message};
 use super::rows;
@@ -12,9 +12,11 @@ use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::number::grouped;
 
-/// The number of messages on each side: initially, added by one click, and at most.
+/// The number of messages that each side shows at first.
 const FIRST: usize = 10;
+/// The number of messages that one click adds to a side.
 const STEP: usize = 50;
+/// The most messages on one side.
 const MOST: usize = 1_000;
 const HOUR: i64 = 3_600 * 1_000_000;
 
@@ -76,7 +78,8 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
     let before = Side::from_request(request, "before");
     let after = Side::from_request(request, "after");
     let at = message.timestamp;
-    // Many logs have whole seconds, so messages with the same timestamp get a separate limit and cannot use up a side.
+    // Many logs record only whole seconds, so many messages can share this timestamp. These get a separate limit, so
+    // that they do not crowd out the older and the newer messages.
     let stretches = [
         Stretch { times: at - before.reach..at, is_newest_first: true, limit: before.count + 1 },
         Stretch { times: at..at + 1, is_newest_first: false, limit: MOST },

@@ -1,6 +1,7 @@
-//! Counts the values of the columns, tokens and fields of the messages that meet a condition.
+//! Counts the values of the columns, tokens and fields of the messages that meet a condition. The counts for one column
+//! or field are a *facet*.
 //!
-//! Fields are counted in the newest messages only, since a field may have as many values as there are messages.
+//! Fields are counted in the newest messages only, since a field can have as many values as there are messages.
 use crate::cell::Cell;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
@@ -10,7 +11,7 @@ use metlog_read::service::OF_MESSAGE;
 use serde::Deserialize;
 use std::collections::HashMap;
 
-/// Maximum values listed per column.
+/// The most values that a facet lists.
 const VALUES_MAX: usize = 10;
 /// How many of the newest messages are sampled for field counts.
 pub(super) const SAMPLE: u64 = 10_000;

@@ -15,9 +15,9 @@ use maud::{Markup, html};
 use metlog_reports::chart::Keys;
 use metlog_reports::number::grouped;
 
-/// Maximum fields listed.
+/// The most fields that the sidebar lists.
 const FIELDS_MAX: usize = 60;
-/// Maximum characters shown per value.
+/// The most characters that are shown of one value.
 const VALUE_CHARACTERS_MAX: usize = 60;
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {

@@ -1,4 +1,4 @@
-//! Message counts over time, by type or severity. Dragging selects a range.
+//! The chart of message counts over time, by type or by severity. Dragging across the chart selects a time range.
 use super::facets;
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series, Shape};
@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use metlog_reports::number::counted;
 
 const BUCKETS: i64 = 90;
-/// Maximum series shown individually; the rest are merged into one.
+/// The number of series that keep their names when the rest are merged into one. A single further series is not merged.
 const SERIES_MAX: usize = 7;
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
@@ -76,7 +76,7 @@ fn chart(
     Ok((chart, links))
 }
 
-/// Keeps the largest series and merges the rest into one.
+/// Keeps the first [`SERIES_MAX`] series, which are the largest, and merges the rest into one if there are several.
 fn summed_up(mut series: Vec<Series>) -> Vec<Series> {
     if series.len() <= SERIES_MAX + 1 {
         return series;

@@ -11,7 +11,7 @@ use metlog_reports::range::{Micros, Range, timestamp};
 const WHOLE: &str =
     "timestamp, received_at, type, logger, severity, hostname, pid, tokens, payload, fields, env_version";
 
-/// Maximum messages with the same timestamp to search.
+/// The most messages with one timestamp that are searched for a permalink's ID.
 const SAME_TIME_MAX: usize = 1_000;
 
 /// Returns the select list with a shortened payload, so that a hundred long payloads do not take a hundred megabytes.

@@ -17,16 +17,17 @@ pub(super) const LISTED_CHARACTERS_MAX: usize = 65_536;
 
 /// The number of hex digits in a message's ID.
 const ID_DIGITS: usize = 16;
-/// Characters of context around a match in a long payload.
+/// The number of characters that are shown before a match that lies far into a long payload.
 const AROUND_CHARACTERS: usize = 80;
-/// Maximum payload characters shown in a row.
+/// The most characters that a list shows of one line of a payload.
 const PAYLOAD_CHARACTERS_MAX: usize = 240;
 
 /// The fields in which loggers put the ID of the current span.
 pub(super) const SPAN_KEYS: [&str; 5] = ["span_id", "spanId", "spanid", "span.id", "otel.span_id"];
 
-/// The fields of an exception in OpenTelemetry, pino and the Elastic Common Schema.
+/// The field for an exception's type in OpenTelemetry, pino and the Elastic Common Schema.
 const EXCEPTION_TYPES: [&str; 3] = ["exception.type", "err.type", "error.type"];
+/// The field for an exception's message in the same three conventions.
 const EXCEPTION_MESSAGES: [&str; 3] = ["exception.message", "err.message", "error.message"];
 
 /// One row of the table `messages`.
@@ -102,7 +103,7 @@ impl Message {
     /// Returns the ID of the message's trace, if a field has a valid one.
     pub(super) fn trace(&self) -> Option<&str> {
         let (_, id) = self.first_of(&TRACE_KEYS)?;
-        // Only a valid id may become part of a URL.
+        // The ID becomes part of a URL, so accept only a valid one.
         (matches!(id.len(), 16 | 32) && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(id)
     }
 

@@ -12,7 +12,7 @@ use metlog_read::filter::{Filter, term};
 use metlog_reports::range::Range;
 use std::collections::BTreeSet;
 
-/// Maximum messages read; the most severe come first.
+/// The most messages that are read for one trace. If there are more, the most severe are kept.
 const MESSAGES_MAX: usize = 1_000;
 /// How far before and after the trace messages are searched, in µs. Clocks differ, and work can outlive a span.
 const MARGIN: i64 = 300 * 1_000_000;
@@ -33,9 +33,10 @@ pub(in crate::view) struct Logs {
     /// True if the limit was reached, so that there may be more messages.
     pub(in crate::view) is_cut: bool,
     range: Range,
-    /// The filter terms that select the trace's messages, and the fields that hold span IDs. Senders use different keys
-    /// for both.
+    /// The filter terms that select the trace's messages. There can be several, because senders put the ID in different
+    /// fields.
     of_trace: BTreeSet<String>,
+    /// The fields in which these messages have their span IDs.
     span_keys: BTreeSet<&'static str>,
 }
 

@@ -1,4 +1,5 @@
-//! The card that groups a search's messages by pattern, and the switch between patterns and rows.
+//! The card that groups a search's messages by pattern, and the switch between patterns and rows. A pattern is a
+//! payload with its numbers, IDs and addresses masked, such as `took <*>`.
 use super::{PATH, PATTERNS};
 use crate::part::search::Search;
 use crate::part::{block, patterns};
@@ -6,7 +7,7 @@ use crate::request::RequestContext;
 use crate::view::page::Page;
 use maud::{Markup, html};
 
-/// Maximum patterns listed.
+/// The most patterns that the card lists.
 const PATTERNS_MAX: usize = 100;
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {

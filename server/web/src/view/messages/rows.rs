@@ -11,15 +11,15 @@ use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_reports::number::iso;
 
-/// Rows per page.
+/// The number of messages on one page.
 const ROWS: usize = 100;
-/// The pagination limit; to go further, select a range.
+/// The most rows that paging can skip. To see older messages, the user must choose another time range.
 const SKIP_MAX: usize = 10_000;
 /// The default columns besides the time, unless the URL names others.
 const USUAL: &str = "severity,service,payload,details";
-/// Maximum number of columns.
+/// The most columns that the URL can select.
 const COLUMNS_MAX: usize = 20;
-/// Selectable columns; fields are selected where their values are listed.
+/// The columns that the menu offers. A single field is added through its link in the sidebar instead.
 const OFFERED: [&str; 11] = [
     "severity",
     "service",

@@ -21,7 +21,8 @@ pub(super) fn is_needed(status: &Snapshot) -> bool {
     status.ledger.received == status.ledger.rejected
 }
 
-/// Renders the card with all three notices. `first.js` shows whichever notice applies.
+/// Renders the card with the examples and three notices: that nothing has arrived, that input was rejected, and that
+/// data has arrived. `first.js` shows whichever notice applies.
 pub(super) fn card(request: &RequestContext, headers: &HeaderMap, status: &Snapshot) -> Markup {
     let is_rejected = status.ledger.rejected > 0;
     let link = |path: &str, title: &str| html! { a href=(request.link(path, &[])) { (title) } };
@@ -61,7 +62,7 @@ pub(super) fn card(request: &RequestContext, headers: &HeaderMap, status: &Snaps
 fn host(headers: &HeaderMap) -> String {
     let authority = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let is_plain = |host: &&str| host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c));
-    // `localhost` may resolve to an IPv6 address that nothing is bound to.
+    // `localhost` can resolve to an IPv6 address that nothing is bound to.
     let host = authority.as_ref().map(Authority::host).filter(is_plain).filter(|host| *host != "localhost");
     host.unwrap_or("127.0.0.1").to_owned()
 }

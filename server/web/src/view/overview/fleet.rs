@@ -1,4 +1,5 @@
-//! The card that lists every listener of the warehouse with its ledger, and the sum of the ledgers.
+//! The card that lists every listener of the warehouse with its ledger, and the sum of the ledgers. A ledger is a
+//! listener's count of the messages that it has received, stored and lost.
 use crate::cell::time;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -11,14 +12,15 @@ use std::cmp::Reverse;
 
 /// The most listeners in the table. Listeners that need attention come first.
 const LISTENERS_MAX: usize = 100;
-/// Maximum warnings above the table.
+/// The most warnings above the table.
 const WARNINGS_MAX: usize = 10;
 
 /// A shared future for the state of all listeners. The listeners are asked only once, when a part of the page first
 /// awaits the future.
 pub(super) type PendingStatus = Shared<BoxFuture<'static, FleetStatus>>;
 
-/// Returns the future for the listeners' state, which lists no listeners if this server has no fleet.
+/// Returns the future for the listeners' state, which lists no listeners if this server is not set up to ask other
+/// listeners.
 pub(super) fn status(request: &RequestContext) -> PendingStatus {
     let pool = request.site.pool.clone();
     let status = async move {

@@ -1,5 +1,5 @@
-//! Draws the ledger as a flow from created to stored messages. Each loss appears at the stage where it happens, with a
-//! link to details.
+//! Draws the ledger (the listener's counts of what became of each message) as a flow from created to stored messages.
+//! Each loss appears at the stage where it happens, with a link to details.
 use super::REJECTED;
 use super::links::SENDERS_WITH_LOSSES;
 use crate::live::Snapshot;

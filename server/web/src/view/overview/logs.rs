@@ -3,9 +3,9 @@ use crate::part::block;
 use crate::text::visible;
 use maud::{Markup, html};
 
-/// Maximum problems listed.
+/// The most problems that are listed.
 const PROBLEMS_MAX: usize = 20;
-/// Maximum logs whose plans are listed.
+/// The most logs that are listed with their plans. A plan says where a log's lines have the time, level and text.
 const PLANS_MAX: usize = 200;
 
 /// Renders the card of problems, or nothing if there are none.

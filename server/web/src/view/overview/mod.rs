@@ -41,8 +41,9 @@ const PIPELINE: &str = "/overview/pipeline";
 /// The path of the rejected input sample.
 const REJECTED: &str = "/overview/rejected";
 
-/// The refresh intervals of the overview, whose queries read more, and of the pipeline's page.
+/// The refresh interval of the overview, which is longer than the Pipeline page's because the queries read more.
 const REFRESH_SECONDS: u32 = 30;
+/// The refresh interval of the Pipeline page.
 const PIPELINE_REFRESH_SECONDS: u32 = 5;
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -101,8 +102,9 @@ async fn show(library: Library, request: RequestContext, headers: HeaderMap) -> 
     page
 }
 
-/// Returns the request with a long range that ends now widened to whole minutes. The stored object in which a range
-/// begins must be read again whenever the start moves, and rounding moves the start only once a minute.
+/// Returns a copy of the request. If the time range ends now and is at least an hour long, widens it to whole minutes.
+/// The stored object in which a range begins must be read again whenever the start moves, and rounding moves the start
+/// only once a minute.
 fn by_whole_minutes(request: &RequestContext) -> RequestContext {
     let mut request = request.clone();
     let range = &mut request.range;

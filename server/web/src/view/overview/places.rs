@@ -1,4 +1,5 @@
-//! The Pipeline page's cards for the sinks, the journal and the senders.
+//! The Pipeline page's cards for the sinks (the destinations of stored data), the journal (which keeps data on disk
+//! until the sinks have it), and the senders.
 use crate::cell::time;
 use crate::live::Snapshot;
 use crate::part::bars::track;
@@ -10,10 +11,10 @@ use maud::{Markup, html};
 use metlog_model::status::SenderRow;
 use metlog_reports::number::{bytes, counted, grouped, rate, span, with_unit};
 
-/// Maximum senders listed.
+/// The most senders that are listed.
 const SENDERS_MAX: usize = 50;
 
-/// A sink this far behind is reported as late.
+/// A sink that is further behind than this is reported as late.
 const LATE_SECONDS: f64 = 300.0;
 
 /// Renders the card with each sink's state and lag.

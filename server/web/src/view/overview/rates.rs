@@ -14,10 +14,10 @@ use metlog_read::filter::term;
 use metlog_reports::number::{grouped, rate};
 use std::collections::BTreeMap;
 
-/// Points in a sparkline.
+/// The number of buckets that a sparkline aims for.
 const SPARK_BUCKETS: i64 = 30;
 
-/// Maximum types or loggers listed.
+/// The most types or loggers that a card lists.
 const LISTED_MAX: usize = 12;
 
 /// Adds the cards "By type" and "By logger".

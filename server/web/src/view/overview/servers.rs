@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use metlog_model::fleet::{ServerRow, ServersStatus};
 use metlog_reports::number::{bytes, grouped};
 
-/// Maximum warnings above the table.
+/// The most warnings above the table.
 const WARNINGS_MAX: usize = 10;
 
 /// Renders the card, or nothing if queries are not distributed.

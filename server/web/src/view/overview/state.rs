@@ -36,7 +36,7 @@ struct Wrong {
 
 /// The anchor for problems with alerts, which is on the Alerts page. All other anchors are on the Pipeline page.
 const ALERTS: &str = "#alerts";
-/// Maximum listeners listed individually in the banner.
+/// The most listeners that the banner names. The rest are only counted.
 const LISTENERS_MAX: usize = 5;
 /// How long the banner, and so the page, waits for the other listeners. This is longer than the default
 /// `fleet.timeout`.
@@ -86,6 +86,7 @@ fn losses(ledger: &Ledger) -> [(u64, &'static str, &'static str, &'static str, &
     ]
 }
 
+/// Lists what is wrong with this listener, the other listeners, the warehouse and the alerts, and sums it up.
 fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (State, Vec<Wrong>) {
     let watch = &request.site.watch;
     let mut wrong: Vec<Wrong> = status

@@ -84,8 +84,8 @@ fn rule(text: &str, filter: &str) -> String {
     format!("[[rules]]\nname = {}\nwhere = {}\ndrop = true", toml_string(name), toml_string(filter))
 }
 
-/// Quotes text as a TOML string for the configuration. Senders control the text, so `${env:…}` and `${file:…}` are
-/// escaped.
+/// Quotes text as a TOML string for the configuration. Senders control the text, so `${env:…}` and `${file:…}`, which
+/// the configuration would expand, are escaped.
 fn toml_string(text: &str) -> String {
     let text = text.replace("${env:", "$${env:").replace("${file:", "$${file:");
     if !text.contains('\'') && harmless(&text) == text {

@@ -1,4 +1,5 @@
-//! The card that shows how much the warehouse holds, and how far merging lags.
+//! The card that shows how much the warehouse holds, and how far the merging of small objects into larger ones lags
+//! behind.
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::merge_status::{MergeStatus, Outlook};

@@ -24,14 +24,15 @@ use metlog_reports::statement::{Language, Prepared, Statement};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The most evaluations for a chart of a rule's past values. Each evaluation is a query.
+/// Roughly the most evaluations for a chart of a rule's past values. Each evaluation is a query.
 const EVALUATIONS_MAX: i64 = 60;
 pub(super) const CONCURRENT_EVALUATIONS: usize = 2;
-/// The time limit for these evaluations. The newest run first, so a timeout drops the oldest.
+/// The time limit for all evaluations of one chart. The newest run first, so a timeout drops the oldest.
 const TIME_MAX: Duration = Duration::from_secs(5);
-/// The number of windows to chart if the time range covers only one, as in a notification's link.
+/// A rule's *window* is the span of time that one evaluation reads. If the time range covers only one window, as in a
+/// notification's link, the chart shows this many instead.
 const WINDOWS: i64 = 6;
-/// Maximum alerts listed.
+/// The most current alerts that are listed.
 const ALERTS_MAX: usize = 10;
 
 /// Returns the rule that is evaluated for a report. A built-in report's rule is never evaluated, and only serves as a
@@ -79,11 +80,12 @@ pub(super) fn with_its_buckets(report: &Report, query: &Statement, range: &Range
 
 /// Returns the query for a chart of the values that a report's alert compares, and the rule to mark on that chart.
 pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Option<(Statement, Rule)> {
-    // Skip described charts, whose alerts run a different query from the chart.
+    // Skip charts that are defined by keys instead of SQL, whose alerts run a different query from the chart.
     let rule = rule_of(report).filter(|rule| report.description.is_none() && fits(rule, range))?;
     let window = [("__range".to_owned(), Value::Seconds((rule.window / 1_000_000).max(1)))];
     let query = with_its_buckets(report, query, range).with(&window);
-    // Split the threshold off the query as filled in, since the user may have changed the parameters.
+    // In PromQL the threshold can be part of the query: `a > 100` is charted as `a`, with a line at 100. Split the
+    // query as filled in, since the user might have changed the parameters.
     let split = (query.language == Language::Promql).then(|| rule.with_promql(&query.text).with_own_threshold());
     Some(split.flatten().map_or((query, rule), |rule| (rule.statement(), rule)))
 }

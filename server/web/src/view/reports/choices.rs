@@ -1,5 +1,5 @@
-//! Finds the choices of parameters that get them from a query: the first column of SQL, or Grafana's
-//! `label_values(selector, label)`.
+//! Finds the choices for each report parameter that takes its choices from a query. The query is either SQL, whose
+//! first column has the choices, or `label_values(selector, label)` as in Grafana.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use futures::future::join_all;
@@ -7,10 +7,11 @@ use metlog_reports::report::Parameter;
 use metlog_reports::statement::{Language, Statement};
 use std::collections::HashSet;
 
-/// Maximum choices of a parameter.
+/// The most choices that a parameter offers.
 const CHOICES_MAX: usize = 1_000;
 
-/// Runs each parameter's query over the time range, with the user's permissions, and stores the results as choices.
+/// Runs each parameter's query over the time range, with the user's permissions, and stores the results as choices. A
+/// single-valued parameter without a default takes the first choice as its default.
 pub(in crate::view) async fn fill(request: &RequestContext, parameters: &mut [Parameter]) {
     let each = parameters.iter_mut().map(|parameter| async move {
         let Some(query) = &parameter.query else { return };

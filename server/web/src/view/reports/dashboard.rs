@@ -42,7 +42,7 @@ pub(in crate::view) struct Dashboard {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::view) struct Panel {
-    /// The name of a report, which may be built in, a file or saved.
+    /// The name of a report, which can be built in, a file or saved.
     pub(in crate::view) report: String,
     /// True if the panel takes a whole row, regardless of `width`.
     #[serde(default)]

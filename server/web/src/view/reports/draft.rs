@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::saved::{Error, Item, Kind, Library};
 
-/// Maximum length of a title, in characters.
+/// The most characters in a title.
 const TITLE_MAX: usize = 200;
 /// The action that undoes a deletion.
 pub(in crate::view) const RESTORE: &str = "restore";
@@ -316,7 +316,7 @@ pub(in crate::view) fn refusal(request: &RequestContext, error: &Error) -> Page 
     page
 }
 
-/// Returns the 404 page for a report or dashboard. `reasons` may explain that the item is invalid or deleted.
+/// Returns the 404 page for a report or dashboard. `reasons` can explain that the item is invalid or deleted.
 pub(in crate::view) fn not_found(request: &RequestContext, kind: Kind, reasons: Markup) -> Page {
     let plural = kind.plural();
     let noun = kind.plural().trim_end_matches('s');

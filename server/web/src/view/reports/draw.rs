@@ -13,8 +13,9 @@ use metlog_reports::number::with_unit;
 use metlog_reports::report::{Chart, ChartKind, Report};
 use std::collections::BTreeMap;
 
-/// Maximum bars, or heat map rows and columns, to draw.
+/// The most bars that are drawn.
 const BARS_MAX: usize = 25;
+/// The most rows, and the most columns, that a heat map has.
 const HEAT_MAX: usize = 50;
 
 /// Draws the chart, or returns `None` if the report has none. Big numbers are drawn by the module `number` instead.
@@ -40,7 +41,7 @@ fn completed(given: &Chart, rows: &ResultSet) -> Result<Chart, ViewError> {
     let mut numbers = columns_of(rows, DataType::is_numeric);
     numbers.retain(|name| ![given.name.as_deref(), Some(&*given.rows), Some(&*given.columns)].contains(&Some(*name)));
     if given.values.is_empty() {
-        // A heat map takes only the last numeric column, because the axes may be numbers too.
+        // A heat map takes only the last numeric column, because the axes can be numbers too.
         let chosen = if given.kind == ChartKind::Heat { &numbers[numbers.len().saturating_sub(1)..] } else { &numbers };
         chart.values = chosen.iter().map(|&name| name.to_owned()).collect();
     }

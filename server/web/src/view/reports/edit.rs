@@ -25,8 +25,8 @@ use std::time::Duration;
 /// The URL parameter that drops the alert from a copy. A copy that only replaces a panel must not send duplicate
 /// notifications.
 pub(in crate::view) const WITHOUT_ALERT: &str = "without-alert";
-/// The URL parameter for a form that is opened from the dashboard editor, which adds the saved report to the layout
-/// itself.
+/// The URL parameter that marks a form as opened from the dashboard editor. That editor adds the saved report to the
+/// layout itself.
 pub(in crate::view) const AS_PANEL: &str = "as-panel";
 /// How long saving waits for an alert's first evaluation, so that the next page can show the alert's state.
 const EVALUATION_WAIT: Duration = Duration::from_secs(3);
@@ -73,8 +73,8 @@ pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     show(request, library, Draft::new(Kind::Report, None, fields)).await
 }
 
-/// Expands a pasted Prometheus rule. For PromQL, also replaces the example threshold with "returned at all", which is
-/// how Prometheus alerts work.
+/// Expands a pasted Prometheus rule. In a new PromQL alert, also replaces an empty threshold or the example's threshold
+/// with "returned at all", which is how Prometheus alerts work.
 fn as_meant(request: &RequestContext, fields: Fields) -> Fields {
     // Ignore errors in a pasted rule here, since `form::read` reports them.
     let mut fields = pasted::adopt(&fields).ok().flatten().unwrap_or(fields);
@@ -209,8 +209,8 @@ pub(in crate::view) fn range_of(request: &RequestContext, fields: &Fields) -> Re
     Range::read_in(request.calendar(), from.as_deref().unwrap_or(FROM), to.as_deref().unwrap_or("now"), request.now)
 }
 
-/// Validates the form, and returns the TOML to save. A rule is evaluated once first, because a rule that fails would
-/// notify someone.
+/// Validates the form, and returns the TOML to save. An alert rule is evaluated once first, because a rule that fails
+/// would notify someone. A temporary failure does not prevent saving.
 async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft) -> Result<String, Vec<String>> {
     let (report, definition) = form::read(&draft.fields)?;
     range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;

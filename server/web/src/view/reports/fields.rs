@@ -59,8 +59,8 @@ fn as_chart_type(chart: Description, report: &Report) -> Result<Description, Inv
         (Kind::Grouped(grouped), ChartKind::Number) if grouped.show != Show::Time => {
             chart.with("show", "number")?.with("previous", "true")
         }
-        // Query the total directly instead of adding up points. A user who is active on several days counts once, and
-        // the total of a rate is a count.
+        // Query the total directly instead of adding up the chart's points. That way a user who is active on several
+        // days counts once, and the total of a rate becomes a count.
         (kind, ChartKind::Number) if settings.summary == Summary::Sum => {
             let is_rate = match kind {
                 Kind::Metric(metric) => metric.statistics == [Statistic::Rate],

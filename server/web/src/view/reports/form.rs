@@ -1,5 +1,7 @@
 //! Converts between a report's TOML and the fields of the report form, and renders the form. Fields are named after the
 //! keys in the file: `chart.type`, `alert.for`, `parameters.NAME.default`.
+//!
+//! A report has either the text of a query, or a *described chart*, which is defined by keys such as `kind` and `by`.
 use super::draft::{Fields, KEEP_RANGE};
 use crate::part::chart_kinds::controls;
 use crate::part::save::described::PREFIX;
@@ -17,8 +19,9 @@ use toml::{Table, Value};
 pub(super) const WINDOW: &str = "5m";
 const CHART_KEYS: [&str; 9] = ["time", "name", "rows", "columns", "unit", "legend", "warning", "critical", "summary"];
 const ALERT_KEYS: [&str; 6] = ["column", "window", "for", "every", "severity", "runbook"];
-/// The field for a rule's first receiver, and the field that is repeated for each further receiver.
+/// The field for a rule's first receiver.
 const RECEIVER: &str = "alert.receiver";
+/// The field that is repeated for each further receiver.
 const ALSO: &str = "alert.also";
 const PARAMETER_TYPES: [(&str, &str); 4] =
     [("text", "text"), ("number", "number"), ("boolean", "true or false"), ("interval", "duration")];
@@ -271,8 +274,8 @@ fn notify(fields: &Fields, receivers: &[String]) -> Markup {
     let has_default = receivers.iter().any(|name| name == DEFAULT_RECEIVER);
     let mut choices = vec![("", if has_default { DEFAULT_RECEIVER } else { "nobody" })];
     let chosen = fields.get(RECEIVER);
-    // Keep offering a chosen receiver that this server lacks. Another server may have the receiver, and saving must not
-    // drop it silently.
+    // Keep offering a chosen receiver that this server lacks. Another server might have the receiver, and saving must
+    // not drop it silently.
     let unknown = Some(chosen).filter(|chosen| !chosen.is_empty() && receivers.iter().all(|name| name != chosen));
     let names = receivers.iter().map(String::as_str).chain(unknown).filter(|name| *name != DEFAULT_RECEIVER);
     choices.extend(names.map(|name| (name, name)));
@@ -378,7 +381,7 @@ fn alert(fields: &Fields, keys: Option<&Keys>, receivers: &[String]) -> Markup {
 }
 
 /// Renders the fields that follow the title, description and time range. `receivers` names the configured receivers.
-/// The form for a new panel has no alert fields.
+/// The form for a panel has no alert fields, unless a threshold is already set.
 pub(super) fn show(fields: &Fields, receivers: &[String], is_panel: bool) -> Markup {
     let mut fields = fields.clone();
     // Without a default receiver, preselect the first one, so that a new alert reaches somebody.

@@ -250,7 +250,8 @@ struct ResultParts {
     is_marked: bool,
 }
 
-/// Returns the appearance of a described chart, or `None` if the chart's rows are drawn like the result of any query.
+/// Returns the appearance of a chart that is defined by keys instead of SQL, or `None` if the chart's rows are drawn
+/// like the result of any query.
 fn look(chart: &Description, settings: &Chart) -> Option<Look> {
     let has_groups = matches!(chart.kind, chart::Kind::Grouped(_) | chart::Kind::Metric(_) | chart::Kind::Scraped(_));
     let form = match settings.kind {

@@ -1,5 +1,5 @@
 //! Shows a report's result as big numbers. A result over time gets a sparkline, and any other is compared with the
-//! previous period.
+//! previous period if the query uses `:from` and `:to`.
 use crate::cell::Cell;
 use crate::part::measure::periods;
 use crate::part::pivot::{Missing, Pivot, spread};
@@ -13,7 +13,7 @@ use metlog_reports::bucket;
 use metlog_reports::report::Chart;
 use metlog_reports::statement::Statement;
 
-/// Maximum numbers in a panel.
+/// The most numbers that are shown for one result.
 const NUMBERS_MAX: usize = 12;
 
 /// Returns true if a result consists of a single number.

@@ -6,7 +6,8 @@
 //! | `expr: up == 0` | `sql`, with the language set to PromQL |
 //! | `for: 5m` | `alert.for` |
 //!
-//! A key without a matching field is an error, so that no part of a rule is dropped silently.
+//! A key without a matching field is an error, so that no part of a rule is dropped silently. Only the `name` of a
+//! group of rules is ignored.
 use super::draft::Fields;
 use super::form::ANY;
 use metlog_reports::statement::Language;

@@ -1,5 +1,5 @@
-//! Suggests a threshold for a new alert, from the median value of the alert's query over the last hour. The time range
-//! on screen is ignored.
+//! Suggests a threshold for a new alert, from the *usual value*: the median of the worst values that the alert's query
+//! found over the last hour. The time range on screen is ignored.
 use super::alert;
 use super::draft::Fields;
 use super::form;

@@ -1,4 +1,5 @@
-//! Draws the selected metrics, with one chart for each type, since milliseconds and counts cannot share an axis.
+//! Draws the selected metrics, with one chart for each type, since milliseconds and counts cannot share an axis. A
+//! scraped metric gets a chart of its own for each statistic.
 use super::choice::Choice;
 use super::names::{self, Name};
 use crate::part::block;

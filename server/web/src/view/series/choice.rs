@@ -12,11 +12,11 @@ use metlog_reports::chart::{Keys, Metric, Statistic};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
 
-/// Maximum names per chart.
+/// The most metrics that can be selected at once.
 pub(super) const NAMES_MAX: usize = 10;
-/// Maximum statistics per chart.
+/// The most statistics that can be selected at once.
 const STATISTICS_MAX: usize = 6;
-/// Selectable bucket lengths: seconds and label.
+/// The bucket lengths that the menu offers, in seconds, each with a label.
 const EVERY: [(i64, &str); 9] = [
     (10, "10 s"),
     (60, "1 min"),
@@ -42,7 +42,7 @@ pub(super) struct Choice {
     pub(super) every: i64,
     /// True if a bucket without a value is drawn as 0.
     pub(super) is_filled: bool,
-    /// The displayed subtree of names, including the trailing dot.
+    /// The prefix of the names that the tree currently shows, such as `api.`.
     pub(super) under: String,
 }
 

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// Up to this many names are shown as a list, more as a tree.
 const LIST_MAX: usize = 40;
-/// Maximum entries shown.
+/// The most branches, and the most names, that one level of the tree shows.
 const SHOWN_MAX: usize = 300;
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, choice: &Choice) {

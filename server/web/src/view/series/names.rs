@@ -52,7 +52,7 @@ async fn scraped(request: &RequestContext, filter: &Filter, condition: &str) -> 
     request.query_over(sql, &request.range).await?.parse()
 }
 
-/// Reads all metrics that match the search, sorted by name.
+/// Reads the metrics that match the search, up to [`READ_MAX`] from each table, sorted by name.
 pub(super) async fn found(request: &RequestContext, filter: &Filter) -> Result<Vec<Name>, ViewError> {
     let mut names = sent(request, &filter.to_sql(), READ_MAX).await?;
     names.extend(scraped(request, filter, "true").await?);

@@ -1,5 +1,5 @@
 //! Counts what each version of each service sent in the time range and the period before. The lists of deploys and
-//! versions share one pass over each table.
+//! versions share one pass over each table. A *sender* here is one version of a service in one environment.
 use super::service::{ERRORS, filter};
 use crate::part::measure::with_lead_up;
 use crate::query::periods::over;

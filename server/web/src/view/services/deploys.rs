@@ -14,8 +14,9 @@ use maud::{Markup, html};
 use metlog_incidents::deploys::{Deploy, between};
 use serde_json::{Value, json};
 
-/// The most deploys in the card, and the most that are marked on a chart.
+/// The most deploys that the card lists.
 const LISTED_MAX: usize = 8;
+/// The most deploys that are marked on a chart.
 const MARKED_MAX: usize = 100;
 
 /// Returns the deploys in the time range, latest first.

@@ -6,8 +6,8 @@ use maud::{Markup, html};
 /// The names of the numbers that have a sparkline. The names are also the CSS classes for the colours.
 pub(super) const CHARTED: [&str; 3] = ["errors", "p95", "rate"];
 
-/// Renders the table around `rows`. `first` and `rate` head the names and the rate, and `last` heads the columns after
-/// the sparklines.
+/// Renders the table around `rows`. `first` is the heading of the column of names, `rate` is the heading of the rate,
+/// and `last` has the headings of the columns after the sparklines.
 pub(super) fn show(caption: &str, [first, rate]: [&str; 2], last: &[&str], rows: Markup) -> Markup {
     html! { div.scroll tabindex="0" role="group" aria-label=(caption) { table.data.health {
         thead { tr {

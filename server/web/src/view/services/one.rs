@@ -46,7 +46,9 @@ pub(super) struct Data {
     pub(super) operations: SharedQuery,
     /// Counters and timers by name.
     metrics: SharedQuery,
+    /// The spans that serve a request, in one group.
     request_spans: SharedQuery,
+    /// The lines of access logs, in one group.
     access_log: SharedQuery,
 }
 
@@ -126,7 +128,8 @@ pub(super) fn page(service: Service) -> Page {
     page
 }
 
-/// Renders the card of users, but only if `has_spans` matches the service. The page calls this at two positions.
+/// Renders the card of users, or nothing unless `has_spans` says correctly whether the service has spans. The page
+/// calls this at two positions, once with each value, so that the card appears at only one.
 async fn users_if(data: Data, has_spans: bool) -> Result<Markup, ViewError> {
     // Discard errors and partial warnings here, or the card would appear at both positions. Other cards report
     // unreadable spans.

@@ -12,8 +12,7 @@ use metlog_reports::window;
 pub(super) use metlog_incidents::Source;
 pub(super) use metlog_incidents::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
 
-/// Parses a filter. Queries and links use the same filter text, so that a number always matches the rows behind its
-/// link.
+/// Parses a filter. Queries and links use the same filter text, so that a number matches the rows behind its link.
 pub(super) fn filter(table: Table, text: &str) -> Result<Filter, ViewError> {
     Filter::parse(table, text).map_err(|error| ViewError::new(format!("invalid name: {error}")))
 }

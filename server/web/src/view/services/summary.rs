@@ -36,8 +36,8 @@ impl Requests {
         Requests::new(Source::Spans, totals)
     }
 
-    /// Picks the timer that most likely measures requests: the busiest with a name that suggests requests, or else the
-    /// busiest of all.
+    /// Picks the timer that most likely measures the service's requests. In order of importance, prefers a timer that
+    /// has durations, that does not measure outgoing calls, whose name suggests requests, and that is busiest.
     pub(super) fn from_timers(timers: &ByName, counters: &ByName) -> Option<Requests> {
         let rank = |(name, totals): &(&String, &Periods<Totals>)| {
             let has_durations = totals.iter().any(|of| of.p95().is_some());
@@ -62,8 +62,8 @@ impl Requests {
         requests
     }
 
-    /// Returns `timed` instead of these spans if the timer measures requests, tells failures, and has far more samples
-    /// than there are spans.
+    /// Returns `timed` instead of these spans if the timer's name suggests requests, its failures are known, and it has
+    /// far more samples than there are spans.
     pub(super) fn or_more_complete(self, timed: Option<Requests>) -> Requests {
         let is_better = |timed: &Requests| {
             let is_named_so = matches!(&timed.source, Source::Timer(name) if is_of_requests(name));

@@ -13,9 +13,9 @@ use metlog_reports::number::grouped;
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
-/// Maximum operations listed.
+/// The most operations that are listed.
 const OPERATIONS_MAX: usize = 10;
-/// Maximum routes, counters or timers listed.
+/// The most rows in the tables of routes, counters and timers.
 const NAMES_MAX: usize = 50;
 
 /// Renders the request spans by name and route, busiest first.

@@ -1,4 +1,7 @@
 //! Aggregates messages, spans and metrics into one common shape: a count, errors and duration percentiles.
+//!
+//! A row of metrics covers a *flush window*, the interval over which the listener summed up a series, and keeps
+//! durations in a *sketch*, from which percentiles can be estimated.
 use super::access_log;
 use super::service::{ERRORS, filter};
 use crate::part::durations::{self, PERCENTILES};

@@ -16,14 +16,14 @@ use maud::{Markup, html};
 use metlog_reports::number::with_unit;
 use std::collections::BTreeMap;
 
-/// Points per chart.
+/// The number of buckets that a chart aims for.
 const BUCKETS: i64 = 60;
 
 pub(super) fn bucket_seconds(request: &RequestContext) -> i64 {
     match request.range.bucket_seconds(BUCKETS) {
         // Buckets shorter than statsd's usual flush window would be empty.
         ..10 => 10,
-        // Rollups have sketches only for whole hours, so round half an hour up.
+        // Rollups (precomputed aggregates) can give percentiles only for whole hours, so round half an hour up.
         1_800 => 3_600,
         seconds => seconds,
     }
@@ -198,7 +198,7 @@ fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize)
     let shift = request.shift().in_buckets(bucket_seconds(request));
     let start_in =
         |period: usize, at: i64| if period == 0 { Some(at) } else { shift.bucket(bucket_seconds(request), at) };
-    // A period may cover only part of the first and last bucket. Less than half a bucket gives no rate, which would be
+    // A period can cover only part of the first and last bucket. Less than half a bucket gives no rate, which would be
     // erratic.
     let seconds = |period: usize, at: i64| {
         let within = &service.periods[period];

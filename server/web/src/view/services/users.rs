@@ -1,4 +1,4 @@
-//! The card of a service's unique users on each day of the user's calendar, counted as in the built-in report
+//! The card of a service's unique users on each day, in the reader's time zone, counted as in the built-in report
 //! `unique-users`.
 mod read;
 
@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 const DAYS_MIN: i64 = 7;
 /// The most days shown, however long the time range.
 const DAYS_MAX: i64 = 400;
-/// If the days are likely to have more messages than this, users are counted only on request, so that the page stays
-/// quick.
+/// If the days shown are likely to have more messages than this, users are counted only on request, so that the page
+/// stays quick.
 const UNASKED_MESSAGES_MAX: f64 = 1e6;
 
 /// Renders the card, or nothing if no message names a user. `in_range` is the number of the service's messages in the

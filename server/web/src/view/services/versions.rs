@@ -16,7 +16,7 @@ use metlog_read::filter::term;
 use metlog_reports::version;
 use std::collections::BTreeMap;
 
-/// Maximum versions listed.
+/// The most versions that the card lists.
 const VERSIONS_MAX: usize = 10;
 /// The filter names of the attributes that can hold a span's version.
 const SPAN_KEYS: [&str; 2] = ["resource_attributes.service.version", "attributes.service.version"];
@@ -48,8 +48,8 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
     if versions.is_empty() {
         return Ok(html! {});
     }
-    // Versions that ended before the range come last, ordered by their end. Their start says little, since it may lie
-    // before both periods.
+    // Versions that ended before the range come last, ordered by their end. Their start says little, since they might
+    // have started before both periods.
     versions.sort_by_key(|(_, seen)| std::cmp::Reverse((seen.last.min(request.range.start), seen.first)));
     let both = [pinned(service.periods[1].start, request.range.end)];
     let requests = match spans.iter().any(|it| !it.version.is_empty()) {
@@ -82,7 +82,7 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
             (of_spans(Unit::Milliseconds, |of| of.durations[0], "", "longest").cell_against("Previous version"))
             (of_spans(Unit::Milliseconds, Totals::p95, "", "longest").cell_against("Previous version"))
             (of_messages(Unit::Count, |of| of.errors).alone().cell())
-            // A version that was already sending when the activity begins has probably sent earlier too.
+            // A version that was already sending at the start of the data that was read has probably sent earlier too.
             @let is_older = silence(seen).is_some_and(|silence| seen.first - lead_up.start <= silence);
             @let [first, last] = [seen.first, seen.last].map(|at| time(at - at.rem_euclid(1_000_000)));
             td.t { (first) @if is_older { " " span.note { "or earlier" } } }

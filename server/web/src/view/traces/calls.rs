@@ -1,5 +1,5 @@
-//! Two views of a trace, as in the Milo tracing system: the call table (each span with its self time), and the call
-//! graph (the trace's services and the calls between them).
+//! Two views of a trace, as in the Milo tracing system: the call table (each span with its self time, the time not
+//! spent in child spans), and the call graph (the trace's services and the calls between them).
 use super::map::{Edge, draw};
 use super::waterfall::View;
 use super::{colour, format};
@@ -12,7 +12,7 @@ use metlog_engine::trace::{Value, halves, tree, value_of};
 use metlog_reports::number::grouped;
 use std::collections::BTreeMap;
 
-/// Maximum calls listed.
+/// The most calls that the table lists.
 const CALLS_MAX: usize = 1_000;
 
 pub(super) fn table(outline: &Outline, view: &View) -> Markup {
@@ -42,7 +42,8 @@ pub(super) fn graph(request: &RequestContext, outline: &Outline) -> Markup {
     let mut edges: BTreeMap<(&str, &str), (u64, u64)> = BTreeMap::new();
     for node in &nodes {
         let child = &outline.trace.spans[node.span];
-        // A span that was merged from a client half and a server half records the caller, even if the span is the root.
+        // In Zipkin, a client and a server can report one call under the same span ID. A span that was merged from
+        // these two reports names its caller, even if the span is the root.
         let caller = match (value_of(&child.attributes, halves::CLIENT), node.parent) {
             (Some(Value::Text(client)), _) => client,
             (_, Some(parent)) => &outline.trace.spans[nodes[parent].span].service,

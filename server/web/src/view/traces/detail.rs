@@ -10,13 +10,13 @@ use maud::{Markup, html};
 use metlog_engine::trace::tree::Node;
 use metlog_engine::trace::{Attribute, Span, value_of};
 
-/// Maximum events listed.
+/// The most events that are listed for one span.
 const EVENTS_MAX: usize = 500;
 
 /// The most attributes or links in one list.
 const LISTED_MAX: usize = 500;
 
-/// Renders the details. `span` is the span as sent, and `outlined` is the span as drawn, which may be shifted for clock
+/// Renders the details. `span` is the span as sent, and `outlined` is the span as drawn, which can be shifted for clock
 /// skew.
 pub(super) fn show(
     request: &RequestContext,
@@ -27,7 +27,7 @@ pub(super) fn show(
     logs: &Logs,
 ) -> Markup {
     let trace_start = view.start;
-    // In a long trace, the parent may be on another page of the waterfall.
+    // In a long trace, the parent can be on another page of the waterfall.
     let is_windowed = view.is_stored && view.rows.len() > ROWS;
     let of_parent = is_windowed.then(|| request.here_with(&[("span", &span.parent_id.to_string()), ("at", "")]));
     let warnings: Vec<&String> = outlined.warnings.iter().chain(&span.warnings).collect();

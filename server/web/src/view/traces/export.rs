@@ -1,4 +1,5 @@
-//! Trace export: Jaeger and OTLP JSON, and the rows as Parquet or as CSV that a spreadsheet will not execute.
+//! Exports one trace, or the results of a search, as Jaeger JSON, OTLP JSON, Parquet or CSV. The CSV is written so that
+//! a spreadsheet does not execute any cell as a formula.
 use super::{search, traces};
 use crate::query::ViewError;
 use crate::request::RequestContext;

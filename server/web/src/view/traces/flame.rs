@@ -1,8 +1,8 @@
 //! Draws a trace as a flame graph.
 //!
-//! Spans with the same path of operations from the root share one box. A box is as wide as the self time of these spans
-//! and all their descendants, so concurrent spans add up and never hide each other. Two parallel `get` calls of 90 ms,
-//! under a root span of 100 ms, give:
+//! Spans with the same path of operations from the root share one box. A box is as wide as the self time (the time not
+//! spent in child spans) of these spans and all their descendants, so concurrent spans add up and never hide each
+//! other. Two parallel `get` calls of 90 ms, under a root span of 100 ms, give:
 //!
 //! ```text
 //! [ root: 190 ms, self 10 ms             ]
@@ -21,7 +21,9 @@ use std::collections::HashMap;
 
 /// Boxes narrower than this, in thousandths of the width, are left out.
 const NARROW: f64 = 0.4;
+/// The most boxes that are drawn.
 const BOXES_MAX: usize = 4_000;
+/// The height of one level of boxes, in `viewBox` units.
 const HEIGHT: f64 = 20.0;
 /// Deeper boxes are left out.
 const DEPTH_MAX: usize = 60;

@@ -1,5 +1,5 @@
-//! The lines below a span's row in the waterfall: the span's messages and exceptions, or else the reason why the span
-//! failed.
+//! The lines below a span's row in the waterfall: the span's messages and exceptions. A failed span without exceptions
+//! gets a line with the reason for the failure.
 use super::format;
 use crate::request::RequestContext;
 use crate::text::{self, headline};
@@ -10,7 +10,7 @@ use metlog_engine::trace::{Span, Status, value_of};
 use metlog_model::wire::Severity;
 use std::collections::HashMap;
 
-/// Maximum lines under a span; the most severe are kept.
+/// The most lines under one span. If there are more, the most severe are kept.
 const LINES_MAX: usize = 10;
 
 /// Groups messages by the index of their span in the trace. Messages without a known span go to `fallback`.
@@ -47,7 +47,8 @@ pub(super) fn failures(span: &Span) -> Vec<Line> {
     lines
 }
 
-/// Renders the lines in order of time, counted from `start`. `indent` is the CSS class for the span's depth.
+/// Renders up to [`LINES_MAX`] of the most severe lines in order of time, with times counted from `start`. `indent` is
+/// the CSS class for the span's depth.
 pub(super) fn show(request: &RequestContext, logs: &Logs, lines: Vec<&Line>, start: u64, indent: &str) -> Markup {
     let has_more = lines.len() > LINES_MAX;
     // Remember the positions, so that lines with the same time keep their order.

@@ -12,7 +12,7 @@ use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_model::table::Table;
 
-/// Seconds between reloads.
+/// The number of seconds between reloads.
 const SECONDS: u32 = 2;
 
 pub(super) async fn show(request: RequestContext) -> Page {

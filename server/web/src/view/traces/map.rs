@@ -22,9 +22,11 @@ use std::collections::{BTreeMap, HashMap};
 /// The most services in the drawing. The table lists all calls.
 const DRAWN_MAX: usize = 80;
 
+/// The width and height of a box.
 const BOX: (f64, f64) = (170.0, 34.0);
+/// The horizontal and the vertical distance between boxes.
 const GAP: (f64, f64) = (90.0, 26.0);
-/// Room on both sides for edges that turn back.
+/// The room on both sides of the drawing for edges that lead back to the left.
 const MARGIN: f64 = 40.0;
 /// An edge is highlighted if at least one call in this many is an error.
 const FAULTY: u64 = 20;
@@ -51,8 +53,8 @@ async fn of_range(request: &RequestContext) -> Result<Markup, ViewError> {
     let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000);
     let traces = traces(request)?;
     let between = traces.dependencies(nanos(request.range.start), nanos(request.range.end));
-    // Finding outside dependencies reads the spans themselves, so in a long range that may fail while the summaries of
-    // traces still work.
+    // Finding outside dependencies reads the spans themselves, which can fail for a long range. The calls between
+    // services come from summaries of traces, and are then still drawn.
     let (between, dependencies) = join!(between, peers::dependencies(request, &request.range, None));
     let (found, partial) = between?;
     let mut edges: Vec<Edge> = found
@@ -62,7 +64,7 @@ async fn of_range(request: &RequestContext) -> Result<Markup, ViewError> {
         .collect();
     let mut outside = BTreeMap::new();
     for peer in dependencies.iter().flatten() {
-        // Adding the kind also keeps the dependency apart from a service of the same name.
+        // Adding the kind to the name also keeps the dependency apart from a service of the same name.
         let name = format!("{} ({})", peer.name, peer.kind);
         for caller in peer.callers() {
             let Figures { stored, stored_errors, .. } = peer.calls_from(caller).unwrap_or_default();
@@ -178,7 +180,8 @@ fn middle([a, b, c, d]: [Point; 4]) -> Point {
     ((a.0 + 3.0 * (b.0 + c.0) + d.0) / 8.0, (a.1 + 3.0 * (b.1 + c.1) + d.1) / 8.0)
 }
 
-/// Assigns each service a column and row, with callees to the right of their callers, except in cycles.
+/// Assigns each of the [`DRAWN_MAX`] busiest services a column and a row, with callees to the right of their callers,
+/// except in cycles.
 fn place(edges: &[&Edge]) -> BTreeMap<String, (usize, usize)> {
     let mut sums: HashMap<&str, u64> = HashMap::new();
     for edge in edges {

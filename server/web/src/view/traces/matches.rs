@@ -1,5 +1,5 @@
 //! Reads the matches of a trace search: one page of traces, and a chart of all matches. The chart is needed because one
-//! page may cover only seconds of the time range.
+//! page can cover only seconds of the time range.
 use super::traces;
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series};

@@ -6,7 +6,7 @@ use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_engine::trace::find::Outline;
 
-/// Maximum number of lines.
+/// The most lines that are drawn. In a longer trace, evenly spaced rows are picked.
 const LINES_MAX: usize = 240;
 const HEIGHT: f64 = 72.0;
 

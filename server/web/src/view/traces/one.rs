@@ -60,7 +60,8 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
 async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, View)>, ViewError> {
     let Some(mut outline) = traces(request)?.outline(id).await? else { return Ok(None) };
     let is_moved = request.get("skew") == Some("on");
-    // Clock skew is only reported, unless the user asks for a correction.
+    // Adjustments repair a trace for display: they separate spans that share an ID, drop duplicates, and find clock
+    // skew. The skew is only reported, unless the user asks for a correction.
     let delta_max = if is_moved { SKEW_MAX } else { std::time::Duration::ZERO };
     let adjustments =
         Adjustments { shared_ids: true, duplicates: true, clock_skew: Some(delta_max), ..Adjustments::NONE };

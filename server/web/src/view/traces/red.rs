@@ -15,7 +15,7 @@ use metlog_read::filter::term;
 use metlog_reports::number::{grouped, rate, with_unit};
 use read::{Totals, is_scaled};
 
-/// Points per chart.
+/// The number of buckets that a chart aims for.
 const BUCKETS: i64 = 60;
 
 pub(super) async fn show(request: RequestContext) -> Page {

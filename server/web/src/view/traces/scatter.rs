@@ -7,8 +7,9 @@ use maud::{Markup, html};
 
 const WIDTH: f64 = 1_000.0;
 const HEIGHT: f64 = 110.0;
-/// Room for the labels at the left, and at the edges.
+/// The room for the labels at the left, in `viewBox` units.
 const LEFT: f64 = 64.0;
+/// The room at the other three edges.
 const EDGE: f64 = 8.0;
 
 /// One trace or span in the plot.

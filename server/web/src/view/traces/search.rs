@@ -21,17 +21,18 @@ use metlog_read::filter::Filter;
 use metlog_reports::chart::{Description, Keys, all_of};
 use metlog_reports::number::{counted, grouped};
 
-/// The default and the maximum number of results on a page.
+/// The number of results on a page, unless the URL gives another.
 const LIMIT: usize = 50;
+/// The most results on a page that the URL can ask for.
 const LIMIT_MAX: usize = 1_000;
 
-/// Maximum services named in a trace's row.
+/// The most services that are named in a trace's row.
 const SERVICES_MAX: usize = 6;
 
 /// The ID of the query bar's form. Controls that need a query are streamed later, and join the form through this ID.
 const FORM: &str = "query";
 
-/// Labels for the sort orders.
+/// The sort orders that the menu offers, each with a label.
 const ORDERS: [(Order, &str); 6] = [
     (Order::Newest, "newest first"),
     (Order::Oldest, "oldest first"),

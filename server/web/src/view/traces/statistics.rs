@@ -1,5 +1,5 @@
 //! The Statistics view of a trace, which groups spans by any attribute and shows the count and the total, self, mean,
-//! minimum and maximum time.
+//! minimum and maximum time. A span's self time is the time not spent in its children.
 mod read;
 
 use super::format;
@@ -12,7 +12,7 @@ use metlog_engine::trace::tree;
 use metlog_reports::number::grouped;
 use std::collections::HashMap;
 
-/// Maximum groups listed.
+/// The most groups that are listed. The groups with the most self time come first.
 const GROUPS_MAX: usize = 500;
 
 #[derive(Default)]

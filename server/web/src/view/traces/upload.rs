@@ -15,10 +15,10 @@ use metlog_engine::trace::{Trace, otlp};
 use metlog_reports::number::counted;
 use metlog_traces::jaeger::read_traces;
 
-/// Maximum file size.
+/// The size of the largest file that is accepted.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 20;
 
-/// Maximum traces shown per file.
+/// The most traces that are shown from one file.
 const TRACES_MAX: usize = 20;
 
 /// The most failed spans that are listed for one trace.

@@ -1,5 +1,5 @@
-//! Draws a trace as a waterfall, with a row and a bar for each span. The critical path is highlighted, and details
-//! expand in place.
+//! Draws a trace as a waterfall, with a row and a bar for each span. The critical path (the chain of work that
+//! determines the trace's duration) is highlighted, and a span's details expand below its row.
 //!
 //! Only a *window* of consecutive rows is rendered at a time. The window's position, the zoom and the collapsed spans
 //! are kept in the URL.
@@ -16,13 +16,13 @@ use metlog_engine::trace::{Span, SpanId, Status};
 use metlog_reports::number::grouped;
 use std::collections::{HashMap, HashSet};
 
-/// Rows per window.
+/// The number of rows in a window.
 pub(super) const ROWS: usize = 200;
 
 /// Deeper rows are not indented further.
 const INDENTED_MAX: usize = 24;
 
-/// Divisions of the ruler.
+/// The number of parts into which the time labels above the bars divide the visible time.
 const QUARTERS: u128 = 4;
 
 /// The full width of a bar's track, in `viewBox` units.

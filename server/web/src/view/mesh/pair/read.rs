@@ -3,11 +3,11 @@ use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_model::sql;
 
-/// Points per chart.
+/// The number of buckets that a chart aims for.
 const BUCKETS: i64 = 100;
-/// Maximum rows per table.
+/// The most rows in the lists of probes, messages and spans.
 pub(super) const ROWS_MAX: usize = 50;
-/// The SQL for the name of a line.
+/// The SQL for the name of a line in a chart, such as `a → b udp`.
 const LINE: &str = "concat(source, ' → ', target, ' ', kind)";
 
 /// The title, value and unit of each [`trend`].

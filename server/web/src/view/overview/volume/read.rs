@@ -2,9 +2,9 @@
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 
-/// Maximum loggers or patterns listed.
+/// The most loggers or patterns that are listed.
 const LISTED_MAX: usize = 15;
-/// The size of a message, in SQL.
+/// The SQL for the size of a message: the bytes of the payload, and of the fields' keys and values.
 const BYTES: &str = "octet_length(payload) + coalesce(octet_length(array_to_string(map_keys(fields), '')) \
     + octet_length(array_to_string(map_values(fields), '')), 0)";
 

@@ -6,7 +6,7 @@ use metlog_reports::range::timestamp;
 use metlog_reports::window::overlapping;
 use serde::Deserialize;
 
-/// Maximum rows per table.
+/// The most rows that each query returns.
 pub(super) const ROWS_MAX: usize = 50;
 /// The SQL for a string that distinguishes series with the same name.
 const TAGS: &str = "concat(array_to_string(map_keys(tags), ','), '=', array_to_string(map_values(tags), ','))";
@@ -26,8 +26,8 @@ pub(super) struct Counted {
     pub(super) used_in: u64,
 }
 
-/// Returns the condition that covers the range and an equally long period before, and the SQL for the time between the
-/// two.
+/// Returns the condition that covers the range and an equally long period before, and the SQL for the instant at which
+/// the earlier period ends and the range begins.
 fn both(request: &RequestContext) -> (String, String) {
     let start = request.range.start;
     let end = request.range.end;

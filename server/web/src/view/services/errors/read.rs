@@ -7,9 +7,9 @@ use metlog_model::table::Table;
 use metlog_reports::exceptions::{MESSAGE_TEXT, OF_SPAN as SPAN_EXCEPTION};
 use serde::Deserialize;
 
-/// Maximum groups listed.
+/// The most groups that a card lists.
 pub(super) const GROUPS_MAX: usize = 10;
-/// Maximum length of a group's example.
+/// The most characters that are kept of a group's example text.
 const EXAMPLE_CHARS_MAX: usize = 300;
 
 /// A group of errors with the same exception and detail.

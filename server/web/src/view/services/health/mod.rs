@@ -17,8 +17,9 @@ use metlog_incidents::{Incident, PAGE, Report};
 use metlog_reports::number::counted;
 use std::sync::Arc;
 
-/// The most incidents that are described in total, and the most that have already ended.
+/// The most incidents that the overview or a service's page describes.
 const INCIDENTS_MAX: usize = 8;
+/// The most of those incidents that have already ended.
 const RECOVERED_MAX: usize = 3;
 
 async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {
@@ -60,7 +61,7 @@ impl Health {
         report
     }
 
-    /// Returns true if all services could be judged, and no incident is ongoing.
+    /// Returns true if the data of all services could be read, and no incident is ongoing.
     pub(in crate::view) async fn is_well(&self) -> bool {
         let is_over = |report: Arc<Report>| report.incidents.iter().all(|incident| incident.until.is_some());
         self.report()

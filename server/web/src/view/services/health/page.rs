@@ -1,4 +1,5 @@
-//! The Incidents page, which shows each incident's sentence, timeline, and where slow requests lost time.
+//! The Incidents page, which describes each incident in a sentence and a timeline, and shows where slow requests lost
+//! time.
 use super::sentence::{badge, class, clock};
 use super::{Health, list};
 use crate::part::bars::{Bar, bars};

@@ -1,5 +1,8 @@
 //! The overview's tables of services and dependencies, worst first. Each row has the state, and the numbers of the last
 //! minutes beside the usual level.
+//!
+//! An *episode* is a stretch of time in which a service or a dependency has one symptom, such as being silent. The
+//! *usual* level comes from the earlier minutes outside all episodes.
 use super::super::list_table::{CHARTED, course, show, unknown};
 use super::super::service::{ERRORS, Service};
 use super::sentence::{badge, clock};
@@ -15,13 +18,15 @@ use metlog_reports::number::counted;
 use metlog_reports::range::{Micros, Range};
 use std::cmp::Reverse;
 
-/// The usual number of rows, and the limit when more rows than that have symptoms.
+/// The most rows in a table, unless more services or dependencies than this have symptoms.
 const ROWS_MAX: usize = 10;
+/// The most rows in a table when many have symptoms.
 const TROUBLED_MAX: usize = 50;
-/// The recent numbers cover the current minute and this much time before.
+/// The recent numbers normally cover the current minute and this much time before.
 const RECENT: Micros = 4 * MINUTE;
-/// A sparkline covers the time range but at least `CHARTED_MIN`, in at most `POINTS_MAX` points.
+/// A sparkline covers at least this much time, even if the time range is shorter.
 const CHARTED_MIN: Micros = 15 * MINUTE;
+/// The most points in a sparkline.
 const POINTS_MAX: i64 = 60;
 
 /// Computes a cell's number from some figures and the seconds that the figures cover.

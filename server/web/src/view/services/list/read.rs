@@ -18,8 +18,8 @@ use metlog_reports::window;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// The name prefixes that the clients' middlewares use. All services share these series, so the prefixes are not
-/// services.
+/// The prefixes of the metric names that the clients' HTTP and gRPC middlewares use. These names are the same in every
+/// service, so the prefixes are not services.
 const SHARED_PREFIXES: [&str; 3] = ["http.request", "http.response", "http.grpc"];
 
 /// A result row: the series of one name and kind that belong to the service `owner`.

@@ -1,4 +1,5 @@
-//! Finds which standard metrics a service and the service's hosts have sent.
+//! Finds which standard metrics (the well-known ones in `standards`, such as CPU and memory) a service and the
+//! service's hosts have sent.
 use super::standards::{STANDARDS, Standard};
 use crate::part::style::promql_label;
 use crate::query::ViewError;
@@ -14,8 +15,9 @@ use std::collections::BTreeSet;
 const HOST_LABELS: [&str; 3] = ["instance", "scraped_by", "host_name"];
 /// The most hosts whose charts are shown.
 const HOSTS_MAX: usize = 20;
-/// These limits keep one host's pattern, and the search for all hosts, within the size limits of a filter.
+/// A host with a longer name is left out, which keeps the host's regular expression within a filter's size limit.
 const HOST_CHARACTERS_MAX: usize = 190;
+/// The most bytes in the search for all hosts, which must also fit into a filter.
 const HOST_SEARCH_BYTES_MAX: usize = 3_900;
 
 /// A standard metric that was sent, with the keys that describe the metric's chart.

@@ -8,8 +8,8 @@ pub(super) struct Standard {
     pub(super) unit: &'static str,
     /// The statistic that combines an instance's series.
     statistic: &'static str,
-    /// The alternative names of the metric, preferred first. A name may be followed by a space and a search that
-    /// selects series.
+    /// The alternative names of the metric, preferred first. A name can be followed by a space and a search that
+    /// selects series, as in `node_cpu_seconds_total tags.mode!=idle`.
     metrics: &'static [&'static str],
     /// True if the metric describes the host rather than the process.
     pub(super) is_of_host: bool,
@@ -102,7 +102,7 @@ pub(super) static STANDARDS: [Standard; 17] = [
             "node_cpu_seconds_total tags.mode!=idle",
         ],
     ),
-    // Use a smaller factor, because twice the usual amount may be more than the host has.
+    // Use a smaller factor, because twice the usual amount can be more than the host has.
     Standard {
         trouble: 1.25,
         ..host_standard(

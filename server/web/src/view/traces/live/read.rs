@@ -7,9 +7,9 @@ use serde::Deserialize;
 
 const SPANS: usize = 100;
 
-/// How far back to look by arrival time. Spans may have started much earlier, so start times get the longer limit
-/// below.
+/// Only spans that arrived within this many µs are read.
 const BACK_MICROS: i64 = 600_000_000;
+/// The limit on how long ago these spans began, which is longer because a span can begin well before it arrives.
 const BEGUN_MICROS: i64 = 86_400_000_000;
 
 #[derive(Deserialize)]

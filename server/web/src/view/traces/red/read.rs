@@ -4,13 +4,13 @@ use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use serde::Deserialize;
 
-/// Maximum rows listed.
+/// The most services or operations that are listed.
 const ROWS_MAX: usize = 300;
 
 /// The condition for spans that serve a request, which are the only ones counted unless the URL selects all kinds.
 const SERVED: &str = "kind in ('server', 'consumer')";
 
-/// The title, value and unit of each [`trend`].
+/// The title, SQL expression and unit of each [`trend`]. `:calls` and `:errors` stand for the columns from [`counts`].
 pub(super) const TRENDS: [(&str, &str, &str); 3] = [
     ("Rate", ":calls", "/s"),
     ("Error rate", "100.0 * :errors / :calls", "%"),
