@@ -29,7 +29,7 @@ pub(super) struct Anywhere {
 
 #[derive(Debug, Clone)]
 pub(super) enum Kind {
-    /// `text=value`, with an expression that finds the value.
+    /// `text=value`, with a regular expression that finds the value, ignoring case.
     Contains(Regex),
     /// `text~value`, with `(?i)` before the value.
     Matches(Regex),

@@ -3,7 +3,7 @@ use crate::nearest;
 use arrow::datatypes::{DataType, Field};
 use metlog_model::table::Table;
 
-/// A computed column: the pattern of a message's payload.
+/// A computed column: the pattern of a message's payload, which is the payload with its variable parts masked.
 pub(super) const PATTERN: &str = "pattern";
 
 /// A computed column of messages and metrics: see [`crate::service`].
@@ -98,7 +98,7 @@ pub(super) fn maps(table: Table) -> Vec<String> {
     maps.map(|field| field.name().clone()).collect()
 }
 
-/// The column searched by bare words.
+/// Returns the column that a term without a column name searches: `payload`, or else `name`.
 pub(super) fn searched(table: Table) -> Option<Column> {
     ["payload", "name"].into_iter().filter_map(|name| find(table, name)).find(|column| column.kind == ColumnType::Text)
 }

@@ -34,14 +34,15 @@ const OF_LIBRARIES: [&str; 12] = [
     "request_duration_seconds",
     "request_latency_seconds",
 ];
-/// The counters in which libraries count requests by status, for use when a histogram has no status label.
+/// The counters in which libraries count requests by status. They are used when a histogram has no status label.
 pub const COUNTERS: [&str; 4] = [
     "http_requests_total",
     "http_server_requests_total",
     "django_http_responses_total_by_status_total",
     "grpc_server_handled_total",
 ];
-/// A timer or counter with a non-standard name measures requests if the name contains one of these words.
+/// A timer or counter with a non-standard name is taken to measure requests if the name contains one of these words,
+/// unless the name indicates outgoing calls.
 const WORDS: [&str; 2] = ["request", "response"];
 /// A name with one of these parts measures a service's outgoing calls, rather than the requests that it serves.
 const OF_CALLEES: [&str; 7] = ["cache", "client", "db", "outgoing", "redis", "sql", "upstream"];
@@ -136,7 +137,8 @@ pub fn is_of_requests(name: &str) -> bool {
     (is_standard(&name) || WORDS.iter().any(|word| name.contains(word))) && !is_of_callee(&name)
 }
 
-/// The SQL condition for the names that [`is_of_requests`] may accept.
+/// Returns an SQL condition that preselects metric names for [`is_of_requests`]. The condition lets through most names
+/// of outgoing calls, so the caller must still test each name.
 pub fn of_requests_sql() -> String {
     let words = String::from_iter(WORDS.map(|word| format!(" or name ilike '%{word}%'")));
     format!("(name in ({}){words}) and name not like '{OF_CLIENTS}%'", standard_names())
@@ -159,7 +161,7 @@ pub fn have_failed(names: &StringArray, tags: &ArrayRef) -> Result<BooleanArray,
     let mut is_candidate = false;
     for (name, tags) in names.iter().zip(entries(tags)?) {
         let name = name.unwrap_or_default();
-        // Rows are sorted by name, so the check is repeated only when the name changes.
+        // Rows usually come sorted by name, so the check is repeated only when the name changes.
         if name != previous {
             previous = name;
             is_candidate = may_be_of_requests(name);
@@ -169,8 +171,10 @@ pub fn have_failed(names: &StringArray, tags: &ArrayRef) -> Result<BooleanArray,
     Ok(BooleanArray::from(outcomes))
 }
 
-/// Returns whether the requests of a series failed. Without a status tag, the end of the name may hold the status, as
-/// in `response.503`. A standard histogram always tags failures, so there a missing tag means success.
+/// Returns whether the requests of a series failed. Returns `None` if that is unknown.
+///
+/// A standard histogram tags its failures, so there a missing status tag means success. For any other series without a
+/// status tag, the status is taken from the end of the name, as in `response.503`.
 fn series_has_failed<'t>(name: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> Option<bool> {
     let statuses = tags
         .filter(|(_, value)| !value.is_empty())

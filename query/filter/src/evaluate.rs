@@ -91,7 +91,7 @@ pub(super) fn places(test: &Test, text: &str, found: &mut Vec<Range<usize>>) {
     }
 }
 
-/// For each list, whether any item passes.
+/// Returns, for each list, whether any of its items passes the test.
 fn any(column: &Column, test: &Test, array: &ArrayRef) -> Result<BooleanArray, ArrowError> {
     let lists = array.as_list_opt::<i32>().ok_or_else(|| other_type(column))?;
     let items = texts(column, lists.values())?;

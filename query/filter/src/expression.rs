@@ -7,14 +7,15 @@ use std::cmp::Ordering;
 /// A condition on a row.
 #[derive(Debug, Clone)]
 pub(super) enum Expression {
-    /// All parts must match. Never empty.
+    /// All parts must match. The list is never empty.
     And(Vec<Expression>),
-    /// At least one part must match. Never empty.
+    /// At least one part must match. The list is never empty.
     Or(Vec<Expression>),
     Not(Box<Expression>),
     Is(Column, Test),
     Anywhere(Anywhere),
-    /// `logger=name`, where `name` may be the name of a rotated log file. `meaning` is the expanded condition.
+    /// `logger=name`, where `name` could be the name of a rotated log file, such as `app.log.1`. `meaning` is the
+    /// condition that the `rotation` module expands the term to.
     Rotation {
         name: String,
         meaning: Box<Expression>,
@@ -81,7 +82,7 @@ impl Order {
         }
     }
 
-    /// The opposite comparison, for non-null values.
+    /// Returns the comparison that a non-null value passes exactly when it fails this one: `>=` for `<`.
     pub(super) fn negated(self) -> Order {
         match self {
             Order::Less => Order::AtLeast,
@@ -97,7 +98,7 @@ impl Order {
 pub(super) enum Literal {
     Text(String),
     Whole(i64),
-    /// Never NaN or infinite.
+    /// A finite number, so neither NaN nor an infinity.
     Number(f64),
     /// An integer that is too large for a double to hold exactly, used as a bound for a map's values.
     Long(i128),

@@ -17,7 +17,8 @@
 //! # Invariants
 //!
 //! - `!=` and `!~` are the exact negations of `=` and `~`, so a row that lacks the value matches both.
-//! - Nothing recurses deeper than [`DEPTH_MAX`], and regular expressions have a bounded size.
+//! - Parentheses and `not` are nested at most [`DEPTH_MAX`] deep, which bounds all recursion, and regular expressions
+//!   have a bounded size.
 //! - Filter input reaches SQL only as literals.
 //! - A valid filter keeps its meaning in every release, so new syntax may only use text that was an error. The looser
 //!   syntax of search boxes is [translated](typed) into this language first.
@@ -101,7 +102,8 @@ impl Filter {
         Filter::parse(table, &term(column, "=", value))
     }
 
-    /// Returns a filter for the rows whose payload contains this text, taken literally.
+    /// Returns a filter for the rows whose payload contains this text, taken literally. In a table without payloads,
+    /// the name is searched.
     ///
     /// # Errors
     /// If the table has no text to search.
@@ -133,7 +135,8 @@ impl Filter {
         }
     }
 
-    /// The byte ranges in a column's text that the filter's searches match, in order, for highlighting.
+    /// Returns the byte ranges in a column's text that the filter's searches match, for highlighting. The ranges are
+    /// sorted, and a range that overlaps an earlier one is left out.
     pub fn found_in(&self, column: &str, text: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         if let Some(wanted) = &self.wanted {
@@ -165,7 +168,7 @@ impl Filter {
         self.wanted.as_ref().map_or_else(|| "true".to_owned(), sql::condition)
     }
 
-    /// Whether each row matches.
+    /// Returns whether each row matches.
     ///
     /// # Errors
     /// If the rows are from another table.
@@ -176,7 +179,7 @@ impl Filter {
         }
     }
 
-    /// The matching rows.
+    /// Returns the rows that match.
     ///
     /// # Errors
     /// If the rows are from another table.

@@ -13,8 +13,9 @@ use arrow::compute::kernels::cast_utils::Parser;
 use arrow::datatypes::{DataType, Decimal128Type, Float64Type};
 use std::cmp::Ordering;
 
-/// The decimals have `PRECISION` digits in total, of which `SCALE` follow the point.
+/// The total number of digits in the decimals.
 const PRECISION: u8 = 38;
+/// How many of these digits follow the decimal point.
 const SCALE: u8 = 6;
 
 /// From this magnitude on, two different integers can round to the same double.

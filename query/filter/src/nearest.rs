@@ -26,8 +26,8 @@ pub fn called_elsewhere(name: &str) -> Option<&'static str> {
     COLUMNS_ELSEWHERE.iter().find(|(other, _)| other.eq_ignore_ascii_case(name)).map(|(_, ours)| *ours)
 }
 
-/// Returns the closest of `names`, if any is close enough: at most one letter in three differs, or one name is a prefix
-/// of the other.
+/// Returns the closest of `names`, if any is close enough: it differs by at most one edit per three letters, or by a
+/// single edit. A name of three or more letters is also close to the names that begin with it.
 pub fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let written = name;
     let name = name.to_lowercase();

@@ -12,7 +12,7 @@ use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use regex::{Regex, RegexBuilder};
 
-/// Longer operators come before their prefixes.
+/// The comparison operators. A longer operator comes before its prefix, so that `<=` is not read as `<`.
 pub(super) const OPERATORS: [&str; 8] = ["!=", "!~", "<=", ">=", "=", "~", "<", ">"];
 
 /// Parses a filter. Returns `None` for an empty filter, which matches all rows.
@@ -165,7 +165,8 @@ impl<'p> Parser<'p> {
             return None;
         };
         let operator = OPERATORS.into_iter().find(|operator| sign.is(operator))?;
-        // Derived columns are excluded for compatibility: in saved filters, `service = a` searches for three words.
+        // Computed columns such as `service` are excluded for compatibility: in saved filters, `service = a` searches
+        // for three words.
         let column = resolved(self.table, &word.text()).filter(|column| !column.is_derived)?;
         self.at += 2;
         Some((column, operator, value.text()))
@@ -188,7 +189,8 @@ fn nothing_to_match(found: Option<&Piece>) -> String {
     format!("a term is missing before {found}; to search for the word itself, write \"and\", \"or\", \"not\" in quotes")
 }
 
-/// Splits a word at its first operator. Quotes around the whole word do not hide the operator; quotes around a part do.
+/// Splits a word at its first operator. An operator in quotes counts only if the word begins with a quote. So `"a=b"`
+/// is split at the `=`, but `a"="b` is not split.
 pub(super) fn compared(word: &Word) -> Option<(String, &'static str, String)> {
     let text = |letters: &[Letter]| letters.iter().map(|letter| letter.c).collect::<String>();
     let is_sign = |letter: &Letter| (word.is_quoted || !letter.is_quoted) && "=~!<>".contains(letter.c);
@@ -363,7 +365,8 @@ impl Term<'_> {
     }
 }
 
-/// Parses `2026-01-31T12:00:00Z` (UTC if there is no zone), or a date as the start of that day.
+/// Parses a time such as `2026-01-31T12:00:00Z` into microseconds since 1970. A time without a zone is in UTC, and a
+/// date alone means the start of that day.
 fn time(text: &str) -> Option<i64> {
     let zoned = || DateTime::parse_from_rfc3339(text).ok().map(|time| time.timestamp_micros());
     let plain = |format| NaiveDateTime::parse_from_str(text, format).ok().map(|time| time.and_utc().timestamp_micros());

@@ -33,7 +33,7 @@ pub struct Row<'a> {
     pub env_version: &'a str,
     /// The message's own fields, which come first in the `fields` column. A key may be repeated.
     pub own: Vec<Pair<'a>>,
-    /// The fields that all messages of the stream share. These follow `own`.
+    /// The fields that the message shares with the other messages of its stream. These follow `own`.
     pub shared: Cow<'a, [Pair<'a>]>,
     /// Constant fields, which come last. Each applies only if `own` and `shared` lack the key.
     pub constants: &'a [(String, String)],
@@ -90,7 +90,8 @@ impl<'a> Row<'a> {
         sent.chain(constants.filter(move |(key, _)| has.clone().all(|(known, _)| known != *key)))
     }
 
-    /// Looks up a key such as `tag#2`. Repeated keys are numbered only when a stored row is built, so this builds one.
+    /// Looks up a key such as `tag#2`. That is the stored name of the second field called `tag`. Repeated keys are
+    /// numbered only when a stored row is built, so this function builds one.
     #[cold]
     fn numbered_field(&self, key: &str) -> Option<&'a str> {
         let mut rows = MessageRows::default();

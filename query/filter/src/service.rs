@@ -158,7 +158,7 @@ pub fn field_values(fields: &ArrayRef) -> Result<impl Iterator<Item = Option<&st
     Ok(entries(fields)?.map(|mut entries| entries.find(|(key, _)| *key == FIELD).map(|(_, value)| value)))
 }
 
-/// The services of each series, without repetitions.
+/// Returns the services of each series, sorted and without repetitions.
 pub fn of_all_series(names: &StringArray, tags: &ArrayRef) -> Result<ListArray, ArrowError> {
     let mut lists = ListBuilder::new(StringBuilder::new()).with_field(Field::new("element", DataType::Utf8, true));
     let mut services = Vec::new();

@@ -13,7 +13,8 @@ use super::long_integer;
 use metlog_model::sql;
 use metlog_model::time::rfc3339;
 
-/// Longer chains of `and` or `or` are split in halves, because each term adds a level to the SQL syntax tree.
+/// Longer chains of `and` or `or` are split into two halves in parentheses. Otherwise each term would add a level to
+/// the SQL syntax tree.
 const CHAIN_MAX: usize = 8;
 
 pub(super) fn condition(expression: &Expression) -> String {
@@ -38,7 +39,7 @@ fn stated(expression: &Expression, is_wanted: bool) -> String {
 }
 
 /// Writes a test of a message's service as separate tests of the field and of the logger. The search index and the
-/// dictionaries can answer a test of one column, but not a function of both.
+/// columns' dictionaries can answer a test of one column, but not a function of both.
 fn of_service(column: &Column, test: &Test, is_wanted: bool) -> String {
     let field = format!("coalesce(fields[{}], '')", sql::string(crate::service::FIELD));
     let [of_field, of_logger] = [field.as_str(), "service_of(logger, '')"].map(|value| {
@@ -113,7 +114,8 @@ fn value(column: &Column) -> String {
     }
 }
 
-/// The value for an ordering comparison: map values become numbers, or null.
+/// Returns the SQL for the left side of `<`, `<=`, `>` or `>=`. A map's value is cast to a number, or to null if it is
+/// not one.
 fn number(column: &Column) -> String {
     match column.kind {
         ColumnType::Map => format!("try_cast({} as double)", value(column)),

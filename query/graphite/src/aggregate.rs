@@ -83,7 +83,8 @@ fn median(values: Vec<f64>) -> Option<f64> {
     Some(if is_even { (values[middle - 1] + upper) / 2.0 } else { upper })
 }
 
-/// Returns a percentile of the values that are present. Unless `is_interpolated`, the result is one of the values.
+/// Returns a percentile of the values that are present, or `None` if there are none. Unless `is_interpolated`, the
+/// result is one of the values.
 pub fn percentile(values: &[Option<f64>], percent: f64, is_interpolated: bool) -> Option<f64> {
     let sorted = sorted(values.iter().flatten().copied().collect());
     let last = *sorted.last()?;

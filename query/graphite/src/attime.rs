@@ -1,4 +1,4 @@
-//! Times in the syntax of Graphite's `from` and `until`: `-1h`, `noon yesterday`, `20260304`, `1772600400`.
+//! Parses times in the syntax of Graphite's `from` and `until`: `-1h`, `noon yesterday`, `20260304`, `1772600400`.
 //!
 //! A time is a reference (`now`, a time of day, a day) plus an offset. Case, spaces, underscores and commas are
 //! ignored. An invalid time is an explicit error.
@@ -8,7 +8,7 @@ use chrono::{DateTime, Datelike, Duration, LocalResult, NaiveDate, NaiveDateTime
 const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// The latest time, in seconds since 1970: the year 9999.
+/// The latest time that is accepted, in seconds since 1970: the end of the year 9999.
 const SECONDS_MAX: i64 = 253_402_300_799;
 
 /// A text that is not a time.
@@ -157,8 +157,8 @@ fn day_of(day: &str, today: NaiveDate, reference: &str) -> Result<NaiveDate, Tim
     Err(TimeError::UnknownDay { reference: reference.to_owned() })
 }
 
-/// Converts a local time to an instant. An ambiguous time is read as standard time, and a time in a daylight saving gap
-/// uses the UTC offset from before the gap.
+/// Converts a local time to an instant. A time that occurs twice, when daylight saving ends, is read as the later
+/// instant, and a time in a daylight saving gap uses the UTC offset from before the gap.
 pub fn localize(local: NaiveDateTime, zone: Tz) -> DateTime<Tz> {
     match zone.from_local_datetime(&local) {
         LocalResult::Single(at) => at,

@@ -5,10 +5,11 @@ use super::fetch::POINTS_MAX;
 use super::series::Series;
 use metlog_read::error::{Error, ErrorKind};
 
-/// Maximum points held at once. This allows for the largest fetch and the same series over a second range, each both
-/// cached and in use, plus one result.
+/// The maximum number of points in memory at once: five times the largest fetch. A function such as `timeShift` fetches
+/// its series over two ranges. Each fetch is in memory twice, in the cache and as an argument, and the result is the
+/// fifth copy.
 const HELD_MAX: usize = 5 * POINTS_MAX as usize;
-/// Maximum size of all intermediate results together.
+/// The maximum number of points in all the intermediate results of a request, including those already freed.
 const COMPUTED_MAX: usize = 25 * POINTS_MAX as usize;
 /// The fixed cost of a series, in points.
 const OVERHEAD_POINTS: usize = 32;
@@ -18,7 +19,7 @@ const POINT_BYTES: usize = size_of::<Option<f64>>();
 #[derive(Debug, Default)]
 pub struct Budget {
     cached: usize,
-    /// Arguments of unfinished calls, and results of finished targets.
+    /// The points in the arguments of unfinished calls, and in the results of finished targets.
     held: usize,
     computed: usize,
 }
@@ -50,7 +51,7 @@ impl Budget {
         self.check_room(0)
     }
 
-    /// Checks that a call may add this many bytes to each of this many series.
+    /// Checks that there is room for a call to lengthen the names of `series` series by `bytes` each.
     pub fn check_text(&self, series: usize, bytes: usize) -> Result<(), Error> {
         // The text is stored three times: in the name, the expression and a tag.
         self.check_room(series.saturating_mul(3 * bytes / POINT_BYTES))

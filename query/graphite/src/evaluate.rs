@@ -1,4 +1,6 @@
-//! Evaluates targets into series: looks up names, fetches all points at once, and calls functions innermost first.
+//! Evaluates *targets*, Graphite's expressions such as `sumSeries(a.*)`, into series. The evaluator looks up the names,
+//! fetches the points of the requested range together, and calls the functions innermost first. Some functions cause
+//! further fetches, for example of an earlier range.
 use super::budget::Budget;
 use super::events;
 use super::fetch::{Points, Span, fetch};
@@ -15,9 +17,9 @@ use metlog_read::error::{Error, ErrorKind};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 
-/// Maximum series per request, before functions are applied.
+/// The maximum number of series in one fetch, before functions are applied.
 const LEAVES_MAX: usize = 20_000;
-/// Maximum reads of other ranges, other targets and events.
+/// How many times the functions of one request can read other ranges, other targets or events.
 const READS_MAX: usize = 64;
 /// Maximum nesting of calls, including those of targets that functions build.
 const DEPTH_MAX: usize = 64;
@@ -94,7 +96,7 @@ impl<'r> Evaluator<'r> {
         Ok(all)
     }
 
-    /// Fetches everything not yet cached, in one query.
+    /// Looks up the paths that are not yet cached, fetches their points in one query, and caches the series.
     async fn prefetch(&self, context: &Context, mut paths: Vec<String>) -> Result<(), Error> {
         paths.sort_unstable();
         paths.dedup();

@@ -1,4 +1,5 @@
-//! Serves `/events/get_data`, which returns log messages as chart annotations.
+//! Serves `/events/get_data`, which returns log messages as chart annotations, and counts such messages for the
+//! function `events`.
 //!
 //! With `tags`, a message must have every tag (or any tag, with `set=union`) as a token or as its type. Without `tags`,
 //! the messages of type `event` are returned, such as DogStatsD events.
@@ -22,7 +23,7 @@ const EVENTS_MAX: usize = 1_000;
 const TAGS_MAX: usize = 50;
 /// Number of payload characters used as the event's title.
 const TITLE_CHARACTERS_MAX: usize = 120;
-/// Maximum time range searched.
+/// The longest time range that is searched, in seconds.
 const SECONDS_MAX: i64 = 31 * 86_400;
 
 /// Returns the SQL for the latest matching events. Times are in seconds since 1970 UTC.

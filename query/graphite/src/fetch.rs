@@ -1,5 +1,6 @@
-//! Fetches the points of series. One query serves a whole request. The rows are turned into points, and idle periods
-//! are filled with the values that the Graphite sink sends to carbon for an idle series.
+//! Fetches the points of series. One query serves all the series that are needed over one time range. The rows are
+//! turned into points, and idle periods are filled with the values that the Graphite sink sends to carbon for an idle
+//! series.
 //!
 //! For example, with 10 s windows and `idle_after` at 30 s, a series that has a single row at 20 s gets these points:
 //!
@@ -13,8 +14,9 @@
 //! archives.
 //!
 //! Rows from several hosts, and windows shorter than the step, merge into one point. Counts and sums add up, bounds
-//! widen, and a mean covers all samples. A gauge takes the last value, by time and then by host. The median, and the
-//! means and bounds within percentiles, cannot be merged exactly: see `docs/reference/graphite.md`.
+//! widen, and a mean covers all samples. A gauge takes the last value, by time and then by host. For a long range, each
+//! host's gauge values within a step are averaged first. The median, and the means and bounds within percentiles,
+//! cannot be merged exactly: see `docs/reference/graphite.md`.
 //!
 //! Series that share a path merge in the same way, as in the Graphite sink, except that gauges add up.
 use super::names::key_of;
@@ -31,15 +33,15 @@ use metlog_read::error::{Error, ErrorKind};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// Maximum points across all series in a request.
+/// The maximum number of points across all series of one fetch.
 pub const POINTS_MAX: i64 = 8_000_000;
 /// Maximum names that a query lists individually. With more, the query selects the range from the first to the last.
 const NAMES_MAX: usize = 500;
 
-/// A leaf's points: start time, step in seconds, and values.
+/// The points of a [`Leaf`], which is one statistic of one series: the start time, the step in seconds, and the values.
 pub type Points = (i64, i64, Vec<Option<f64>>);
 
-/// The requested time range, all in seconds since 1970 UTC.
+/// The requested time range. Times are in seconds since 1970 UTC, and lengths are in seconds.
 #[derive(Debug, Clone, Copy)]
 pub struct Span {
     /// The start of the range, exclusive.
@@ -78,7 +80,8 @@ impl Span {
         Some((first, step, vec![None; ((end - first) / step).max(0) as usize]))
     }
 
-    /// The first point's time and the exclusive end, as in whisper. `None` if the whole range is in the future.
+    /// Returns the first point's time and the exclusive end, aligned as by whisper, carbon's storage. Returns `None` if
+    /// the whole range is in the future.
     pub fn bounds(&self, step: i64) -> Option<(i64, i64)> {
         if self.from > self.now {
             return None;
@@ -117,7 +120,8 @@ fn columns_of(wanted: &Wanted) -> Vec<String> {
     }
 }
 
-/// SQL that aggregates a column over several windows of a series, like [`combined`], except that gauges are averaged.
+/// Returns the SQL that aggregates a column over several windows of a series, like [`combined`], except that gauges are
+/// averaged.
 fn coarse(column: &str) -> String {
     let name = column.strip_prefix("percentiles['").and_then(|rest| rest.strip_suffix("']")).unwrap_or(column);
     match name {
@@ -390,7 +394,8 @@ fn put(values: &mut [Option<f64>], at: i64, first: i64, step: i64, value: Option
 }
 
 /// Combines the time-ordered rows of one point into a value. `number(row, n)` reads the statistic's nth column, in the
-/// order of [`columns_of`].
+/// order of [`columns_of`]. `seconds` is the divisor for a rate. `is_one` means that the point is a single stored row,
+/// whose statistics can be used as they are.
 fn combined(
     wanted: &Wanted,
     rows: &[usize],

@@ -6,15 +6,16 @@
 //!
 //! 1. Parse the targets (`target`).
 //! 2. Look up the paths in an index of names (`names`, `tree`, `tags`).
-//! 3. Fetch all points in one query (`fetch`).
+//! 3. Fetch the points (`fetch`).
 //! 4. Apply the functions (`evaluate`, `functions`).
 //!
 //! `docs/reference/graphite.md` lists all known differences from carbon and graphite-web.
 //!
 //! # Invariants
 //!
-//! - Everything that a request can inflate is bounded: targets, depth, names, points and refetched ranges.
-//! - Anything unsupported is an explicit error, never an empty result.
+//! - Everything that a request can inflate is bounded: targets, depth, names, points, and the further ranges that
+//!   functions fetch.
+//! - An unsupported function or format is an explicit error, rather than an empty result.
 //! - A partial read is an error unless the request allows it, because Graphite's clients would draw and alert on
 //!   partial data as if it were complete.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -82,7 +83,7 @@ impl Graphite {
     }
 }
 
-/// Seconds since 1970 UTC.
+/// Returns the current time in seconds since 1970 UTC.
 fn seconds_now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64)
 }

@@ -1,8 +1,9 @@
-//! An in-memory index of series and their Graphite names, so that a name search reads only the hours that no earlier
-//! search has read.
+//! An in-memory index of series and their Graphite names, so that a name search can skip the hours that an earlier
+//! search has recently read.
 //!
-//! The index records which series have values in each hour. A merged hour is read from its summary. Objects may arrive
-//! late, so an hour is read again once its entry expires ([`is_fresh`]):
+//! The index records which series have values in each hour. For an hour whose objects have been merged, the query
+//! engine answers from the stored summary. Objects can arrive late, so an hour is read again once its entry expires
+//! ([`is_fresh`]):
 //!
 //! | the hour ended | the entry expires after |
 //! |---|---|
@@ -28,7 +29,7 @@ use std::sync::Arc;
 
 /// Hours covered by a name search that specifies no range.
 pub const FIND_HOURS: i64 = 7 * 24;
-/// Maximum hours of names consulted when fetching points.
+/// The maximum number of hours in which series names are looked up for one search or fetch.
 pub const RENDER_HOURS_MAX: i64 = 31 * 24;
 /// Maximum series in the index.
 pub const SERIES_MAX: usize = 1_000_000;
@@ -39,7 +40,8 @@ const BUDGET_BYTES_PER_SERIES: u64 = 4 << 10;
 const HOURS_AT_FIRST: i64 = 26;
 /// Each later query reads as many hours as are expected to return this many rows.
 const ROWS_AT_ONCE: i64 = 100_000;
-/// Maximum number of separate indexes. Each set of permissions (a *reader*) needs one.
+/// Maximum number of separate indexes. There is one for each *reader*: a set of users who are allowed to see the same
+/// rows.
 const READERS_MAX: usize = 16;
 
 /// Builds the key that identifies a series, which is the same for all rows of the series.
@@ -64,7 +66,7 @@ struct SeriesIndex {
     /// For each key: the series' index in `series`, and the latest hour in which the series was found.
     places: HashMap<String, (u32, i64)>,
     hours: BTreeMap<i64, Read>,
-    /// The hours in which no name had an empty node, each with the time of that check.
+    /// The hours in which no name had an empty node, as `a..b` has, each with the time of that check.
     regular_hours: BTreeMap<i64, i64>,
     /// Incremented whenever a series or the content of an hour changes, which invalidates the cached `tree`.
     version: u64,
@@ -74,7 +76,7 @@ struct SeriesIndex {
 #[derive(Debug)]
 struct Read {
     series: BTreeSet<u32>,
-    /// Seconds since 1970 UTC.
+    /// When the hour was read, in seconds since 1970 UTC.
     at: i64,
 }
 
@@ -182,7 +184,8 @@ impl Names {
     /// Returns whether an untagged series in the hours `first..=last` could have the same path as a different, known
     /// series.
     async fn may_share_paths(&self, rows: &dyn MetricSource, first: i64, last: i64, now: i64) -> Result<bool, Error> {
-        // With these settings, the counter `gauges.a` may be named like the gauge `a`, or the host `a.b` like `a_b`.
+        // With these settings, the counter `gauges.a` can get the same path as the gauge `a`, and the host `a.b` the
+        // same as the host `a_b`.
         if self.naming.legacy_namespace || self.naming.names_hosts() {
             return Ok(true);
         }

@@ -1,4 +1,5 @@
-//! Patterns for the nodes of a path: `*`, `?`, `[a-z]`, `[!a]` and `{a,b}`, none of which matches a dot.
+//! Patterns for the *nodes* of a path, which are the parts between its dots. The wildcards are `*`, `?`, `[a-z]`,
+//! `[!a]` and `{a,b}`, none of which matches a dot.
 
 /// Maximum number of patterns that braces may expand to.
 const VARIANTS_MAX: usize = 1_000;
@@ -52,7 +53,7 @@ impl Pattern {
     }
 }
 
-/// The patterns for all nodes of a path. Escaping backslashes are stripped.
+/// Returns the patterns for all nodes of a path. Backslashes are removed first.
 ///
 /// # Errors
 /// If the braces of a node expand to too many patterns.

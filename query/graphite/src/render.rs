@@ -171,7 +171,8 @@ fn consolidate(series: &mut [Series], most: i64) {
         let seconds = per_point * each.step;
         let nudge = seconds + each.start.rem_euclid(each.step) - each.start.rem_euclid(seconds);
         each.start += nudge;
-        // Drop one value fewer than the nudge covers: graphite-web does so, and our values must match.
+        // The start has moved forward by `nudge`. Drop one value fewer than that skips, because graphite-web does so,
+        // and the results must match.
         let lost = (nudge / each.step - 1).clamp(0, each.values.len() as i64) as usize;
         each.values.drain(..lost);
         each.per_point = per_point.max(1) as usize;

@@ -77,7 +77,7 @@ impl Parameters {
         }
     }
 
-    /// The time zone: `tz`, or UTC if that is absent or unknown.
+    /// Returns the time zone in the `tz` parameter, or UTC if the parameter is absent or names an unknown zone.
     pub fn zone(&self) -> Tz {
         let utc = || Tz::from_str("UTC").ok();
         let named = self.get("tz").and_then(|name| Tz::from_str(name).ok());

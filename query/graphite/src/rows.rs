@@ -1,5 +1,5 @@
-//! Runs the SQL behind a request with the user's permissions, either through the pool or inside a worker. Also has
-//! helpers that read the result's columns.
+//! Runs the SQL behind a request with the user's permissions, either through the pool of query workers or inside a
+//! worker. This file also has helpers that read the result's columns.
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, StringArray};
 use futures::FutureExt;
 use futures::future::BoxFuture;

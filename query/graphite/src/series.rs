@@ -1,8 +1,8 @@
 //! A series of points at a fixed step, and normalisation of several series to a common step.
 //!
 //! As in graphite-web, consolidation is lazy. A series keeps its raw *values*, and [`Series::points`] combines every
-//! `per_point` of them into one *point*. Functions that modify a series in place work on the raw values. With
-//! `per_point` at 2 and the default consolidation, the average:
+//! `per_point` of them into one *point*. Some functions read the raw values, and others read the points. With
+//! `per_point` at 2 and the default consolidation, which is the average:
 //!
 //! ```text
 //! values   1  2   3  4   5
@@ -98,7 +98,7 @@ impl Series {
         }
     }
 
-    /// Returns a copy with a new name and new values. The expression becomes the name, and `per_point` becomes 1.
+    /// Returns a copy with a new name and new values. The expression is set to the new name, and `per_point` becomes 1.
     pub fn with(&self, name: String, values: Vec<Option<f64>>) -> Series {
         let kept = (self.consolidation, self.x_files_factor, self.tags.clone());
         let mut series = Series::new(name, (self.start, self.end, self.step), values);
@@ -106,14 +106,14 @@ impl Series {
         series
     }
 
-    /// Changes the series' name and expression in place.
+    /// Returns the series with both its name and its expression set to `name`.
     pub fn renamed(mut self, name: String) -> Series {
         self.expression.clone_from(&name);
         self.name = name;
         self
     }
 
-    /// Adds a tag.
+    /// Returns the series with this tag set.
     pub fn tagged(mut self, tag: &str, value: impl Into<String>) -> Series {
         self.tags.insert(tag.to_owned(), value.into());
         self
@@ -162,8 +162,9 @@ fn greatest_divisor(a: i64, b: i64) -> i64 {
     if b == 0 { a } else { greatest_divisor(b, a % b) }
 }
 
-/// Sets `per_point` so that all series have the same step, the least common multiple of their steps. Returns the
-/// combined start, end and step, or `None` if there are no series.
+/// Sets `per_point` so that all series have the same step, the least common multiple of their steps. Steps of 10 s and
+/// 15 s give 30 s, with `per_point` at 3 and 2. Returns the combined start, end and step, or `None` if there are no
+/// series.
 pub fn normalize(series: &mut [Series]) -> Option<(i64, i64, i64)> {
     let step = series.iter().map(|series| series.step).reduce(|a, b| {
         let common = (a / greatest_divisor(a, b)).checked_mul(b);

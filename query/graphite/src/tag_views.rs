@@ -1,4 +1,5 @@
-//! `/tags` and its sub-paths: tags, their values, series by tag, and autocompletion.
+//! Serves `/tags` and the paths below it, which list tags, their values, the series that have given tags, and
+//! suggestions for autocompletion.
 use super::find::tree;
 use super::functions::compile;
 use super::request::{ApiError, Parameters, json};
@@ -14,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// Default number of suggestions.
 const SUGGESTIONS: i64 = 100;
-/// The largest `limit` that a request may set.
+/// The upper bound for the `limit` parameter. A larger value is lowered to this.
 const LIST_MAX: i64 = names::SERIES_MAX as i64;
 
 fn limit(parameters: &Parameters, default: i64) -> Result<usize, ApiError> {
@@ -134,7 +135,8 @@ pub(super) async fn complete_values(
     Ok(json(&suggested_values(&*tree(&graphite, permissions, &parameters).await?, &parameters)?))
 }
 
-/// Suggests values of a tag that start with `valuePrefix`, from the series that match any `expr` parameters.
+/// Suggests values of a tag that start with `valuePrefix`, from the series that match all `expr` parameters, if there
+/// are any.
 pub(super) fn suggested_values(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiError> {
     let limit = limit(parameters, SUGGESTIONS)?;
     let tag = parameters.get("tag").filter(|tag| !tag.is_empty());

@@ -1,7 +1,7 @@
 //! Finds series by tag, for `seriesByTag('name=a.b','env!=test')` and autocompletion.
 //!
-//! `name` is a tag: the path without its tags. A condition that matches the empty string also matches series without
-//! the tag, and at least one condition must require a value.
+//! `name` counts as a tag, whose value is the path without its tags. A condition that matches the empty string also
+//! matches series without the tag, and at least one condition must require a value.
 use super::functions::{InvalidRegex, compile};
 use super::target::{self, Expression};
 use super::tree::{Leaf, Tree};
@@ -101,7 +101,7 @@ impl Tagged {
         Tagged::new(texts).map_err(|why| TagError::InCall(Box::new(why)))
     }
 
-    /// The leaves that match all conditions.
+    /// Returns the leaves that match all conditions. A [`Leaf`] is one statistic of one series.
     pub fn find(&self, tree: &Tree) -> Vec<Leaf> {
         let (of_name, of_tags): (Vec<&Condition>, Vec<&Condition>) =
             self.conditions.iter().partition(|condition| condition.tag == "name");

@@ -91,8 +91,8 @@ pub fn parse(text: &str) -> Result<Expression, Mistake> {
     parsed.map(|(_, expression)| expression).map_err(mistake)
 }
 
-/// Appends everything that an expression fetches to `found`: each path, with template variables replaced, and the
-/// source text of each `seriesByTag` call.
+/// Appends to `found` what can be fetched together for an expression: each path, with template variables replaced, and
+/// the source text of each `seriesByTag` call.
 pub fn paths(expression: &Expression, templates: &[(String, String)], found: &mut Vec<String>) {
     match expression {
         Expression::Path(path) => found.push(replaced(path, templates)),
@@ -128,7 +128,7 @@ pub fn merged(own: &[(String, Expression)], of_request: &[(String, String)]) -> 
 }
 
 /// Returns how deeply calls are nested. The parser's own depth is not enough, because pipes nest calls without
-/// recursion.
+/// recursion: `a | f() | g()` is `g(f(a))`.
 fn nesting(expression: &Expression) -> usize {
     match expression {
         Expression::Call(call) => {
@@ -173,7 +173,7 @@ fn expect<'t, P: Parser<&'t str, Error = Stop<'t>>>(
     preceded(space, parser.or(move |unread| refuse(unread, message)))
 }
 
-/// `( call / path ) *( "|" call )`. The `depth` of a whole target is 1.
+/// Parses `( call / path ) *( "|" call )`. The `depth` of a whole target is 1.
 ///
 /// The recursive rules use few combinators around each other, because each combinator takes a stack frame at every
 /// depth in an unoptimised build.
@@ -198,7 +198,7 @@ fn expression(input: &str, depth: usize) -> Parsed<'_, Expression> {
     Ok((input, piped))
 }
 
-/// `word "(" [ argument *( "," argument ) ] ")"`. A call of `template` with a positional argument is an
+/// Parses `word "(" [ argument *( "," argument ) ] ")"`. A call of `template` with a positional argument is an
 /// [`Expression::Template`].
 fn call(start: &str, depth: usize) -> Parsed<'_, Expression> {
     let (input, function) = terminated(word, symbol('(')).parse(start)?;
@@ -216,7 +216,7 @@ fn call(start: &str, depth: usize) -> Parsed<'_, Expression> {
     Ok((input, Expression::Call(call)))
 }
 
-/// `[ word "=" ] ( string / literal / expression )`, which is appended to the arguments of `call`.
+/// Parses `[ word "=" ] ( string / literal / expression )`, and appends it to the arguments of `call`.
 fn argument<'t>(input: &'t str, depth: usize, call: &mut Call) -> Parsed<'t, ()> {
     let (input, name) = delimited(space, opt(terminated(word, symbol('='))), space).parse(input)?;
     if name.is_none() && !call.named.is_empty() {
@@ -233,7 +233,7 @@ fn argument<'t>(input: &'t str, depth: usize, call: &mut Call) -> Parsed<'t, ()>
     Ok((input, ()))
 }
 
-/// Text in single or double quotes, in which a backslash escapes any character.
+/// Parses text in single or double quotes, in which a backslash escapes any character.
 fn string(start: &str) -> Parsed<'_, Expression> {
     let (input, quote) = one_of("\"'").parse(start)?;
     let text = recognize(many0_count(alt((
@@ -244,7 +244,7 @@ fn string(start: &str) -> Parsed<'_, Expression> {
     terminated(text.map(str::to_owned), closing_quote).map(Expression::Text).parse(input)
 }
 
-/// A keyword or a number, such as `-12`, `1.5` or `1e3`. A literal must be the whole argument: `12.a` is a path.
+/// Parses a keyword or a number, such as `-12`, `1.5` or `1e3`. A literal must be the whole argument: `12.a` is a path.
 fn literal(input: &str) -> Parsed<'_, Expression> {
     let whole = || (opt(char('-')), digit1);
     let number = recognize((whole(), opt((char('.'), digit1)), opt((one_of("eE"), whole()))));
@@ -258,7 +258,8 @@ fn literal(input: &str) -> Parsed<'_, Expression> {
     terminated(literal, (space, peek(alt((recognize(one_of(",)|")), eof))))).parse(input)
 }
 
-/// `1*( plain / "{" *( plain / "," / SP ) "}" )`. Escapes are kept as written, and spaces in braces are dropped.
+/// Parses a path, which can have alternatives in braces, as in `a.{b, c}.*`. Escapes are kept as written, and spaces in
+/// braces are dropped.
 fn path(start: &str) -> Parsed<'_, Expression> {
     let is_special = |letter: char| letter.is_whitespace() || letter.is_control() || "\\,(){}'\"|".contains(letter);
     let escaped = || anychar.or(|_| refuse(start, "expected a character after `\\`"));
@@ -270,12 +271,12 @@ fn path(start: &str) -> Parsed<'_, Expression> {
     expect("expected a path or a call", path).parse(start)
 }
 
-/// Letters, digits and `_`, but not beginning with a digit.
+/// Parses a name of letters, digits and `_` that does not begin with a digit.
 fn word(input: &str) -> Parsed<'_, &str> {
     preceded(not(digit1), take_while1(|letter: char| letter.is_ascii_alphanumeric() || letter == '_')).parse(input)
 }
 
-/// A punctuation mark, after any white space.
+/// Parses a punctuation mark, after any white space.
 fn symbol<'t>(mark: char) -> impl Parser<&'t str, Output = char, Error = Stop<'t>> {
     preceded(space, char(mark))
 }

@@ -41,7 +41,7 @@ impl Identity {
 /// The statistic of a series that a path names.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Wanted {
-    /// A statistic that every series of the kind has, such as a counter's rate.
+    /// A statistic that every series of that kind of metric has, such as a counter's rate.
     Number(Number),
     /// A percentile statistic: `upper_90`.
     Percentile(String),
@@ -84,7 +84,8 @@ impl PathMatch {
 #[derive(Debug, Default)]
 struct Node {
     children: BTreeMap<Box<str>, Node>,
-    /// The series whose names end at this node, before any statistic's suffix. Each is paired with its namespace.
+    /// The series whose names end at this node, before any statistic's suffix. Each is paired with its namespace, the
+    /// part of the path that shows the kind of metric.
     series: Vec<(Arc<Identity>, &'static str)>,
 }
 

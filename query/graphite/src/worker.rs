@@ -25,7 +25,8 @@ use std::sync::Arc;
 /// The name under which a pool's workers must run [`evaluate`].
 pub const EVALUATOR: &str = "graphite";
 
-/// The body travels as rows of at least this size, so that the server holds only a part of the body at a time.
+/// The worker cuts the body into pieces of this many bytes, or larger ones if there would be too many rows. Each piece
+/// travels as a row, so that the server holds only a part of the body at a time.
 const PIECE_BYTES: usize = 1 << 10;
 
 /// This worker's index of names, which outlives a request.
@@ -72,7 +73,8 @@ fn joined(pieces: &RecordBatch) -> Vec<u8> {
 /// The [`metlog_engine::Evaluator`] for Graphite. This function blocks, and needs a runtime that other threads drive.
 ///
 /// # Errors
-/// An error of any kind. Partial data is an error, unless the request allows it.
+/// If the request is invalid, a limit is reached, or a query fails. Partial data is an error, unless the
+/// request allows it.
 pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let Request { parameters, now, idle_after, prefix, legacy_namespace, allows_partial } =
         serde_json::from_str(&task.request).map_err(internal)?;

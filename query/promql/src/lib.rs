@@ -7,7 +7,7 @@
 //! # Invariants
 //!
 //! - Only workers parse or evaluate what a user wrote.
-//! - Anything unsupported fails with an error that names the feature.
+//! - An unsupported function or syntax fails with an error that names it.
 //! - A result from partial data has a warning.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

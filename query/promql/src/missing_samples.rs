@@ -1,5 +1,6 @@
 //! Works out how missing samples could change an expression's result, so that alerts know whether to trust a partial
-//! result. See [`Bound`].
+//! result. The answer is a [`Bound`]: for example, a *lower* bound is a result that the missing samples could only
+//! raise.
 //!
 //! | expression | bound | when the missing samples arrive |
 //! |---|---|---|

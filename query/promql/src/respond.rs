@@ -14,8 +14,8 @@ use std::time::Instant;
 /// Answers a request. Returns a table for [`Request::Rows`], and otherwise a single cell with the body of the response.
 ///
 /// # Errors
-/// An error of any kind, including [`ErrorKind::Request`] for an expression that does not parse, and `UNEVALUABLE`
-/// for one that cannot be evaluated.
+/// [`ErrorKind::Request`] for an expression that does not parse, `UNEVALUABLE` for one that cannot be
+/// evaluated, and the errors of storage and of the limits.
 pub(crate) fn respond(
     request: &Request,
     storage: &dyn Storage,

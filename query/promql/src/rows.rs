@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 const VALUE: &str = "value";
 
-/// Builds the table. The `value` column is marked with `bound`, and the notes go into the schema's metadata.
+/// Builds the table. The `value` column is marked with `bound`, which tells how missing samples could change the
+/// values. Warnings and infos go into the schema's metadata.
 ///
 /// # Errors
 /// If the table would exceed the limits of a query.
@@ -65,7 +66,8 @@ fn by_label(all: &[Series], check: impl Fn(usize) -> Result<(), Error>) -> Resul
     let column = |name: &&str| {
         let values: StringArray =
             all.iter().map(|series| Some(series.labels.get(name)).filter(|value| !value.is_empty())).collect();
-        // If the column's name is taken, add the prefix that Prometheus gives to a conflicting label.
+        // A label named `value` would clash with the column of values, so add `exported_`, as Prometheus does for a
+        // conflicting label.
         let mut title = (*name).to_owned();
         while title == VALUE || (title != *name && names.contains(title.as_str())) {
             title.insert_str(0, "exported_");

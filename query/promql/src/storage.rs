@@ -39,7 +39,7 @@ impl Selection<'_> {
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(Labels, &[i64], &[f64]) -> Result<(), Error>;
 
 /// The samples of a counter from one process, or from several processes that ran one after another. Processes that
-/// overlap in time get separate tracks.
+/// overlap in time get separate tracks. The increments that statsd and others send form one track of their own.
 #[derive(Debug, Default)]
 pub(crate) struct Track<T> {
     /// The times of the samples in milliseconds, strictly increasing.
@@ -77,7 +77,7 @@ pub(crate) struct Metadata {
     pub(crate) unit: String,
 }
 
-/// The series that one user may see. All methods block.
+/// The series that one user is allowed to see. The methods block until their result is ready.
 pub(crate) trait Storage {
     /// Visits each selected series once, in any order.
     fn select(&self, selection: &Selection<'_>, visit: VisitSamples<'_>) -> Result<(), Error>;

@@ -9,7 +9,8 @@ use metlog_engine::{Engine, Error, ErrorKind, Task};
 /// The [`metlog_engine::Evaluator`] for PromQL. This function blocks, and needs a runtime that other threads drive.
 ///
 /// # Errors
-/// An error of any kind. A partial result is not an error: see [`MaybePartial::from_marked`].
+/// If the request is invalid, a limit is reached, or storage fails. A partial result is not an error: see
+/// [`MaybePartial::from_marked`].
 pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let request =
         serde_json::from_str(&task.request).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;

@@ -1,7 +1,7 @@
 //! Computes the name that earlier releases gave to an exception, such as `Timeout at app.py:17`.
 //!
-//! Those releases stored editors' decisions about an exception under this name. The rules here must not change, even
-//! where they give a poor name, or the stored decisions would no longer be found.
+//! Those releases used this name as the key for the decisions that users make about an exception. The rules here must
+//! not change, even where they give a poor name, or the stored decisions would no longer be found.
 
 const TYPE_FIELDS: [&str; 3] = ["exception.type", "err.type", "error.type"];
 const STACK_FIELDS: [&str; 4] = ["exception.stacktrace", "err.stack", "error.stack", "error.stack_trace"];
@@ -56,7 +56,8 @@ fn java_or_javascript(stack: &str) -> Option<(&str, String)> {
     Some((kind.unwrap_or_default(), place))
 }
 
-/// The file and line of the application's innermost frame. The directory is left out, since it differs between releases.
+/// Returns the file and line of the application's innermost frame, or of the innermost frame of all if none is the
+/// application's. The directory is left out, since it differs between the application's releases.
 fn place<'s>(mut frames: impl Iterator<Item = (&'s str, &'s str)>) -> Option<String> {
     let innermost = frames.next()?;
     let is_own = |(path, _): &(&str, &str)| !LIBRARIES.iter().any(|library| path.contains(library));

@@ -7,11 +7,12 @@
 //! | `KeyError` in `refund` at `/srv/v1/shop/cart.py:40` | no: the function differs |
 //! | `TypeError` in `pay` at `/srv/v1/shop/cart.py:17` | no: the type differs |
 //!
-//! The ID is a hash of these *parts*. There are two sets of rules for choosing the parts: the *first* rules, and
-//! *refined* rules for the kinds of stack trace that the first rules group badly.
+//! A group's ID is a hash of its *parts*: the type, the causes, the functions and, in some cases, the message without
+//! its variable data. There are two sets of rules for choosing the parts: the *first* rules, and *refined* rules for
+//! the kinds of stack trace that the first rules group badly.
 //!
-//! **Invariant.** Editors' decisions are stored under a group's ID. After any change to the rules, it must still be
-//! possible to compute the ID that each earlier release gave to the group.
+//! **Invariant.** The decisions that users make about a group are stored under the group's ID. After any change to the
+//! rules, it must still be possible to compute the ID that each earlier release gave to the group.
 use super::{Frame, Raised, Thrown, former, read, short_kind};
 use metlog_search::pattern;
 use regex::Regex;
@@ -145,8 +146,9 @@ fn distinct(parts: impl Iterator<Item = String>) -> Vec<String> {
     parts.filter(|part| seen.insert(part.clone())).collect()
 }
 
-/// Returns the application's calls, innermost first. If the whole chain has no application frame (`has_own` is false),
-/// the application is probably installed like a library, and all calls count.
+/// Returns the application's distinct calls, innermost first. Where the calls alone do not identify the bug, the masked
+/// message comes before them. If the whole chain has no application frame (`has_own` is false), the application is
+/// probably installed like a library, and all calls count.
 fn calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let mut own = raised.frames.iter().filter(|frame| frame.is_own || !has_own).peekable();
     // An anonymous function, such as a route handler, or a frame inside Node, as in a network error, does not identify
@@ -201,8 +203,9 @@ fn coroutine_calls(raised: &Raised<'_>, _has_own: bool) -> Vec<String> {
     }
 }
 
-/// Returns whether the exception is a timeout with a round limit. `withTimeout` fails on a timer thread, so only the
-/// limit tells one call site from another. A limit that is not round was probably computed, and differs each time.
+/// Returns whether the exception is a timeout with a round limit, such as 1500 ms but not 1523 ms. Kotlin's
+/// `withTimeout` fails on a timer thread, so only the limit tells one call site from another. A limit that is not round
+/// was probably computed, and differs each time.
 fn has_fixed_timeout(raised: &Raised<'_>) -> bool {
     let limit = raised.message.strip_prefix("Timed out waiting for ").and_then(|rest| rest.strip_suffix(" ms"));
     limit.is_some_and(|digits| digits.trim_end_matches('0').len() <= 2)

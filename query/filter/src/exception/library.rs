@@ -2,8 +2,8 @@
 //! errors are raised in the same library.
 //!
 //! The file's path is enough for Python, JavaScript, Ruby, PHP, Go modules and Rust crates. Other frames are checked
-//! against lists of names. A library that is missing from the lists counts as application code, which gives the
-//! exception a poorer name but never merges different bugs.
+//! against lists of names. A library that is missing from the lists counts as application code. That gives the
+//! exception a poorer name, and tends to split one bug into several groups rather than to merge different bugs.
 
 /// Parts of the paths of runtimes and installed packages.
 const PATHS: &str = "site-packages dist-packages /lib/python /lib64/python \\Lib\\ <frozen node_modules node: \

@@ -3,7 +3,8 @@
 //!
 //! This file looks for the exception in the fields that common loggers use, and then in the payload, where a plain log
 //! file has it. `stack` and `scripts` parse stack traces, `library` tells application frames from library frames, and
-//! `group` decides which exceptions are the same bug.
+//! `group` decides which exceptions are the same bug. `former` computes the names that earlier releases gave to
+//! exceptions.
 mod former;
 mod group;
 mod library;
@@ -85,8 +86,8 @@ fn is_about_exception(key: &str) -> bool {
     STACK_FIELDS.contains(&key) || TYPE_FIELDS.contains(&key) || MESSAGE_FIELDS.contains(&key)
 }
 
-/// Returns an SQL condition that every message with an exception meets, for use as a cheap first filter. The search
-/// index answers the condition without reading any row, whereas [`read`] needs the payload and all fields.
+/// Returns an SQL condition for the messages that could report an exception, for use as a cheap first filter. The
+/// search index answers the condition without reading any row, whereas [`read`] needs the payload and all fields.
 pub fn may_have_one_sql() -> String {
     let unindexed = STACK_FIELDS.into_iter().filter(|key| !is_exception_key(key.as_bytes()));
     let others: String = unindexed.map(|key| format!(" or fields['{key}'] is not null")).collect();

@@ -1,4 +1,4 @@
-//! Parses the stack traces of Ruby, PHP, Firefox and Safari. A log line may precede the trace.
+//! Parses the stack traces of Ruby, PHP, Firefox and Safari. The trace can be preceded by a log line.
 use super::library;
 use super::stack::{Frame, Raised, javascript_frame};
 use regex::{Captures, Regex};

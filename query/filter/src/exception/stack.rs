@@ -1,4 +1,4 @@
-//! Parses the stack traces of Python, the JVM, JavaScript, .NET, Go and Rust. A log line may precede the trace.
+//! Parses the stack traces of Python, the JVM, JavaScript, .NET, Go and Rust. The trace can be preceded by a log line.
 use super::library;
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -59,7 +59,7 @@ fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// The path and line of `a.js:7` or `a.js:7:12`.
+/// Returns the path and line of `a.js:7` or `a.js:7:12`.
 fn path_and_line(place: &str) -> Option<(&str, &str)> {
     let (path, number) = place.rsplit_once(':').filter(|(_, number)| is_number(number))?;
     Some(path.rsplit_once(':').filter(|(_, number)| is_number(number)).unwrap_or((path, number)))

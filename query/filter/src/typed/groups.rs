@@ -12,7 +12,8 @@ use std::sync::LazyLock;
 
 const QUOTED: &str = r#""(?:\\"|[^"])*""#;
 
-/// Matches a field name and operator that are followed by the start of a group or range.
+/// Matches a field name and operator that are followed by the start of a range, or of a *group*: a list of values in
+/// parentheses.
 static START: LazyLock<Regex> = LazyLock::new(|| {
     let name = r"[A-Za-z_@][A-Za-z0-9_@.-]*";
     let operator = r"(?<operator>:|!?=|\s+(?i:not\s+)?(?i:in)\s*)";
@@ -25,7 +26,7 @@ static RANGE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!(r"^([\[{{])\s*{end}\s+(?i:to)\s+{end}\s*([\]}}])")).expect("a constant pattern is valid")
 });
 
-/// The next value, keyword or parenthesis of a group.
+/// Matches the next value, keyword or parenthesis of a group.
 static ITEM: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!(r#"^[\s,]*([()]|(?:{QUOTED}|[^\s,()"])+)"#)).expect("a constant pattern is valid")
 });

@@ -28,11 +28,13 @@ use metlog_model::wire::Severity;
 use metlog_search::fields::is_id;
 use terms::{Comparison, Term, Value, rewrite};
 
-/// The lengths in hexadecimal digits of a trace ID, a span ID, and the shortened trace ID that the web UI lists.
+/// The number of hexadecimal digits in a trace ID.
 const TRACE_DIGITS: usize = 32;
+/// The number of hexadecimal digits in a span ID.
 const SPAN_DIGITS: usize = 16;
+/// The number of digits to which the web UI shortens a trace ID in lists.
 const LISTED_DIGITS: usize = 8;
-/// Maximum fields that one short name stands for.
+/// The maximum number of known fields that a partial name, such as `version`, is expanded to.
 const LONGER_NAMES_MAX: usize = 5;
 /// The prefixes of OpenTelemetry's resource attributes. A message stores these attributes as `fields.resource.…`.
 const OF_RESOURCE: [&str; 9] =
@@ -199,7 +201,8 @@ fn is_known(name: &str, known: &[String]) -> bool {
     known.iter().any(|field| field.split_once('.').is_some_and(|(_, key)| key == name))
 }
 
-/// Returns the full field names that an unprefixed name may stand for. `known` lists fields that are known to exist.
+/// Returns the full field names that a name without a prefix could stand for, such as `fields.user` for `user`. `known`
+/// lists fields that are known to exist.
 pub fn fields_named(table: Table, name: &str, known: &[String]) -> Vec<String> {
     // For spans, the first two maps are the span's and the resource's attributes. The instrumentation library's
     // attributes are left out.
@@ -233,7 +236,8 @@ fn is_misspelled(table: Table, name: &str) -> bool {
     column::find(table, name).is_some() || column::nearest(table, name).is_some_and(is_meant)
 }
 
-/// Applies a comparison to every field that its name may stand for, and to `column` if given.
+/// Applies a comparison to each field that its name could stand for, and to `column` if given. One match is enough, so
+/// the terms are joined with `or`. With `!=` and `!~`, the whole group is negated.
 fn in_fields(table: Table, comparison: &Comparison, column: Option<&str>, known: &[String]) -> Option<String> {
     // Prefer a known field with a unit in its name: `took>1s` means `took_ms>1000`.
     let ending = format!(".{}", comparison.name);

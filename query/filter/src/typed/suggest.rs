@@ -111,7 +111,8 @@ fn about_units(table: Table, text: &str) -> Option<&'static str> {
     message
 }
 
-/// Replaces each field that is not `known` with the known fields that end with the same name.
+/// Replaces each field that is not `known` with the known fields that end with the same name. For example,
+/// `fields.version` can become `fields.resource.service.version`.
 ///
 /// Returns the new filter, if anything was replaced, and the keys for which no known field was found in any map.
 pub fn with_longer_names(table: Table, filter: &str, known: &[String]) -> (Option<String>, Vec<String>) {
@@ -142,7 +143,7 @@ pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
             return Some(term(TEXT, "=", &value));
         }
         let key = resolved(table, name)?.key?;
-        // Match the key and value as logfmt, JSON or `host:port` would write them.
+        // Match the key followed by the value, as in `user=u3`, `"user": "u3"` or `user:u3`.
         Some(term(TEXT, "~", &format!(r"{}\W?[=:]\W{{0,2}}{}", regex::escape(&key), regex::escape(&value))))
     };
     let in_field = |Comparison { name, operator, value, .. }: &Comparison| {

@@ -96,7 +96,8 @@ impl Comparison {
         }
     }
 
-    /// Converts a duration after `<` or `>` to the unit in the column's name: `1.5s` becomes `1500` for `took_ms`.
+    /// Converts a duration after `<`, `<=`, `>` or `>=` to the unit in the column's name: `1.5s` becomes `1500` for
+    /// `took_ms`.
     pub(super) fn bound(&self, column: &str) -> Option<String> {
         units::converted(column, &self.value.text()).filter(|_| self.is_order())
     }
@@ -130,7 +131,8 @@ fn colon_before_value(name: &[Letter]) -> Option<usize> {
     (rest.is_empty() || !rest.iter().all(is_of_key)).then_some(at)
 }
 
-/// Classifies a word as text or a comparison. Returns `None` for a quoted comparison, which is left unchanged.
+/// Classifies a word as text or a comparison. Returns `None` if the whole word is in quotes and compares a column, as
+/// in `"type=a b"`. Such a word is left unchanged.
 fn read(table: Table, word: &Word) -> Option<Term> {
     let is_column = |name: &String| resolved(table, name).is_some_and(|it| !(it.is_derived && word.is_quoted));
     let known = compared(word).map(|(name, ..)| name).filter(is_column);
@@ -158,7 +160,8 @@ fn read(table: Table, word: &Word) -> Option<Term> {
     Some(comparison.map_or_else(|| Term::Text(Value(word.letters.clone())), Term::Comparison))
 }
 
-/// Returns the word after the sign of `-word` or `!word`. `--force` and `->` are not negations.
+/// Returns the word after the sign of `-word` or `!word`, or `None` if the word is not negated. `--force` and `->` are
+/// not negations.
 fn negated(word: &Word) -> Option<Word> {
     let [sign, rest @ ..] = word.letters.as_slice() else { return None };
     let next = rest.first().filter(|next| next.is_quoted || next.c.is_alphanumeric() || "_/*".contains(next.c))?;

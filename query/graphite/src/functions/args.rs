@@ -54,7 +54,7 @@ impl Args {
         Args { values, again: None, reads: Vec::new(), request: RequestState::default() }
     }
 
-    /// Returns the series of all arguments and reads.
+    /// Returns the series of all arguments, and those in `reads`.
     pub fn all_series(&self) -> impl Iterator<Item = &Series> {
         let lists = self.values.iter().flatten().filter_map(|value| match value {
             Value::Series(series) => Some(series),

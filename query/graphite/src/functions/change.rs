@@ -128,7 +128,7 @@ pub(super) const ALL: &[Spec] = &[
 ];
 
 /// Applies `of` to each point of each series, and renames the series to `function(name…)`. `behind` is the text that
-/// follows the old name, such as the other arguments.
+/// follows the old name, such as `,2` in `scale(a.b,2)`. If `tag` is given, it is added to each series.
 pub(super) fn each(
     args: &mut Args,
     behind: &str,

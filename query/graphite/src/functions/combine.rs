@@ -194,7 +194,7 @@ fn group_by(
     callback: &str,
     key: impl Fn(&Series) -> String,
 ) -> Result<Vec<Series>, CallError> {
-    // The result is named after the full function name, so `avg` gives `averageSeries(…)`.
+    // Expand `avg`, so that the result's expression is `averageSeries(…)`.
     let name = match callback {
         "avg" => "average",
         other => other,
@@ -407,7 +407,8 @@ fn percent_by_nodes(
     Ok(made)
 }
 
-/// Returns the path to take nodes from: the series' name, or the first path in it if the name is a call.
+/// Returns the path from which functions take *nodes*, the parts between dots. That is the series' name or, if the name
+/// is a call, the first path in it: `a.b` for `scale(a.b,2)`.
 pub(super) fn path_of(series: &Series) -> String {
     if series.name.ends_with(')') {
         first_path(&series.name).unwrap_or_else(|| series.name.clone())

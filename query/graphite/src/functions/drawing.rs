@@ -1,5 +1,5 @@
-//! Functions that style graphite-web's images. metlog draws no images, but these functions still change names, tags and
-//! stacked values.
+//! Functions that style graphite-web's images. metlog draws no images, but most of these functions still change names,
+//! tags and stacked values.
 use super::super::fetch::POINTS_MAX;
 use super::super::number::general;
 use super::super::series::Series;

@@ -1,4 +1,4 @@
-//! Functions that generate series from scratch.
+//! Functions that generate series: horizontal lines, functions of time, and random walks.
 use super::super::aggregate::Aggregation;
 use super::super::fetch::POINTS_MAX;
 use super::super::number::{general, shortest};

@@ -1,4 +1,5 @@
-//! Mathematical functions of each value. A value outside a function's domain, or an overflow, gives null.
+//! Mathematical functions of each value. `exp`, `log`, `logit` and the powers give null for a value outside their
+//! domain, and for an overflow.
 use super::super::aggregate::Aggregation;
 use super::super::number::{general, round, shortest};
 use super::super::series::{Series, normalize, rows};

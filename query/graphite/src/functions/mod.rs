@@ -148,7 +148,7 @@ const fn many(name: &'static str, r#type: Type) -> Param {
     Param { name, r#type, default: None, is_multiple: true }
 }
 
-/// A variadic parameter that may be empty.
+/// A variadic parameter that takes the remaining arguments, if there are any.
 const fn any(name: &'static str, r#type: Type) -> Param {
     Param { name, r#type, default: Some("null"), is_multiple: true }
 }
@@ -200,7 +200,7 @@ const fn with_again(spec: Spec, again: Again) -> Spec {
     Spec { again: Some(again), ..spec }
 }
 
-/// All functions, in file order.
+/// Returns all functions, grouped by the file that defines them.
 pub fn all() -> impl Iterator<Item = &'static Spec> {
     [
         combine::ALL,
@@ -277,7 +277,7 @@ impl Spec {
         why.in_function(self.name)
     }
 
-    /// Returns whether the function may pad every series to the length of the longest, which takes extra memory.
+    /// Returns whether the function can pad every series to the length of the longest, which takes extra memory.
     pub fn aligns_series(&self) -> bool {
         (self.group == "Combine" && self.name != "group")
             || ["transformNull", "removeBetweenPercentile"].contains(&self.name)

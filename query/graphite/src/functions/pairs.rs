@@ -17,8 +17,8 @@ const REDUCE: &[Param] = &[
     many("reduceMatchers", Type::Text),
 ];
 
-/// Maximum matchers of `reduceSeries`. A matcher without a series gets a series of nulls, so many matchers would
-/// multiply the size of the input.
+/// The maximum number of *matchers* in `reduceSeries`: the node values that pick the arguments of the reducing
+/// function. A matcher without a series gets a series of nulls, so many matchers would multiply the size of the input.
 const MATCHERS_MAX: usize = 64;
 
 pub(super) const ALL: &[Spec] = &[

@@ -8,7 +8,7 @@ use regex::{Regex, RegexBuilder};
 
 /// Memory limit for a compiled pattern, in bytes.
 const REGEX_BYTES_MAX: usize = 1 << 20;
-/// Maximum bytes by which one call may lengthen a name.
+/// The maximum number of bytes by which one substitution lengthens a name.
 pub(super) const GROWTH_BYTES_MAX: usize = 1_024;
 
 pub(super) const ALL: &[Spec] = &[
@@ -140,7 +140,8 @@ fn by_nodes(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     Ok(args.series(0).into_iter().map(named).collect())
 }
 
-/// Joins the chosen parts of a series with dots. An integer selects a node of the path, and a string a tag's value.
+/// Joins the chosen parts of a series with dots. An integer selects a node of the path, and a string selects a tag's
+/// value. For `a.b.c;env=x`, the nodes `-1` and `'env'` give `c.x`.
 pub(super) fn key_of(series: &Series, nodes: &[Value]) -> String {
     let path = path_of(series);
     let parts: Vec<&str> = path.split(';').next().unwrap_or_default().split('.').collect();

@@ -180,7 +180,8 @@ fn grep(args: &mut Args, is_kept: bool) -> Result<Vec<Series>, CallError> {
     Ok(args.series(0).into_iter().filter(|series| regex.is_match(&series.name) == is_kept).collect())
 }
 
-/// Returns a key for natural sorting: the name with each run of digits padded to ten with zeros.
+/// Returns a key for natural sorting: the name with each run of digits padded to ten digits with zeros, so that `web9`
+/// sorts before `web10`.
 fn natural(name: &str) -> String {
     let mut made = String::new();
     let mut digits = String::new();

@@ -10,7 +10,7 @@ use super::windows::shift;
 use super::{Args, CallError, Context, Read, SERIES, Spec, Type, Value, many, needed, optional, spec, with_reads};
 use std::collections::BTreeSet;
 
-/// Maximum ranges of `timeStack`.
+/// The maximum number of shifted ranges in one call of `timeStack`.
 const SHIFTS_MAX: i64 = 64;
 /// Maximum distance of a shifted range: a century.
 const SHIFT_SECONDS_MAX: u64 = 100 * 366 * 86_400;
@@ -140,7 +140,7 @@ fn prefixes(args: &Args) -> Result<BTreeSet<String>, CallError> {
     }
 }
 
-/// Replaces each `%` with the prefix.
+/// Replaces each `%` in the template with the prefix. Fails if the result would be longer than about `bytes_max`.
 fn fill(template: &str, prefix: &str, bytes_max: usize) -> Result<String, CallError> {
     if template.len() + template.matches('%').count() * prefix.len() > bytes_max {
         return Err(CallError::TemplateTooLong { limit: bytes_max });

@@ -115,7 +115,7 @@ const fn moving(name: &'static str, description: &'static str, run: super::Run) 
     with_again(spec(name, CALCULATE, description, MOVING, run), before)
 }
 
-/// The interval at position 1, in seconds.
+/// Returns the second argument, an interval, in seconds. Fails unless the interval is positive.
 fn interval(args: &Args) -> Result<i64, CallError> {
     let seconds = parse_offset(args.text(1).unwrap_or_default())?;
     if seconds > 0 { Ok(seconds) } else { Err(CallError::must("interval", "be greater than zero")) }
@@ -252,7 +252,8 @@ fn hitcount(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     Ok(series.into_iter().map(counted).collect())
 }
 
-/// Spreads each point's hits over the intervals that the point's step overlaps.
+/// Converts rates per second to counts for `count` intervals from `start`. Each point's hits are spread over the
+/// intervals that the point's step overlaps.
 fn hits(series: &Series, start: i64, interval: i64, count: usize) -> Vec<Option<f64>> {
     let mut buckets: Vec<Option<f64>> = vec![None; count];
     let mut add = |bucket: i64, hits: f64| {
@@ -285,7 +286,7 @@ fn hits(series: &Series, start: i64, interval: i64, count: usize) -> Vec<Option<
     buckets
 }
 
-/// Seconds of history before the requested range that a moving window needs.
+/// Returns how many seconds of history before the requested range a moving window needs.
 pub(super) fn preview(args: &Args) -> Result<i64, CallError> {
     let seconds = match args.value(1) {
         Some(Value::Text(text)) => parse_offset(text)?.abs(),

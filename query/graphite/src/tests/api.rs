@@ -99,7 +99,8 @@ async fn rejects_partial_reads_and_does_not_cache_them() {
     let from = (at - 10).to_string();
     let until = at.to_string();
     let request = [("target", "stats.gauges.depth"), ("from", &from), ("until", &until), ("format", "json")];
-    // In the first round, reading the names fails. In the second, the names are cached and reading the points fails.
+    // The first time through this loop, reading the names fails. The second time, the names are cached and reading the
+    // points fails.
     for _ in 0..2 {
         fixture.is_store_down.store(true, Ordering::Relaxed);
         assert_eq!(fixture.render(&request, NOW).await, Err("the store is down".to_owned()));

@@ -1,6 +1,7 @@
 //! Prometheus's HTTP API, below `/prometheus`: queries, labels, metadata, and what Grafana's data source probes.
 //!
-//! The server only reads parameters and forwards the body that a worker wrote.
+//! For queries and lookups, the server only reads the parameters and forwards the result of a query worker. The routes
+//! for status, rules, alerts and exemplars give fixed answers.
 mod compression;
 mod parameters;
 

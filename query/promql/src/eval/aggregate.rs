@@ -139,8 +139,8 @@ impl Evaluator<'_> {
         Ok(())
     }
 
-    /// Evaluates `topk` or `bottomk`: keeps the first `count` values of each group at each step. Ties are broken by
-    /// labels.
+    /// Evaluates `topk` or `bottomk`: keeps the `count` largest or smallest values of each group at each step. Ties are
+    /// broken by labels.
     fn first(
         &self,
         count: &Scalar,

@@ -73,7 +73,8 @@ impl Evaluator<'_> {
         emit: Emit<'_>,
     ) -> Result<(), Error> {
         let mut seen = self.grid(timing, false);
-        // Keeps only the steps at which the other side has a match or, unless `wanted`, only the steps without one.
+        // If `wanted`, keeps the steps at which the other side has a match. Otherwise keeps the steps at which it has
+        // none.
         let keep = |seen: &Grid<'_, bool>, labels: &Labels, values: &mut [f64], wanted: bool| {
             let steps = seen.get(&matching.of(labels));
             update(values, |step, value| (steps.is_some_and(|steps| steps[step]) == wanted).then_some(value));
@@ -101,7 +102,8 @@ impl Evaluator<'_> {
     }
 
     /// Evaluates an operator between two vectors. Series come and go, so a match has to be unique only within a step.
-    /// For each match group, the partner from the `one` side is therefore recorded per step.
+    /// For each set of matching labels, the partner is therefore recorded per step. The partner comes from the `one`
+    /// side, which is the right operand except with `group_right`.
     pub(super) fn join(&self, join: &Join, timing: Timing, emit: Emit<'_>) -> Result<(), Error> {
         let ones = self.collect(&join.one, timing)?;
         let mut partners = self.grid(timing, NONE);

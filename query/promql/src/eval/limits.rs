@@ -3,7 +3,7 @@ use metlog_engine::{Error, ErrorKind};
 use std::cell::Cell;
 use std::time::Instant;
 
-/// Maximum number of series that the selectors of one query may match.
+/// The maximum number of series that the selectors of one query can match together.
 pub(crate) const SERIES_MAX: usize = 500_000;
 
 /// How many values are processed between two checks of the deadline.

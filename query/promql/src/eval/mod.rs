@@ -1,4 +1,5 @@
-//! Evaluates an expression for all steps at once, one series at a time.
+//! Evaluates an expression for all *steps* at once, one series at a time. The steps are the evenly spaced times for
+//! which the query asks.
 //!
 //! A series is an array with one element per step. Each array flows from a selector up through the operators, which
 //! change it in place, until an aggregation absorbs it. Labels are handled once per series, never once per step. For
@@ -43,7 +44,7 @@ use std::hash::BuildHasher;
 /// How far back a selector looks for a sample, in milliseconds, unless the request says otherwise.
 pub(crate) const LOOKBACK: i64 = 300_000;
 
-/// Maximum number of warnings, and of infos.
+/// The maximum number of warnings that the evaluator adds to a result. The same limit applies to infos.
 const NOTES_MAX: usize = 10;
 
 /// The type of a result.
@@ -210,7 +211,7 @@ impl<'e> Evaluator<'e> {
         scalars.iter().map(|scalar| self.scalar(scalar, timing)).collect()
     }
 
-    /// Evaluates a vector, and emits each series that has a value at any step.
+    /// Evaluates a vector, and calls `emit` for each series that has a value at any step.
     fn vector(&self, vector: &Vector, timing: Timing, emit: Emit<'_>) -> Result<(), Error> {
         let emit: Emit<'_> = &mut |labels, values| {
             self.limits.work(values.len())?;
@@ -309,7 +310,7 @@ impl<'e> Evaluator<'e> {
         })
     }
 
-    /// Emits the series of `source` without their metric names. If `may_mix_names`, two series may then have the same
+    /// Emits the series of `source` without their metric names. If `may_mix_names`, two series can then have the same
     /// labels, so all series are buffered and merged first. Otherwise they are streamed.
     fn without_names(
         &self,

@@ -84,7 +84,8 @@ impl<'l> Natives<'l> {
         memory.resize(*heap_bytes + size_of_val(slots.as_slice()))
     }
 
-    /// Takes the histograms among the samples, and builds a track from them. A falling count is a reset.
+    /// Takes the histograms among the samples, and builds a [`Track`] from them: the totals of one counter over time. A
+    /// falling count is a reset.
     pub(super) fn track(&self, times: &[i64], values: &[f64]) -> Track<Native> {
         let samples = times.iter().zip(values).filter_map(|(time, value)| Some((*time, self.take(*value)?)));
         let (times, values): (Vec<i64>, Vec<Native>) = samples.unzip();

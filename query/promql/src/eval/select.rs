@@ -15,8 +15,8 @@ fn span(timing: Timing, shift: Shift, length: i64) -> (i64, i64) {
     (shift.apply(timing.start) - length + 1, shift.apply(timing.last()))
 }
 
-/// Counts the times up to and including `limit`, given that there are at least `known`. Steps are usually a few samples
-/// apart, so a short linear search is preferred to a binary search.
+/// Counts the sorted `times` up to and including `limit`. The caller knows that there are at least `known` such times.
+/// Steps are usually a few samples apart, so the search is linear if the answer is near, and binary otherwise.
 fn count_until(times: &[i64], known: usize, limit: i64) -> usize {
     const NEAR: usize = 8;
     let rest = &times[known..];
@@ -187,7 +187,7 @@ impl Evaluator<'_> {
         })
     }
 
-    /// Applies a function to one track of histograms, and adds the results to `out`, which holds the results of the
+    /// Applies a function to one [`Track`] of histograms, and adds the results to `out`, which holds the results of the
     /// series' other tracks.
     fn add_histograms_over(
         &self,
@@ -211,7 +211,8 @@ impl Evaluator<'_> {
     }
 }
 
-/// Returns a track's resets, or nothing if the function does not need them. `totals` has one number per sample.
+/// Returns a track's resets, or nothing if the function does not need them. `totals` has each sample's value, or its
+/// count if the sample is a histogram.
 fn resets_of<T>(function: &RangeFunction, track: &Track<T>, totals: &[f64]) -> Vec<Reset> {
     track.resets.iter().filter(|_| function.needs_resets).map(|at| (track.times[*at], totals[at - 1])).collect()
 }

@@ -7,8 +7,8 @@ use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use metlog_engine::Error;
 
-/// Marks a step without a value. The staleness marker is safe to reuse for this, because it is never a value and no
-/// arithmetic produces it.
+/// Marks a step without a value. Prometheus's staleness marker, a special NaN, is safe to reuse for this, because it is
+/// never a value and no arithmetic produces it.
 pub(super) const ABSENT: f64 = STALE;
 
 pub(super) fn is_present(value: f64) -> bool {

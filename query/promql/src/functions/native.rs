@@ -12,7 +12,7 @@ pub(crate) struct Native {
     pub(crate) sum: f64,
     scale: i32,
     zeros: f64,
-    /// The counts by sign and index, ordered as in [`Buckets`].
+    /// The counts by sign (true for negative) and index, ordered as in [`Buckets`].
     buckets: Vec<((bool, i32), f64)>,
 }
 
@@ -57,7 +57,8 @@ impl Native {
         size_of_val(self.buckets.as_slice())
     }
 
-    /// Adds `other` multiplied by `factor`. The result has the coarser of the two scales.
+    /// Adds `other` multiplied by `factor`. The result has the coarser of the two scales, which means the wider
+    /// buckets.
     pub(crate) fn add(&mut self, other: &Native, factor: f64) {
         let scale = self.scale.min(other.scale);
         let mut buckets = Vec::with_capacity(self.buckets.len() + other.buckets.len());

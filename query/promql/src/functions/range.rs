@@ -43,9 +43,9 @@ impl RangeSamples<'_> {
 
     /// Returns the seconds over which the window's increments accumulated, as the divisor for a rate.
     ///
-    /// The first increment may have begun before the window, which moves the start back. If the next increment is
+    /// The first increment can have begun before the window, which moves the start back. If the next increment is
     /// probably still accumulating or in transit, the period ends at the last sample instead of at the end of the
-    /// window.
+    /// window. That is assumed while the last sample is less than twice its own period from the window's end.
     fn seconds_of_increments(&self) -> f64 {
         let last = self.times[self.times.len() - 1];
         let since = self.starts[self.starts.len() - 1];
@@ -78,8 +78,8 @@ pub(crate) struct RangeFunction {
     pub(crate) name: &'static str,
     pub(crate) apply: Apply,
     pub(crate) of_histograms: OfHistograms,
-    /// The position of the scalar argument, if there is one. Only a function with such an argument may depend on
-    /// [`RangeSamples::now`], because the others are evaluated just once under `@`.
+    /// The position of the scalar argument, if there is one. A function without such an argument must not depend on
+    /// [`RangeSamples::now`], because it is evaluated just once under `@`.
     pub(crate) scalar_at: Option<usize>,
     pub(crate) keeps_name: bool,
     pub(crate) needs_resets: bool,
@@ -108,7 +108,8 @@ impl RangeFunction {
     }
 }
 
-/// The presence test behind `absent_over_time`. The metric name is kept, so that series cannot collide.
+/// The presence test behind `absent_over_time`. The metric name is kept, so that series that differ only in their names
+/// stay distinct.
 pub(crate) static PRESENCE: RangeFunction = plain("absent_over_time", |_| Some(1.0)).keeping_name().or_counts();
 
 pub(crate) const QUANTILE: &str = "quantile_over_time";

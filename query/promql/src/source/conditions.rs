@@ -1,5 +1,5 @@
-//! Derives scan conditions from a selection's matchers, so that fewer rows are read. A condition may keep more rows
-//! than the matchers accept, but never fewer.
+//! Derives scan conditions from a selection's matchers, so that fewer rows are read. A condition can keep more rows
+//! than the matchers accept, but must not drop a row that they accept.
 //!
 //! | matcher | values to read |
 //! |---|---|
@@ -11,7 +11,8 @@ use crate::storage::Selection;
 use metlog_engine::Values;
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 
-/// A longer matcher is not used for pruning, because each of its values would be compared with every name and page.
+/// A longer matcher is not used to skip rows, because each of its values would be compared with every stored name and
+/// page.
 const MATCHER_BYTES_MAX: usize = 8 << 10;
 
 /// Converts an inclusive range of milliseconds to µs, clamped to the timestamps that rows can have.

@@ -1,5 +1,6 @@
 //! Implements [`Storage`] on the query engine. Each selector scans the `samples` and `metrics` tables in one snapshot.
-//! The engine takes care of permissions, rows that listeners still hold, peers and pruning.
+//! The engine takes care of permissions, of the rows that are still in the memory of this or other listeners, and of
+//! skipping data that cannot match.
 //!
 //! Rows arrive in no particular order, so all series of a scan are gathered within the query's memory limit before any
 //! series is visited.
@@ -192,8 +193,8 @@ impl Source {
     }
 }
 
-/// Widens a selection to whole hours, which the summaries of merged objects can answer. Prometheus, too, looks up
-/// labels by block.
+/// Widens a selection to whole hours, because the engine can answer for a whole hour from the summary that is stored
+/// with the hour's merged objects. Prometheus is just as coarse: it looks up labels in whole storage blocks.
 fn whole_hours<'s>(selection: &Selection<'s>) -> Selection<'s> {
     let floor = |time: i64| time.saturating_sub(time.rem_euclid(HOUR_MILLISECONDS));
     Selection {

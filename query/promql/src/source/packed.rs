@@ -1,4 +1,4 @@
-//! Compresses the samples of one series while a scan gathers them, to about a quarter of their size.
+//! Compresses the samples of one series while a scan gathers them, typically to about a quarter of their size.
 //!
 //! A sample is encoded relative to the previous one. An unchanged value at a steady interval takes only two bytes:
 //!

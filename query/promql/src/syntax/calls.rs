@@ -197,8 +197,8 @@ impl Arguments<'_> {
     }
 }
 
-/// Returns the labels that `absent` gives to its result: one for each `=` matcher. A later matcher on the same label
-/// removes the label again.
+/// Returns the labels that `absent` gives to its result: one for each `=` matcher, except on the metric name. A later
+/// matcher on the same label removes the label again.
 fn implied(matchers: &[Matcher]) -> Labels {
     let mut has_equal = hashbrown::HashSet::new();
     Labels::new(matchers.iter().filter(|matcher| matcher.name != NAME).map(|matcher| {

@@ -10,7 +10,7 @@ use metlog_engine::Error;
 /// The longest duration in seconds, as in Prometheus: about 292 years.
 const SECONDS_MAX: f64 = i64::MAX as f64 / 1e9;
 
-/// Durations support only this many operators from the start of [`INFIXES`].
+/// The number of operators at the start of [`INFIXES`] that durations support: `+`, `-`, `*`, `/`, `%` and `^`.
 const ARITHMETIC: usize = 6;
 
 impl Parser<'_> {
@@ -23,7 +23,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses the duration after `offset`, in milliseconds. Operators are part of the duration only inside parentheses.
+    /// Parses the duration after `offset`, in milliseconds. Operators are part of the duration only inside parentheses,
+    /// so `a offset 1m * 2` doubles the values and not the offset.
     pub(super) fn offset(&mut self) -> Result<i64, Error> {
         let at = self.cursor;
         let sign = self.sign().unwrap_or(1.0);

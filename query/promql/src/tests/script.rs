@@ -12,7 +12,7 @@ use regex::Regex;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// The reasons to skip an eval, as the manual words them.
+/// A reason to skip an eval. This and the next three constants are worded as in the manual.
 pub(super) const NATIVE: Unsupported = "reads native histograms";
 pub(super) const FLAGGED: Unsupported = "uses experimental functions or syntax";
 pub(super) const START_TIMES: Unsupported = "needs the feature flag `use-start-timestamps`";

@@ -1,4 +1,5 @@
-//! The v1 envelope, `{"data", "total", "limit", "offset", "errors"}`, which also wraps errors.
+//! Builds the responses of Jaeger's v1 API. Most results, and all errors, are wrapped in an *envelope*: a JSON object
+//! with the members `data`, `total`, `limit`, `offset` and `errors`.
 use super::parameters::Parameters;
 use crate::error::{Error, ErrorKind};
 use crate::output::MaybePartial;
@@ -6,7 +7,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
-/// The JSON object that wraps every v1 result.
+/// The JSON object that wraps a v1 result or error.
 #[derive(Debug, Serialize)]
 pub(super) struct Envelope<D: Serialize> {
     pub(super) data: D,
@@ -32,7 +33,7 @@ impl<D: Serialize> Envelope<D> {
         Envelope { data, total, limit: 0, offset: 0, errors: None }
     }
 
-    /// Appends a problem to the envelope's errors, if one is given.
+    /// Returns the envelope with the problem, if one is given, appended to its errors.
     pub(super) fn but(mut self, problem: Option<Problem>) -> Envelope<D> {
         if let Some(problem) = problem {
             self.errors.get_or_insert_default().push(problem);

@@ -1,5 +1,5 @@
-//! `jaeger.api_v3.QueryService` over gRPC, on the same addresses as HTTP, using HTTP/2 with prior knowledge as gRPC
-//! clients do.
+//! Serves `jaeger.api_v3.QueryService` over gRPC, on the same addresses as the HTTP APIs. gRPC clients speak HTTP/2
+//! from the first byte, without an upgrade from HTTP/1.
 use super::Service;
 use super::grpc_messages::{
     DependenciesResponse, Dependency, FindTraceSummariesResponse, FindTracesRequest, GetDependenciesRequest,
@@ -28,10 +28,10 @@ use tonic::server::Grpc;
 use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
 
-/// Spans per message, chosen to fit the usual 4 MiB limit of gRPC clients.
+/// The number of spans in one streamed message, chosen to fit the usual 4 MiB limit of gRPC clients.
 const SPANS_A_MESSAGE: usize = 1_000;
 
-/// Summaries per message.
+/// The maximum number of trace summaries in one streamed message.
 const SUMMARIES_A_MESSAGE: usize = 500;
 
 type Streamed<T> = BoxStream<'static, Result<T, Status>>;
@@ -61,7 +61,7 @@ pub(super) fn paths() -> Router<Service> {
     router
 }
 
-/// The traces that the caller may see.
+/// Returns access to the traces that the caller is allowed to see. Fails if the request is not authenticated.
 fn traces(service: &Service, request: &Request) -> Result<Traces, Status> {
     let permissions = request.extensions().get::<Permissions>().cloned();
     permissions

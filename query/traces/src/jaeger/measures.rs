@@ -1,4 +1,5 @@
-//! v1 `/api/metrics/…`: rate, errors and durations for Jaeger's Monitor, computed directly from spans.
+//! Serves `/api/metrics/…` of the v1 API: the call rates, error rates and durations that the Monitor tab of Jaeger's UI
+//! shows. These are computed directly from spans. This file also serves `/api/quality-metrics`.
 use super::Service;
 use super::envelope::{ApiError, Envelope, written};
 use super::parameters::{Parameters, now};

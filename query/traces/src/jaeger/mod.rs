@@ -7,7 +7,8 @@
 //! - A search returns the newest traces of the whole range first.
 //! - `error=false` matches spans that have no error.
 //! - Events keep their order.
-//! - Adjustments to spans are reported, and can be selected with `adjust=`.
+//! - *Adjustments*, the repairs that are made to spans for display, such as correcting clock skew, are reported. The
+//!   parameter `adjust` selects which ones are made.
 pub(crate) mod envelope;
 mod grpc;
 mod grpc_messages;
@@ -48,12 +49,13 @@ impl Service {
 /// The OpenAPI description of the HTTP routes.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
-/// The routes of Jaeger's HTTP APIs, at the root and under `/jaeger`, to merge into the server's router.
+/// Returns the routes of Jaeger's APIs, to merge into the server's router. The HTTP APIs are served both at the root
+/// and under `/jaeger`, and gRPC at the root.
 pub fn router(pool: Arc<Pool>) -> Router {
     over(Arc::new(pool))
 }
 
-/// The routes of Jaeger's HTTP APIs, over any source of spans.
+/// Returns the routes of Jaeger's HTTP and gRPC APIs, over any source of spans.
 pub(crate) fn over(rows: Arc<dyn SpanSource>) -> Router {
     let service = Service { rows };
     let below = paths(service.clone()).fallback(v1::no_such_path);

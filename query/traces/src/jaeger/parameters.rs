@@ -1,4 +1,4 @@
-//! Request parameters, parsed as in Jaeger v1.
+//! Parses a request's parameters in the same way as Jaeger's v1 API.
 use super::envelope::ApiError;
 use super::texts;
 use crate::filter::Filter;
@@ -13,7 +13,7 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The default lookback of v1 searches.
+/// How far back a v1 search looks if the request gives no `start`.
 const LOOKBACK: Duration = Duration::from_secs(48 * 3_600);
 
 /// The default number of traces that v1 and v3 return.
@@ -76,7 +76,8 @@ impl Parameters {
         self.moment(name, 1_000_000)
     }
 
-    /// Returns the span adjustments that `raw` and `adjust` ask for. The default is what Jaeger applies.
+    /// Returns the adjustments that `raw` and `adjust` ask for: repairs to spans, such as correcting clock skew. The
+    /// default is the set that Jaeger applies.
     pub(super) fn adjustments(&self) -> Result<Adjustments, ApiError> {
         if self.read("raw", texts::truth)? == Some(true) {
             return Ok(Adjustments::NONE);

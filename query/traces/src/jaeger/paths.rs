@@ -1,4 +1,4 @@
-//! `/api/deep-dependencies`: the paths that requests take into and out of a service, based on its latest traces.
+//! Serves `/api/deep-dependencies`: the paths that requests take into and out of a service, based on its latest traces.
 use super::Service;
 use super::envelope::{ApiError, written};
 use super::parameters::{Parameters, now};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// Maximum number of traces examined.
 const TRACES_MAX: usize = 100;
 
-/// Maximum number of steps in a path.
+/// The maximum number of *steps* in a path. A step is a service, with the operation through which it was entered.
 const STEPS_MAX: usize = 64;
 
 const LOOKBACK_NANOS: u64 = 48 * 3_600 * 1_000_000_000;

@@ -1,4 +1,5 @@
-//! Parses traces from the v1 JSON that users download and upload: the inverse of `json.rs`, as far as v1 allows.
+//! Parses traces from the v1 JSON that users download and upload: the inverse of `json.rs`, except for what that format
+//! cannot represent.
 use crate::trace::{Attribute, Event, Link, Resource, Span, SpanId, SpanKind, Status, Trace, TraceId, Value};
 use serde_json::{Map, Value as Json};
 use std::collections::HashMap;

@@ -18,7 +18,7 @@ pub(super) enum ParseError {
 /// Parses an integer.
 ///
 /// # Errors
-/// Same as `strconv.ParseInt`.
+/// If the text is not an integer, or is out of range. The message is that of Go's `strconv.ParseInt`.
 pub(super) fn integer(text: &str) -> Result<i64, ParseError> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -30,7 +30,7 @@ pub(super) fn integer(text: &str) -> Result<i64, ParseError> {
 /// Parses a finite number.
 ///
 /// # Errors
-/// Same as `strconv.ParseFloat`.
+/// If the text is not a finite number. The message is worded like that of Go's `strconv.ParseFloat`.
 pub(super) fn number(text: &str) -> Result<f64, ParseError> {
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
     number.ok_or_else(|| ParseError::Syntax { function: "ParseFloat", text: text.to_owned() })
@@ -39,7 +39,7 @@ pub(super) fn number(text: &str) -> Result<f64, ParseError> {
 /// Parses a boolean.
 ///
 /// # Errors
-/// Same as `strconv.ParseBool`.
+/// If the text is not a boolean. The message is that of Go's `strconv.ParseBool`.
 pub(super) fn truth(text: &str) -> Result<bool, ParseError> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
@@ -51,7 +51,7 @@ pub(super) fn truth(text: &str) -> Result<bool, ParseError> {
 /// Parses a duration such as `1.5ms` or `1h2m` into nanoseconds.
 ///
 /// # Errors
-/// Same as `time.ParseDuration`.
+/// If the text is not a duration, or is out of range. The message is that of Go's `time.ParseDuration`.
 pub fn duration(text: &str) -> Result<i64, String> {
     let invalid = || format!("time: invalid duration {text:?}");
     let (is_negative, mut rest) = match text.strip_prefix('-') {
@@ -84,7 +84,7 @@ pub fn duration(text: &str) -> Result<i64, String> {
             "" => return Err(format!("time: missing unit in duration {text:?}")),
             other => return Err(format!("time: unknown unit {other:?} in duration {text:?}")),
         };
-        // Ignore digits beyond what a duration can hold.
+        // An empty whole part or fraction counts as 0. The fraction is cut to 18 digits below, to fit an `i64`.
         let digits =
             |digits: &str| if digits.is_empty() { Ok(0) } else { digits.parse::<i64>().map_err(|_| invalid()) };
         nanos += i128::from(digits(whole)?) * unit;

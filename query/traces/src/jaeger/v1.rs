@@ -21,7 +21,7 @@ pub(super) const BODY_BYTES_MAX: usize = 64 << 20;
 /// Memory to reserve per byte of an upload. The parsed tree of values is about this many times the size of the body.
 const BYTES_PER_BODY_BYTE: u64 = 24;
 
-/// The default lookback for dependencies, in nanoseconds.
+/// How far back dependencies are searched if the request gives no `lookback`, in nanoseconds.
 const LOOKBACK_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
 
 pub(super) async fn trace(
@@ -42,7 +42,8 @@ pub(super) async fn trace(
         envelope(found, adjustments)
     });
     if is_missing {
-        // After a partial read, the trace may be in the part that could not be read, so fail instead of reporting 404.
+        // After a partial read, the trace could be in the part that could not be read, so fail instead of reporting
+        // 404.
         found.complete()?;
         return Err(ApiError::not_found());
     }

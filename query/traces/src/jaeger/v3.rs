@@ -1,7 +1,8 @@
-//! `/api/v3/…`: traces as OTLP. Parameters are accepted in both camel case and snake case.
+//! Serves Jaeger's `/api/v3/…`, which returns traces as OTLP JSON. Parameters are accepted in both camel case and snake
+//! case.
 //!
-//! Unlike in Jaeger, spans are returned exactly as sent unless `rawTraces=false` requests adjustments, so OTLP
-//! round-trips unchanged.
+//! Unlike in Jaeger, spans are returned as they were sent, so that OTLP round-trips unchanged. `rawTraces=false` asks
+//! for Jaeger's adjustments, which are repairs such as correcting clock skew.
 use super::envelope::{as_error, status_of, written};
 use super::parameters::{LIMIT, LIMIT_MAX, Parameters, trace_id};
 use super::{Service, texts};
@@ -18,7 +19,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-/// An error in gRPC gateway format.
+/// An error, which is sent in the format of Jaeger's gRPC gateway: `{"error": {"httpCode": …, "message": …}}`.
 #[derive(Debug)]
 pub(super) struct Failure(StatusCode, String);
 

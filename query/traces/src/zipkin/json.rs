@@ -1,7 +1,7 @@
 //! Writes spans as Zipkin v2 JSON, which has lower-case names, times in microseconds and string tags.
 //!
-//! Spans from Zipkin clients are shown as sent: with Zipkin's own flags, and without the attributes that were derived
-//! from the remote endpoint.
+//! Apart from the case of names, spans from Zipkin clients are shown as sent: with Zipkin's own flags, and without the
+//! attributes that were derived from the remote endpoint.
 use crate::lazy::Mapped;
 use crate::trace::{Span, SpanKind, Status, Trace, Value, value_of};
 use serde::Serialize;

@@ -1,5 +1,5 @@
-//! Zipkin's v2 read API over the `spans` table, under `/api/v2` and `/zipkin/api/v2`, for Lens, Grafana and other
-//! Zipkin consumers. Spans from any source are shown, and spans from Zipkin clients appear as sent.
+//! Zipkin's v2 read API over the `spans` table, under `/api/v2` and `/zipkin/api/v2`, for Zipkin's UI (Lens), Grafana
+//! and other Zipkin consumers. Spans from any source are shown, and spans from Zipkin clients appear as sent.
 mod json;
 mod read;
 

@@ -15,14 +15,15 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The default search lookback, in milliseconds.
+/// How far back a request looks if it gives no `lookback`, in milliseconds.
 const LOOKBACK_MILLIS: u64 = 86_400_000;
 
-/// The default and maximum numbers of traces.
+/// The number of traces that a search returns if the request gives no `limit`.
 const LIMIT: u64 = 10;
+/// The largest `limit` that is accepted.
 const LIMIT_MAX: u64 = 10_000;
 
-/// Browsers may cache lists of names only if there are more services than this.
+/// Browsers are allowed to cache lists of names only if there are more services than this.
 const SERVICES_FEW: usize = 3;
 
 /// Maximum number of autocomplete values.
@@ -55,7 +56,8 @@ fn written(body: &impl Serialize) -> Response {
     axum::Json(body).into_response()
 }
 
-/// Responds with a list of names. With many services, the names rarely change, so browsers may cache the list.
+/// Responds with a list of names. With many services, the names rarely change, so the response allows browsers to cache
+/// the list for five minutes.
 fn names(names: BTreeSet<String>, services: usize) -> Response {
     let mut response = written(&json!(names));
     if services > SERVICES_FEW {
@@ -199,7 +201,7 @@ fn annotations(query: &str) -> Vec<String> {
     terms.map(condition).collect()
 }
 
-/// Applies an SQL test, such as `= 'GET'`, to each place from which `json::tags` may take the tag `key`.
+/// Applies an SQL test, such as `= 'GET'`, to each place from which `json::tags` can take the tag `key`.
 fn tag_condition(key: &str, test: &str) -> String {
     let name = literal(key);
     let derived = match key {

@@ -1,7 +1,9 @@
-//! Collects the rows of a counter or histogram during a scan, and turns them into tracks of samples.
+//! Collects the rows of a counter or histogram during a scan, and turns them into *tracks*. A track is a run of samples
+//! that can be read as one counter: see [`Track`].
 //!
-//! statsd, OTLP's delta points and older rows provide *increments*, which `windows` puts on one track. For OTLP's
-//! cumulative *points*, `writers` reconstructs the totals that each sender had.
+//! statsd and OTLP's delta points provide *increments*, as do the OTLP rows that earlier releases stored without
+//! totals. `windows` puts the increments on one track. For OTLP's cumulative *points*, `writers` reconstructs the
+//! totals that each sender had.
 //!
 //! Functions such as `rate` use the tracks separately. Everything else sees one series, the sum of the tracks:
 //!
@@ -23,7 +25,7 @@ use std::collections::BTreeMap;
 pub(super) trait Amount: Clone + Default {
     /// Adds `other` multiplied by `factor`.
     fn add(&mut self, other: &Self, factor: f64);
-    /// Returns the number itself, or a histogram's count. This falls only when the counter is reset.
+    /// Returns the number itself, or a histogram's count. Resets are detected by a fall in this number.
     fn count(&self) -> f64;
     fn stale() -> Self;
 }

@@ -1,5 +1,5 @@
-//! Guesses how *older rows* were sent. Unlike newer rows, these do not record whether they came from statsd or OTLP, or
-//! which tags belong to the resource.
+//! Guesses how *older rows*, which earlier releases stored, were sent. Unlike newer rows, these do not record whether
+//! they came from statsd or OTLP, or which tags belong to the resource.
 //!
 //! Earlier releases named every series by such guesses. This file also computes these *former* names and labels, so
 //! that a selector that uses them keeps working. For example, the OTLP counter `total.drops` with the unit `1/s` is
@@ -16,8 +16,9 @@ impl Stored<'_> {
         self.hostname.is_empty() || ["service.name", "otel.scope.name"].iter().any(|key| !self.tag(key).is_empty())
     }
 
-    /// Returns the key of the tag that holds an OTLP metric's unit. If attributes are also named `unit`, the real unit
-    /// is the last numbered one. A value with a dot, such as `ssh.service`, is far more likely an attribute.
+    /// Returns the key of the tag that holds an OTLP metric's unit. If attributes are also named `unit`, the repeated
+    /// keys are numbered, as in `unit#2`, and the real unit is the last one. A value with a dot, such as `ssh.service`,
+    /// is far more likely an attribute.
     fn unit_key(&self) -> Option<&str> {
         let numbered = self.tags.iter().map(|(key, _)| *key).rfind(|key| key.starts_with("unit#"));
         let is_unit = self.tag("unit").split('{').next().is_some_and(|code| !code.contains('.'));

@@ -1,15 +1,17 @@
-//! Chooses the bucket bounds for timers that are stored as sketches, and so have no bounds of their own.
+//! Chooses the bucket bounds for timers that are stored as sketches. A sketch is a compact summary of the values, which
+//! has no bounds of its own.
 //!
-//! The *ladder* is a fixed list of candidate bounds, and a *step* is an index into that list. A series gets only the
-//! buckets that hold values, and the bound below each. For example, values of 42 ms and 250 ms give buckets with `le`
-//! at 0.04, 0.044, 0.24, 0.25 and `+Inf`.
+//! The *ladder* is a fixed list of candidate bounds, and a *step* is an index into that list. A query gets only the
+//! buckets in which one of its series has values, and the bound below each. For example, values of 42 ms and 250 ms
+//! give buckets with `le` at 0.04, 0.044, 0.24, 0.25 and `+Inf`.
 use crate::labels::{BOUND, Comparison};
 use crate::number;
 use crate::storage::Selection;
 use std::collections::BTreeSet;
 
 /// The leading digits of the bounds within each power of ten. No bound is more than 10 % above the previous one, which
-/// limits the error of a quantile. The default bounds of Prometheus and OpenTelemetry are included.
+/// limits the error of a quantile. The bounds that the client libraries of Prometheus and OpenTelemetry use by default
+/// are included.
 const DIGITS: [u8; 33] = [
     10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 24, 25, 27, 29, 30, 33, 36, 38, 40, 44, 47, 50, 55, 60, 65, 70, 75,
     80, 85, 90, 95,
@@ -24,7 +26,8 @@ const NAMED_BOUNDS_MAX: usize = 100;
 #[derive(Debug)]
 pub(super) struct Ladder {
     bounds: Vec<f64>,
-    /// The bounds as spelled in an `le` matcher. Empty if the default bounds are used.
+    /// The bounds as spelled in an `le` matcher. Empty if no matcher names bounds, in which case the *default* bounds
+    /// from [`DIGITS`] are used.
     written: Vec<String>,
     used: BTreeSet<usize>,
 }
@@ -69,7 +72,8 @@ fn named_bounds(selection: &Selection<'_>, defaults: &[f64]) -> Option<Vec<(f64,
 }
 
 impl Ladder {
-    /// Creates the ladder for a selection. A sketch can be cut anywhere, so a selector gets whichever bounds it names.
+    /// Creates the ladder for a selection. A sketch can be divided into buckets at any bounds, so a selector gets
+    /// whichever bounds it names.
     pub(super) fn new(selection: &Selection<'_>) -> Ladder {
         // Both operands are exact, so each bound is the double closest to its decimal digits.
         let bound = |digits: u8, power: i32| match power < 0 {
@@ -86,7 +90,8 @@ impl Ladder {
         Ladder { used: (0..bounds.len()).collect(), bounds, written }
     }
 
-    /// Adopts the bounds that the query's other selectors use, unless this selector has named its own.
+    /// Adds this selector's bounds to `shared`, unless `shared` is frozen, and then adopts all the shared bounds. Does
+    /// nothing if this selector has named its own bounds.
     pub(super) fn share(&mut self, shared: &mut SharedSteps) {
         if !self.written.is_empty() {
             return;

@@ -46,7 +46,7 @@ use targets::Resources;
 /// The estimated memory for remembering one stored series, whether or not it is selected.
 const KNOWN_BYTES: usize = 48;
 
-/// A selection, with the settings for reading it.
+/// A selection, which is a selector's matchers and time range, with the settings for reading it.
 #[derive(Clone, Copy)]
 pub(super) struct Reading<'s> {
     pub(super) selection: Selection<'s>,
@@ -95,7 +95,7 @@ impl Reading<'_> {
 pub(super) struct Metrics<'s> {
     reading: Reading<'s>,
     /// Maps a 128-bit hash of each stored series to an index in `routes`, or to `None` if the series is not selected.
-    /// With the full text as the key, rejected series could use up the query's memory.
+    /// With the full name and tags as the key, rejected series could use up the query's memory.
     known: HashMap<[u64; 2], Option<usize>>,
     hashers: [DefaultHashBuilder; 2],
     routes: Vec<Routes>,
@@ -123,7 +123,7 @@ impl<'s> Metrics<'s> {
         self.output.ladder.iter_mut().for_each(|ladder| ladder.share(shared));
     }
 
-    /// Returns whether any buckets were cut from sketches.
+    /// Returns whether any buckets were computed from sketches, rather than sent with their own bounds.
     pub(super) fn has_buckets(&self) -> bool {
         self.output.ladder.is_some()
     }

@@ -1,7 +1,7 @@
 //! Gives Prometheus names and labels to statsd and OTLP series.
 //!
 //! statsd series are named as by statsd_exporter without mappings. OTLP series are named as by Prometheus's own OTLP
-//! receiver, when that promotes the attributes of resources and scopes.
+//! receiver, when that receiver is set to turn the attributes of resources and scopes into labels.
 //!
 //! | sent | name |
 //! |---|---|
@@ -21,13 +21,14 @@ pub(super) const TARGET_INFO: &str = "target_info";
 /// The attributes of a resource that become `job` and `instance`.
 pub(super) const IDENTIFYING: [&str; 3] = ["service.name", "service.namespace", "service.instance.id"];
 
-/// A matcher with more names is not used for pruning, because compiling the pattern would cost more than it saves.
+/// A matcher with more names is not used to skip rows, because compiling the pattern would cost more than it saves.
 const PATTERNS_MAX: usize = 16;
-/// `TOTAL` is moved or added to the end of a counter's name, and `RATIO` to the end of a gauge's name if the unit is 1.
+/// The word that is moved or added to the end of an OTLP counter's name.
 const TOTAL: &str = "total";
+/// The word that is moved or added to the end of an OTLP gauge's name if the unit is `1`.
 const RATIO: &str = "ratio";
 
-/// UCUM unit codes, with the words that OpenTelemetry uses for them in names.
+/// The unit codes of UCUM, the standard that OTLP uses, with the words that OpenTelemetry uses for them in names.
 #[rustfmt::skip]
 pub(super) const UNITS: [(&str, &str); 26] = [
     ("d", "days"), ("h", "hours"), ("min", "minutes"), ("s", "seconds"), ("ms", "milliseconds"), ("us", "microseconds"),
@@ -36,6 +37,7 @@ pub(super) const UNITS: [(&str, &str); 26] = [
     ("m", "meters"), ("V", "volts"), ("A", "amperes"), ("J", "joules"), ("W", "watts"), ("g", "grams"),
     ("Cel", "celsius"), ("Hz", "hertz"), ("%", "percent"), ("1", ""),
 ];
+/// The unit codes that can follow a `/`, with their words.
 pub(super) const PER_UNITS: [(&str, &str); 7] =
     [("s", "second"), ("m", "minute"), ("h", "hour"), ("d", "day"), ("w", "week"), ("mo", "month"), ("y", "year")];
 
@@ -208,7 +210,8 @@ fn statsd_word(text: &str) -> String {
 /// Returns a scan condition that keeps every stored name that could translate to a selected name.
 ///
 /// The condition must allow for what translation does: it changes the separators between words, appends words, and
-/// moves [`TOTAL`] and [`RATIO`] to the end.
+/// moves [`TOTAL`] and [`RATIO`] to the end. For example, `wait_milliseconds_total` can be stored as `wait.total` or as
+/// `total.wait`.
 pub(super) fn condition(selection: &Selection<'_>) -> Option<TextCondition> {
     let term = |values: &Values| {
         let (Values::Exactly(name) | Values::StartingWith(name)) = values;

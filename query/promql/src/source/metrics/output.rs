@@ -13,7 +13,7 @@ use metlog_engine::Error;
 use metlog_model::sent::Link;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long after the end of a statsd window its rows may still arrive, in ms.
+/// How long after the end of a statsd window its rows can still arrive, in ms.
 const CLOSING_MILLISECONDS: i64 = 2_000;
 
 /// What a series was sent as. If statsd metrics of several kinds share a name, only the first kind in this order is
@@ -58,7 +58,8 @@ pub(super) struct Gauge {
     length: i64,
 }
 
-/// The buckets of one row: ascending upper bounds, each with the cumulative number of observations.
+/// The buckets of one row. Each *cell* is an upper bound with the number of observations up to that bound, in ascending
+/// order.
 #[derive(Default)]
 pub(super) struct Cells(Box<[(f64, f64)]>);
 
@@ -90,15 +91,17 @@ pub(super) enum Bounds {
     Declared(Vec<f64>),
     /// At the bounds of the [`Ladder`].
     Any,
-    /// For older rows, which did not store their bounds: at the bounds that newer rows with the same name declare, or
-    /// else at the bounds of the [`Ladder`].
+    /// For the rows of earlier releases, which did not store the bounds: at the bounds that newer rows with the same
+    /// name declare, or else at the bounds of the [`Ladder`].
     Lost,
 }
 
-/// The rows of a histogram, in one *layer* for each set of bounds.
+/// The rows of a histogram, in one *layer* for each set of bounds. A histogram has several layers if, for example, its
+/// sender changed the bounds.
 pub(super) type Histogram = Vec<(Bounds, Counter<Cells>)>;
 
-/// A row's period in µs and, if the row is a [`Point`], its writer and link.
+/// A row's period in µs and, if the row is a [`Point`], the ID of the sending process and the [`Link`] that says how to
+/// find the point's total.
 #[derive(Clone, Copy)]
 pub(super) struct Stamp {
     pub(super) since: i64,

@@ -21,7 +21,8 @@ const QUANTILE: &str = "quantile";
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 /// The label with which a selector chooses among statsd metrics of the same name. The label is not shown in results.
 const TYPE: &str = "__type__";
-/// The finest scale of a native histogram whose buckets are still wider than the bins of a sketch.
+/// The scale at which an older row's sketch, its compact summary of the values, becomes a native histogram. This is the
+/// finest scale whose buckets are still wider than the sketch's bins.
 const SKETCH_SCALE: i32 = 5;
 /// The tolerance for matching a quantile's rank, because a stored rank has only ten digits.
 const RANK_TOLERANCE: f64 = 1e-10;
@@ -33,14 +34,15 @@ enum Form {
     /// statsd, with the divisor that converts a timer's values to seconds where they are durations.
     Statsd(f64),
     Otlp(Description),
-    /// An older row without a description, which is guessed to be OTLP.
+    /// An *older row*, stored by an earlier release without an OTLP description, which is guessed to be OTLP.
     Older,
 }
 
 /// The indexes of the output series that a stored series feeds. A series that is not wanted is `None`.
 pub(super) struct Routes {
     form: Form,
-    /// Identifies the stored series for finding writers. The ID stays the same if only the scale or the bounds change.
+    /// Identifies the stored series. Together with a row's start time, this identifies the sending process. The ID
+    /// stays the same if only the scale or the bounds change.
     id: u64,
     gauge: Option<usize>,
     count: Option<usize>,
@@ -50,11 +52,11 @@ pub(super) struct Routes {
     resource: Option<usize>,
     /// The labels of the quantile series without `quantile`, if the selection may want any of these series.
     summary: Option<Labels>,
-    /// Each rank seen so far, with the index of its gauge if the selection wants that rank.
+    /// Each rank seen so far, such as 0.99, with the index of its gauge if the selection wants that rank.
     quantiles: Vec<(f64, Option<usize>)>,
 }
 
-/// The labels by which a stored series may be selected.
+/// The labels by which a stored series can be selected.
 struct Names<'r> {
     reading: &'r Reading<'r>,
     labels: Labels,

@@ -46,8 +46,9 @@ pub(super) struct Columns<'b> {
 
 /// The values of a row.
 pub(super) struct Row<'b> {
-    /// The row covers the period from `since` to `end`, in µs.
+    /// The start of the period that the row covers, in µs.
     pub(super) since: i64,
+    /// The end of that period, in µs.
     pub(super) end: i64,
     pub(super) count: Option<f64>,
     /// The sum, scaled up by the sample rate in the same way as `count`.
@@ -134,8 +135,8 @@ impl<'b> Columns<'b> {
 }
 
 impl Row<'_> {
-    /// Returns the quantiles that the sender of a summary computed, as `(rank, value)`. The rank is parsed from a key
-    /// such as `upper_99_9`, and the minimum has rank 0.
+    /// Returns the quantiles that the sender of a summary computed, as `(rank, value)`. The key `upper_99_9` gives the
+    /// rank 0.999, and the minimum has rank 0.
     pub(super) fn quantiles(&self) -> impl Iterator<Item = (f64, f64)> {
         let (keys, values, entries) = &self.percentiles;
         let rank = |key: &str| format!("{}e-2", key.strip_prefix("upper_")?.replace('_', ".")).parse().ok();

@@ -11,8 +11,8 @@ const TIME_BYTES: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Resources {
-    /// Maps a resource's labels to an index in `list`. The flag is true for older rows, which are keyed by only `job`
-    /// and `instance`.
+    /// Maps a resource's labels to an index in `list`. The flag is true for *older rows*, which earlier releases stored
+    /// without marking the tags of the resource. These are keyed by only `job` and `instance`.
     places: HashMap<(Labels, bool), usize>,
     list: Vec<(Labels, BTreeSet<i64>)>,
     pub(super) bytes: usize,

@@ -10,7 +10,7 @@
 //! gauge           2     2     2     6     6
 //! ```
 //!
-//! Times in this file are in milliseconds, except in the increments.
+//! Times in this file are in milliseconds, except that those of an [`Increment`] are in µs.
 use super::counters::{Amount, Ending, Increment};
 use crate::storage::{STALE, Track};
 
@@ -32,9 +32,9 @@ pub(super) struct Pace {
     pub(super) last: i64,
     /// The series ends after this long without a row.
     pub(super) idle: i64,
-    /// True if the next row may be late by up to a window, as an OTLP export may be.
+    /// True if the next row can be late by up to a window, as an OTLP export can be.
     pub(super) may_be_late: bool,
-    /// True to return a counter's separate tracks, and false to return their total.
+    /// True to return each [`Track`] of a counter separately, and false to return their sum.
     pub(super) wants_tracks: bool,
     /// True to put a staleness marker where a total ends.
     pub(super) marks_ends: bool,
@@ -49,13 +49,15 @@ impl Pace {
     }
 }
 
-/// Converts µs to ms, rounding up. A window then ends within a range of whole milliseconds exactly when it does in SQL.
+/// Converts µs to ms, rounding up. A window's end then falls within a range of whole milliseconds exactly when it does
+/// for SQL, which compares µs. For example, 1,001 µs is later than 1 ms, and so is the rounded 2 ms.
 pub(super) fn milliseconds(micros: i64) -> i64 {
     (micros + 999).div_euclid(1_000)
 }
 
 /// Builds a counter's track of increments, with a sample at the start and end of each window, and zeros while the
 /// counter is idle. `ends` has the times at which the sender marked the series as ended. Both lists must be sorted.
+/// Returns the track, and the times at which the series ends or expires.
 pub(super) fn track<T: Amount>(increments: &[Increment<T>], ends: &[i64], pace: Pace) -> Ending<T> {
     let mut track = Track::<T>::default();
     let mut expiries = ends.to_vec();

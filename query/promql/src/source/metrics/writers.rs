@@ -36,8 +36,8 @@ struct Sample<T> {
 #[derive(Default)]
 struct Writer<T> {
     samples: Vec<Sample<T>>,
-    /// The indexes of the samples that a later row may continue. Each listener that receives the writer's points stores
-    /// its own chain of rows, and so has its own tip.
+    /// The indexes of the *tips*: the last samples of chains, which a later row can continue. Each listener that
+    /// receives the writer's points stores its own chain of rows, and so has its own tip.
     chain_tips: Vec<usize>,
     /// The times, in ms, at which the sender marked the series as ended.
     end_times: Vec<i64>,
@@ -55,7 +55,7 @@ struct Writers<T> {
 }
 
 impl<T> Writer<T> {
-    /// The index of the chain tip that a row continues if the row's period starts at `since`.
+    /// Returns the index of the chain tip that a row continues if the row's period starts at `since`.
     fn chain_tip_at(&self, since: i64) -> Option<usize> {
         self.chain_tips.iter().copied().find(|tip| self.samples[*tip].time == since)
     }
@@ -189,7 +189,8 @@ fn append<T: Amount>(track: &mut Track<T>, samples: Vec<Sample<T>>) {
     let mut previous_time = None;
     for Sample { since, time, total, is_restart } in samples {
         let has_fallen = track.values.last().is_some_and(|last| total.count() < last.count());
-        // A total that falls within an unbroken chain is no reset: a sum falls if an observation is negative.
+        // A total that decreases within an unbroken chain is not a reset, because a sum decreases if an observation is
+        // negative.
         let is_continued = !is_restart && since < time && previous_time == Some(since);
         // A new process counts from 0, so its first sample is a reset even if it exceeds the track's last total.
         let is_reset = (has_fallen && !is_continued) || (is_restart && previous_time.is_none());

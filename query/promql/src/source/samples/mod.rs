@@ -1,7 +1,8 @@
 //! Reads series from the `samples` table, which holds the data from Prometheus's remote write.
 //!
 //! Stored rows come in long *runs* of one series, so labels are compared row by row but looked up only once per run.
-//! Memory use depends on the series that a selection accepts, however many other series the scan passes over.
+//! Apart from a bounded cache, memory use depends on the series that a selection accepts, however many other series the
+//! scan passes over.
 mod keys;
 mod replicas;
 
@@ -21,10 +22,12 @@ use replicas::Replica;
 
 /// The estimated memory of a known series, excluding the key.
 const SERIES_BYTES: usize = 128;
-/// A run with at least this many rows may be kept as a slice of the decoded batch. Shorter runs are packed.
+/// A run with at least this many rows is kept as a slice of the decoded batch, if memory allows. Other runs are usually
+/// compressed into [`Packed`].
 const RUN_ROWS_MIN: usize = 32;
-/// The `settled` cache may use the memory limit divided by this. The cache saves parsing, because rows that a listener
-/// still holds repeat the same series constantly.
+/// The cache of keys that need no more work (`settled` in [`Samples`]) is cleared when it exceeds the memory limit
+/// divided by this. The cache saves parsing, because the recent rows in a listener's memory switch between the same
+/// series constantly.
 const SETTLED_FRACTION: usize = 16;
 
 /// What the caller needs from the selected series.
@@ -55,7 +58,7 @@ pub(super) struct Samples<'s> {
     wanted: Wanted<'s>,
     /// The metric name, if the selection accepts only one. The `name` column is then not read.
     name: Option<String>,
-    /// Series that differ only in this label are merged into one.
+    /// Series that differ only in this label come from Prometheus replicas, and are merged into one.
     replica_label: Option<String>,
     /// Maps the key of each accepted series to an index in `samples`.
     known: HashMap<Box<[u8]>, usize>,

@@ -1,6 +1,6 @@
 //! Merges the copies of a series that several Prometheus replicas have scraped, each at slightly different times.
 //!
-//! All samples of the first replica are kept. A later replica only fills the gaps that the earlier ones leave:
+//! All values of the first replica are kept. A later replica only fills the gaps that the earlier ones leave:
 //!
 //! ```text
 //! first     0                        30
@@ -58,8 +58,9 @@ impl Replica {
 
     /// Adds this replica's samples to the gaps in `merged`.
     ///
-    /// Each sample in `merged` covers half an interval on either side. A gap therefore gets exactly as many samples as
-    /// it lacks, and a difference between the replicas' clocks does not look like a counter reset.
+    /// Each sample in `merged` covers half an interval on either side. A sample of this replica is added only outside
+    /// these stretches. A gap therefore gets as many samples as it lacks, and a small difference between the replicas'
+    /// clocks does not look like a counter reset.
     fn fill(&self, merged: &mut Vec<Sample>) {
         let Some((_, (first, _))) = self.samples().next() else { return };
         let last = self.samples().next_back().map_or(first, |(_, (time, _))| time);
