@@ -141,11 +141,12 @@ impl Running {
         let config = folder.path().join("metlog.toml");
         let data = folder.path().join("data");
         let (listener, more) = more.split_once("---\n").unwrap_or(("", more));
-        // A key may appear only once in a file.
+        // TOML refuses a repeated key, so the common `roll_after` is left out if the test sets its own.
         let roll = if more.contains("roll_after") { "" } else { "roll_after = \"500ms\"\n" };
-        // `[query]` keys go into the table that the common configuration already has.
+        // The lines after `[query]` in `more` move into the `[query]` table that the common configuration already has.
         let (more, query) = more.split_once("[query]\n").unwrap_or((more, ""));
-        // A store that is merely slow must not make results partial.
+        // A long `store_wait` keeps a slow store from making results partial. It is left out if the test names the
+        // address `NOBODY`, since a store there never responds.
         let wait = if more.contains(&format!("{NOBODY}\"")) { "" } else { "store_wait = \"30s\"\n" };
         let listener = without_defaults(listener);
         let text = format!(

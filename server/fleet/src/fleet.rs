@@ -24,11 +24,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Status, Streaming};
 
-/// A scan waits at most this many times `fleet.timeout` for all peers together. With the defaults, that leaves time
-/// within `query.time_max`.
+/// A scan waits at most this many times `fleet.timeout` for all peers together. With the defaults that is 16 s, well
+/// within the 30 s of `query.time_max`.
 const SCAN_TIMEOUTS: u32 = 8;
-/// The wait for each of a peer's messages grows by `fleet.timeout` for each segment that the peer must decode, up to
-/// this many segments.
+/// A peer has `fleet.timeout` to send each message, and as long again for each journal segment that it must decode
+/// first. At most this many segments count: with 2 segments the wait is 3 timeouts, and with 9 it is 5.
 const COLD_TIMEOUTS_MAX: u32 = 4;
 
 /// A server's view of the other listeners of its warehouse. Clones share state.
@@ -120,7 +120,7 @@ impl Fleet {
         Box::pin(self.survey(|_| true))
     }
 
-    /// Returns only the descriptions of the problems that [`Fleet::shared_paths`] finds for this process.
+    /// Like [`Fleet::shared_paths`] without `is_for_all`, but returns only the descriptions of the problems.
     ///
     /// # Errors
     /// If the listener of this process cannot report.
@@ -128,9 +128,9 @@ impl Fleet {
         Box::pin(async { Ok(self.shared_paths(false).await?.problems) })
     }
 
-    /// Says whether this process's listener writes to the same paths in carbon (Graphite's receiver) as other
-    /// listeners. With `is_for_all`, or in a process without a listener, says so for every listener. Only the listeners
-    /// concerned are called.
+    /// Finds listeners that write to the same paths in carbon (Graphite's receiver), and so overwrite each other's
+    /// points. Only the problem of this process's listener is reported, unless `is_for_all` is set or the process has
+    /// no listener. Only the listeners concerned are called.
     ///
     /// # Errors
     /// If the listener of this process cannot report.
@@ -156,8 +156,8 @@ impl Fleet {
         })
     }
 
-    /// Checks whether a listener with this configured name and profile would overwrite the points of running listeners.
-    /// Returns the problem as the rest of a sentence that begins with the listener.
+    /// Checks whether a listener with this configured name and profile would overwrite the points of running listeners
+    /// in carbon. Returns the problem as a sentence without its subject, such as "shares its paths in carbon at …".
     ///
     /// # Errors
     /// If the listeners cannot be listed.

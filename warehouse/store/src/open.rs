@@ -24,7 +24,8 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout per request to a remote store, unless the `timeout` option overrides it. For an upload, only the time
 /// without progress counts.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often a request that got no response is retried. A throttled request is repeated for [`RETRY_TIME`] instead.
+/// How many times a request that got no response is retried. A throttled request is repeated for [`RETRY_TIME`]
+/// instead.
 const RETRIES_MAX: usize = 2;
 
 /// The supported remote stores.
@@ -45,7 +46,7 @@ fn provider_of(scheme: &str) -> Option<Provider> {
     }
 }
 
-/// Options common to all providers.
+/// The frequently used options that every provider has. The next three lists add each provider's own.
 const USUAL: &[&str] =
     &["skip_signature", "allow_http", "allow_invalid_certificates", "timeout", "connect_timeout", "proxy_url"];
 const S3_USUAL: &[&str] =
@@ -88,7 +89,7 @@ impl Store {
 /// A configuration error reported by the store's client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// The invalid option, or `None` if a setting is missing, or the URL or the environment is wrong.
+    /// The option at fault, or `None` if no single option is, as when the URL or the environment is wrong.
     pub option: Option<String>,
     /// What is wrong.
     pub message: String,
@@ -225,7 +226,8 @@ pub fn check_option(url: &str, key: &str) -> Result<(), StoreError> {
     known.then_some(()).ok_or_else(unknown)
 }
 
-/// Returns the common options of the store of `url`, from which a correction for a misspelt name can be suggested.
+/// Returns the frequently used options of the store of `url`, from which a correction for a misspelt name can be
+/// suggested.
 pub fn usual_options(url: &str) -> Vec<&'static str> {
     let own = match provider_of(url.split(':').next().unwrap_or_default()) {
         Some(Provider::S3) => S3_USUAL,

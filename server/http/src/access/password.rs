@@ -1,4 +1,5 @@
-//! Hashes and verifies passwords with argon2id. Few checks run at once, so that logins cannot starve message intake.
+//! Hashes and verifies passwords with argon2id. Only a few checks run at once, so that logins cannot starve message
+//! intake.
 use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
 use argon2::{Algorithm, Argon2, Params, Version};
 use parking_lot::Mutex;
@@ -22,7 +23,7 @@ pub const PASSWORD_BYTES_MAX: usize = 1_024;
 /// Maximum memory cost of a configured hash, in KiB.
 const MEMORY_KIB_MAX: u32 = 1 << 20;
 
-/// A dummy hash for unknown users, so that their check takes as long as a known user's.
+/// A dummy hash for unknown users, so that their check takes as long as that of a hash with the default cost.
 static DUMMY_HASH: LazyLock<Option<String>> = LazyLock::new(|| hash("nobody's").ok());
 
 /// Hashes a password for the configuration: argon2id with 19 MiB, 2 passes (OWASP's first choice).
@@ -99,8 +100,9 @@ impl Passwords {
         digest.finalize().into()
     }
 
-    /// Verifies a password against the user's `hash`, which is `None` for an unknown user. The check takes equally long
-    /// in both cases, so that timing does not reveal who exists. A pair that was verified before succeeds immediately.
+    /// Verifies a password against the user's `hash`, which is `None` for an unknown user. An unknown user is checked
+    /// against a dummy hash, so timing does not reveal who exists, provided that the configured hashes have the default
+    /// cost. A user and password that were verified before succeed immediately.
     pub async fn compare(self: &Arc<Passwords>, user: &str, hash: Option<&str>, password: &str) -> PasswordCheck {
         if password.len() > PASSWORD_BYTES_MAX {
             return PasswordCheck::Wrong;

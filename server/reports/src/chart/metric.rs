@@ -1,4 +1,7 @@
 //! The chart kind `metric`: statistics of the statsd and OTLP metrics in the table `metrics`.
+//!
+//! A *series* is one metric name from one host with one set of tags. A *line* of the chart combines one or more series,
+//! although the result's column that names the line is called `series`. A *bucket* is the time that one point covers.
 use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, fitting, service_label};
 use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
@@ -10,14 +13,14 @@ use metlog_read::filter::Filter;
 
 pub(super) const KEYS: &[&str] =
     &["type", "name", "stat", "find", "by", "every", "gaps", "milliseconds", "show", "previous"];
-/// Maximum rows read per chart, at one row per series and bucket.
+/// Maximum rows read per chart, at one row per line and bucket.
 pub const ROWS_MAX: usize = 100_000;
 /// The shortest automatic bucket, in seconds: the default length of a statsd window.
 pub(super) const EVERY_MIN: i64 = 10;
 /// Buckets per chart, unless their length is chosen.
 const BUCKETS: i64 = 120;
-/// The SQL for the number of ms in the unit of one line of the chart, such as 1,000 for seconds. The result is null if
-/// the line mixes several units.
+/// The SQL for the factor that converts a line's values to ms, such as 1,000 if they are in seconds. The factor is null
+/// if the line mixes several units.
 const UNIT_MS: &str =
     "case when min(unit_ms(tags['unit'])) = max(unit_ms(tags['unit'])) then max(unit_ms(tags['unit'])) end";
 /// The SQL expressions that together identify a series.
@@ -108,7 +111,8 @@ impl Metric {
         !self.is_number && self.kind != "gauge" && self.statistics.iter().any(is_total)
     }
 
-    /// Returns true if the chart sums gauges. Such a sum adds up the mean of each series, not every sample.
+    /// Returns true if the chart sums gauges. Such a sum adds up the mean of each series, not every sample: if one host
+    /// reports 2 and 4, and another reports 10, the sum is 13.
     pub fn sums_gauges(&self) -> bool {
         self.kind == "gauge" && self.statistics.contains(&Statistic::Sum)
     }
@@ -134,7 +138,8 @@ impl Metric {
         all.join(" and ")
     }
 
-    /// Returns a select list with a column for each statistic. A rate is still a count at this stage.
+    /// Returns a select list with a column for each statistic. The column of a rate holds a count, which `table_sql`
+    /// then divides by the seconds covered.
     fn values(&self) -> String {
         let value = |statistic: &Statistic| match statistic {
             Statistic::Rate | Statistic::Count => statistic.sql(),
@@ -145,8 +150,8 @@ impl Metric {
         Vec::from_iter(self.statistics.iter().map(|it| format!("{} as \"{}\"", value(it), it.name()))).join(", ")
     }
 
-    /// Returns a query that computes `values` for each line. `bucket` is the SQL for a bucket's start, and splits each
-    /// line by time.
+    /// Returns a query that computes `values` for each line, from the rows that meet the time condition `within`.
+    /// `bucket` is the SQL for a bucket's start, and splits each line by time.
     fn select(&self, within: &str, bucket: Option<&str>, values: &str) -> String {
         let mut rows = format!("metrics\n  where {within} and {}", self.condition(None));
         if self.sums_gauges() {

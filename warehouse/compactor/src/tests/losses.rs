@@ -1,5 +1,8 @@
 //! Tests that lost and damaged objects are reported until they are restored or given up, and that a verification
 //! repairs what it can.
+//!
+//! An *original* is an object that a listener has stored. A merged object is a *copy* while its originals are kept, and
+//! a *replacement* once it takes their place. A *daily object* repeats the rows of a day's small objects, its *parts*.
 use super::*;
 use crate::{Defect, Error, Event, Finding, FindingOutcome, Retention, Scope, merge_status};
 use metlog_model::object_path::ObjectPath;
@@ -178,7 +181,8 @@ async fn daily_object_outlives_its_lost_part_and_a_repair_takes_the_rows_from_it
         warehouse.store(0, "app", &["z"]).await;
         warehouse.compact(Mode::Complete, &replacing()).await;
         let key = warehouse.keys("messages").await.remove(3);
-        // Change another part. Without the loss, that would make the pass rebuild the daily object.
+        // Add a late row to another part of the daily object. If no part were lost, the next compaction would rebuild
+        // the daily object for that row.
         warehouse.store(age(5), "app", &["late"]).await;
         warehouse.store(0, "app", &["zz"]).await;
         let all = warehouse.payloads().await;

@@ -1,5 +1,5 @@
-//! The checksums of a Parquet object. They lie just before the footer, where no offset points, so other readers skip
-//! them.
+//! Writes and checks the checksums of a Parquet object. They lie just before the footer. None of Parquet's offsets
+//! points there, so other readers skip them.
 //!
 //! ```text
 //! body      `PAR1`, pages, Bloom filters, page index, and whatever else precedes the checksums
@@ -20,11 +20,11 @@ use parquet::errors::ParquetError;
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// The bytes that one checksum covers. A read is rounded out to whole blocks, and the table takes 1/2,048 of the
-/// object.
+/// The size of a *block*, the bytes that one checksum covers. A read is rounded out to whole blocks, and the table of
+/// checksums takes 1/2,048 of the object.
 const BLOCK_BYTES: u64 = 8 << 10;
-/// The bytes that name the format of the checksums. Any bytes that match half of the mark count as a damaged mark, so
-/// another format needs a very different mark.
+/// The bytes that name the format of the checksums. If at least 8 of the 16 bytes before the footer match, they are
+/// taken for this mark, possibly damaged. So a future format needs a mark that differs in more than 8 bytes.
 const MARK: &[u8; 16] = b"metlog:crc32c:1\0";
 const CHECKSUM_BYTES: u64 = 4;
 const LOCATOR_BYTES: u64 = 8 + CHECKSUM_BYTES + MARK.len() as u64;
@@ -49,9 +49,9 @@ struct Blocks {
 /// The outcome of checking the last bytes of an object.
 #[derive(Debug)]
 pub enum Tail {
-    /// The bytes hold the whole footer, and are intact.
+    /// The bytes hold the whole footer and any checksums, and have passed the check.
     Checked(Checksums),
-    /// The bytes do not hold the whole footer. The caller must read again from this offset.
+    /// The bytes may lack a part of the footer or of the checksums. The caller must read again from this offset.
     StartsAt(u64),
 }
 

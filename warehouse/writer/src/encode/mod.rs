@@ -3,6 +3,9 @@
 //! Most strings of a row equal the strings of the row before. The `parquet` crate would still copy, hash and look up
 //! each string, whereas here a repeated row costs one comparison.
 //!
+//! A *leaf* is one column as Parquet stores it: a map has two leaves, its keys and its values. *Bounds* are the minimum
+//! and maximum in a leaf's statistics.
+//!
 //! Only version 1 pages with `PLAIN` and `RLE_DICTIONARY` are written, which every reader knows. The `parquet` crate
 //! writes page headers, Bloom filters, indexes, the footer and all other columns, so a new table needs no change here.
 mod chunk;
@@ -27,7 +30,8 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnDescPtr;
 
-/// This many rows are prefetched before any is encoded, so that their cache misses overlap.
+/// This many rows are prefetched before any is encoded, so that their cache misses overlap. Consecutive rows that are
+/// known to be equal count as one.
 const LOCATED_ROWS: usize = 64;
 
 /// The pages of a column chunk, and their metadata.
@@ -39,8 +43,8 @@ pub fn is_bare(column: &ColumnDescPtr, properties: &WriterProperties) -> bool {
         && properties.bloom_filter_properties(column.path()).is_none()
 }
 
-/// True if [`strings`] can write this leaf. Nullable leaves, and bounds that are nested or need truncating, are left to the
-/// `parquet` crate.
+/// True if [`strings`] can write this leaf. The `parquet` crate must write a plain column that is nullable or whose
+/// bounds would need truncating, and any leaf of a list or a map that has bounds.
 pub fn is_supported(column: &ColumnDescPtr, batches: &[Leaf<'_>], properties: &WriterProperties) -> bool {
     let bound_bytes_max = properties.statistics_truncate_length().unwrap_or(usize::MAX);
     let has_bounds = properties.statistics_enabled(column.path()) != EnabledStatistics::None;
@@ -113,7 +117,7 @@ struct Encoder<'a, 'c> {
     previous: Cell<'a>,
     is_nested: bool,
     /// A page ends at each multiple of this many rows, even if the previous page ended early, so that pages line up
-    /// with the blocks of the index.
+    /// with the blocks of the search index.
     block_rows: usize,
     page_rows_max: usize,
     page_bytes_max: usize,

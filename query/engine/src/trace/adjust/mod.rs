@@ -2,7 +2,7 @@
 //! such as duplicate spans or clocks that differ. Each adjustment can be switched off, and reports what it did in the
 //! warnings of spans.
 //!
-//! Unlike in Jaeger, events are deliberately not sorted by name, and attributes keep their order too.
+//! Jaeger also sorts a span's events by name, and sorts its attributes. Both are deliberately left in their order here.
 mod addresses;
 mod duplicates;
 mod links;
@@ -103,5 +103,6 @@ impl Adjustments {
     }
 }
 
-/// Maximum clock skew correction if the request gives no bound.
+/// The largest shift of a host's times when a user asks for clock skew to be corrected, as with `skew` or `all` in
+/// [`Adjustments::parse`].
 pub const SKEW_MAX: Duration = Duration::from_secs(3_600);

@@ -1,5 +1,8 @@
 //! Builds `target_info`: one series per OTLP resource, with the resource's attributes as labels, and a sample at each
 //! time at which the resource sent a point.
+//!
+//! A *target* is a pair of `job` and `instance`. *Older rows* were stored by earlier releases, which did not mark the
+//! tags that belong to the resource.
 use super::names::TARGET_INFO;
 use crate::labels::{Labels, NAME};
 use crate::storage::STALE;
@@ -11,8 +14,8 @@ const TIME_BYTES: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Resources {
-    /// Maps a resource's labels to an index in `list`. The flag is true for *older rows*, which earlier releases stored
-    /// without marking the tags of the resource. These are keyed by only `job` and `instance`.
+    /// Maps a resource's labels to an index in `list`. The key's `bool` is true for the resource of older rows, which
+    /// is keyed by only its target.
     places: HashMap<(Labels, bool), usize>,
     list: Vec<(Labels, BTreeSet<i64>)>,
     pub(super) bytes: usize,
@@ -64,7 +67,8 @@ impl Resources {
             }
         }
         let series = self.list.into_iter().zip(older).map(move |((labels, times), is_older)| {
-            // A join needs one series per target, so a guessed series ends where a real one for that target begins.
+            // A PromQL join with `target_info` needs one series per target at a time. So the series that was guessed
+            // from older rows ends where the first series from newer rows of that target begins.
             let end = firsts.get(&labels.filter(is_identifying)).copied().filter(|_| is_older);
             let samples = times.range(..end.unwrap_or(i64::MAX)).map(|time| (*time, 1.0));
             (labels, samples.chain(end.map(|end| (end, STALE))).collect())

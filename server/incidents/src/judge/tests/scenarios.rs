@@ -1,6 +1,10 @@
 //! Random traffic, and the incidents that the rules must or must not find in that traffic.
 //!
-//! The rules are statistical, so only a share of the seeds must pass all scenarios. `METLOG_SCENARIO_SEEDS=1000..1300`
+//! An incident is written as `{symptoms} cause > effect + companion`. So `{Slow} stock > api + nginx` says that `stock`
+//! is slow, that `api` suffers because of it, and that the trouble of `nginx` merely began at the same time. `deployed`
+//! marks an incident that is blamed on a deploy, and `over` one that has ended.
+//!
+//! The rules are statistical, so only 98 % of the seeds must pass all scenarios. `METLOG_SCENARIO_SEEDS=1000..1300`
 //! chooses other seeds.
 use super::recording::{Recording, record};
 use super::shop::Fault::{Dead, Fails, LacksCpu, Repeated, Slow, SlowNetwork};
@@ -31,7 +35,7 @@ const FAULTS: &[(&[Fault], i64, &[&str])] = &[
     (&[Repeated("Redis")], 120, &["{Slow} stock > api + nginx"]),
     (&[Fails("mailer", 0.5), Slow("PostgreSQL", 1.0)], 120, &["{Failing} mailer", "{Slow} PostgreSQL > api + nginx"]),
     (&[Dead("cron"), Fails("Redis", 0.5)], 240, &["{Failing} Redis > api > stock + nginx", "{Silent} cron"]),
-    // An incident does not become its own baseline.
+    // A long fault is still reported: the rules must not come to take it for the usual behaviour.
     (&[Slow("api", 1.0), Fails("api", 0.2)], 6_000, &["{Failing, Slow} api + nginx"]),
     (&[Dead("cron")], 3_000, &["{Silent} cron"]),
 ];
@@ -158,7 +162,7 @@ impl Trial {
         self.expect_calm(|_| 3.0, 0.002, |random, _| random.ms(30.0, 0.5));
         self.expect_calm(|_| 3.0, 0.03, |random, _| random.ms(30.0, 1.5));
         self.expect_calm(|_| 1.0, 0.0, |random, _| if random.chance(0.05) { 900.0 } else { 5.0 });
-        // Bursts and batches.
+        // Traffic that comes in bursts. `bursts(10, 60)` is busy for 10 of every 60 minutes, and otherwise silent.
         let ms = |random: &mut Random, _| random.ms(30.0, 0.7);
         let bursts =
             |busy: i64, every: i64| move |at: Micros| if (at / MINUTE + 2) % every >= every - busy { 5.0 } else { 0.0 };
@@ -167,8 +171,8 @@ impl Trial {
         self.expect_daily_calm(bursts(20, 30), ms);
         self.expect_daily_calm(|at| if (70..110).contains(&(at / MINUTE)) { 2.0 } else { 0.0 }, ms);
         self.expect_calm(|at| if at / MINUTE % 20 == 9 { 5.0 } else { 0.1 }, 0.01, ms);
-        // The hours in which the load changes fastest, on a day whose night has a hundredth of the peak load and a
-        // lower latency.
+        // The load falls, or rises, a hundredfold within three hours, as between day and night. The latency follows the
+        // load.
         for direction in [-1.0, 1.0] {
             let load = |at: Micros| (0.5 + direction * (at as f64 / (180 * MINUTE) as f64 - 0.5)).powi(2).max(0.01);
             self.expect_calm(|at| 3.0 * load(at), 0.005, |random, at| random.ms(40.0 + 20.0 * load(at), 0.5));

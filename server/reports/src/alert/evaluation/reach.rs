@@ -25,9 +25,10 @@ static STATUS: LazyLock<Regex> =
 pub(super) enum Reach {
     /// The query reads exactly the window from `:from` to `:to`.
     Window,
-    /// The query starts this long ago and has no upper bound, so it must run as of the window's end.
+    /// The query starts this long ago and does not end at `:to`, so it must run as if the window's end were the
+    /// present.
     Since(Micros),
-    /// The query does not depend on the time, so past windows cannot be evaluated.
+    /// The query has no time condition, or reads a table without history, so past windows cannot be evaluated.
     Timeless,
 }
 
@@ -50,7 +51,9 @@ impl Reach {
         Reach::Since(match lengths[..] {
             [] => rule.window,
             [only] => only,
-            // Among several intervals, a very short one is usually an allowance for late rows.
+            // The shortest interval may be only an allowance for late rows, like the 5 s in
+            // `t >= :from and t < now() - interval '5s'`. So take the time between evaluations instead, kept between
+            // the shortest and the longest interval.
             [shortest, .., longest] => rule.every.clamp(shortest, longest),
         })
     }
