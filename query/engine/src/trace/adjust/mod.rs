@@ -1,7 +1,8 @@
-//! The adjustments that Jaeger makes to a trace when reading it. Each adjustment can be switched off, and each change
-//! adds a warning to the span.
+//! The *adjustments* that Jaeger makes to a trace when reading it. These are corrections for common faults of senders,
+//! such as duplicate spans or clocks that differ. Each adjustment can be switched off, and reports what it did in the
+//! warnings of spans.
 //!
-//! Unlike in Jaeger, events are deliberately not sorted by name, and attributes keep their order too.
+//! Jaeger also sorts a span's events by name, and sorts its attributes. Both are deliberately left in their order here.
 mod addresses;
 mod duplicates;
 mod links;
@@ -102,5 +103,6 @@ impl Adjustments {
     }
 }
 
-/// Maximum clock skew correction if the request gives no bound.
+/// The largest shift of a host's times when a user asks for clock skew to be corrected, as with `skew` or `all` in
+/// [`Adjustments::parse`].
 pub const SKEW_MAX: Duration = Duration::from_secs(3_600);
