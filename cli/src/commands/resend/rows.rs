@@ -36,9 +36,7 @@ pub enum Row {
     /// A value that was sent with its own timestamp, and belongs to no window.
     Timestamped(Timestamped),
     /// A timer from an older release, whose row lacks some statistics and therefore cannot be resent.
-    OldTimer {
-        end: i64,
-    },
+    OldTimer { end: i64 },
 }
 
 impl Row {
