@@ -123,8 +123,11 @@ def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, t
         return json.loads(host.get("/api/warehouse"))
 
     assert b'metlog_warehouse_merge_backlog_seconds{table="messages"} 0\n' in host.get("/metrics")
+    # The announcement of a busy server can lapse, and a pass that the host began meanwhile may end at any time.
+    host.kill()
     alive_until = json.loads((root / "catalog/server.json").read_text())[0]
     last = json.loads((root / "catalog/status.json").read_text())["updated_at"]
+    host.start()
     assert until("the host takes over", lambda: max(status()["updated_at"] - last, 0)) + last >= alive_until
 
 
