@@ -139,6 +139,7 @@ def test_default_batches_of_real_senders_are_stored_whole(agent_binary):
     """The Collector sends 8,192 items at a time, Promtail and Vector a megabyte of lines, Prometheus 2,000 samples."""
     now = struct.pack("<Q", clock.now_ns())
     pod = attributes(1, 12)
+    java = pod + pair(1, b"process.command_args", array(text(b"x" * 900), 10))
     record = (b"\x09", now, message(5, text(b"order paid " * 10)), attributes(6, 4))
     ids = message(1, b"t" * 16) + message(2, b"s" * 8)
     span = (ids, message(5, b"GET /cart"), b"\x39", now, b"\x41", now, attributes(9, 8))
@@ -150,6 +151,8 @@ def test_default_batches_of_real_senders_are_stored_whole(agent_binary):
             ("logs of 256 requests", LOGS, otlp(message(2, *record) * 32, pod + LARGE) * 256, 8_192),
             ("spans", TRACES, items(*span, resource=pod + LARGE)(8_192), 8_192),
             ("points", METRICS, points(b"\x19", now, attributes(7, 4), resource=pod)(8_192), 8_192),
+            ("a Java service's spans", TRACES, items(*span, resource=java)(8_192), 8_192),
+            ("a Java service's points", METRICS, points(b"\x19", now, attributes(7, 4), resource=java)(8_192), 8_192),
             ("short lines", LOKI, loki(labels)(40_000), 40_000),
             ("samples", SAMPLES, snappy(scrape), 2_000),
         ]:
@@ -159,12 +162,13 @@ def test_default_batches_of_real_senders_are_stored_whole(agent_binary):
 
 def test_default_batches_with_larger_resources_are_stored_whole(agent_binary):
     labels = pair(1, b"labels", message(6, pair(1, b"app", text(b"shop"))))
-    arguments = pair(1, b"process.command_args", array(text(b"x" * 90), 25))
+    arguments = pair(1, b"process.command_args", array(text(b"x" * 90), 100))
     with small_agent(agent_binary) as agent:
         for name, route, body in [
             ("logs with a map", LOGS, items(resource=labels + LARGE)),
             ("spans with a list", TRACES, items(OTLP_IDS, resource=arguments)),
-            ("points", METRICS, points(resource=pair(1, b"k", text(b"x" * 2_000)))),
+            ("points", METRICS, points(resource=LARGE)),
+            ("points with a list", METRICS, points(resource=arguments)),
         ]:
             assert offer(agent, route, body(8_192), 8_192) is None, name
             assert_within_promise(agent, name)
@@ -246,8 +250,9 @@ def test_a_datagram_that_repeats_a_long_service_name_is_rejected(agent_binary):
         assert_within_promise(agent, "the datagram")
 
 
-def test_a_record_that_neither_host_nor_gateway_can_decode_holds_nothing_up(agent_binary, binary):
-    """The host has accepted the record with more memory than it has after its restart."""
+@contextlib.contextmanager
+def host_that_lost_memory(agent_binary, binary, route, bodies):
+    """A host behind a gateway, which has accepted these requests with more memory than it has after its restart."""
     gateway_port, otlp_port, token = free_port(), free_port(), "a-made-up-token-of-the-host"
     digest = hashlib.sha256(token.encode()).hexdigest()
     tokens = f'[[listener.gateway.tokens]]\nname = "web"\nsha256 = "{digest}"\nhosts = ["web"]\n'
@@ -262,10 +267,28 @@ def test_a_record_that_neither_host_nor_gateway_can_decode_holds_nothing_up(agen
         running(agent_binary, command="listen", name="web", roll="1h", **host) as agent,
     ):
         agent.ports = {"otlp_http": otlp_port}
-        for body in [items(resource=LARGE)(1_000), SHAPES["records of a long service name"].body(15_000)]:
-            assert post(agent, LOGS, body)[0] == 200
+        for body in bodies:
+            assert post(agent, route, body)[0] == 200
         agent.kill()
         agent.config.write_text(agent.config.read_text().replace("16GiB", "64MiB"))
         agent.start()
-        ledger = until("nothing is held", lambda: (now := agent.ledger())["held"] == 0 and now, 60)
+        until("nothing is held", lambda: agent.ledger()["held"] == 0, 60)
+        yield agent
+
+
+def test_a_record_that_neither_host_nor_gateway_can_decode_holds_nothing_up(agent_binary, binary):
+    bodies = [items(resource=LARGE)(1_000), SHAPES["records of a long service name"].body(15_000)]
+    with host_that_lost_memory(agent_binary, binary, LOGS, bodies) as agent:
+        ledger = agent.ledger()
         assert (ledger["stored"], ledger["set_aside"]) == (1_000, 15_000)
+
+
+def test_a_partly_invalid_record_that_only_the_gateway_can_decode_holds_nothing_up(agent_binary, binary):
+    body = otlp(message(2, OTLP_IDS) * 5 + message(2) * 200_000)
+    with host_that_lost_memory(agent_binary, binary, TRACES, [body]) as agent:
+        assert agent.ledger()["set_aside"] == 200_005
+        agent.stop()
+        subprocess.run([binary, "recover", "--config", agent.config], check=True)
+        agent.start()
+        ledger = agent.ledger()
+        assert (ledger["stored"], ledger["set_aside"], ledger["rejected"]) == (5, 0, 200_000)

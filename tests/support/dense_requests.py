@@ -81,6 +81,16 @@ def scopes(count: int) -> bytes:
     return message(1, message(1, pair(1, b"k", text(LONG))), *groups)
 
 
+def clashing_points(count: int) -> bytes:
+    """Each point has its own choice of a large resource's keys, so that no two points have the same tags from there."""
+
+    def attributes(number: int, bits: int) -> bytes:
+        return b"".join(pair(number, b"%d" % bit, b"") for bit in range(16) if bits >> bit & 1)
+
+    gauge = message(5, *(message(1, attributes(7, bits)) for bits in range(count)))
+    return otlp(message(2, message(1, b"m"), gauge), attributes(1, 0xFFFF) + LARGE)
+
+
 def listed(item: bytes, count: int) -> bytes:
     return b"[" + b",".join([item] * count) + b"]"
 
@@ -117,6 +127,7 @@ def series_of_symbols(count: int) -> bytes:
 
 
 LARGE = pair(1, b"k", text(LONG))
+WIDE = b"".join(pair(1, b"key.%d" % number, text(b"value")) for number in range(500))
 BUCKETS = b"\x21" + struct.pack("<Q", 1_000) + b"\x30" + varint(16) + message(8, message(2, b"\1" * 1_000))
 NESTED_JSON = b'{"type":"t","fields":{"%s":%s}}\n' % (b"k" * 100, listed(b"0", 120))
 
@@ -144,7 +155,9 @@ SHAPES = {
     "spans of a large scope": Shape(TRACES, 20_000, items(OTLP_IDS, scope=text(LONG))),
     "empty points": Shape(METRICS, 2_000_000, points()),
     "points of empty attributes": Shape(METRICS, 200, points(message(7) * 10_000)),
-    "points of a large resource": Shape(METRICS, 20_000, points(resource=LARGE)),
+    "points of a large resource": Shape(METRICS, 100_000, points(resource=LARGE)),
+    "points of a wide resource": Shape(METRICS, 20_000, points(resource=WIDE)),
+    "points with different keys of their resource": Shape(METRICS, 20_000, clashing_points),
     "points of a long name": Shape(METRICS, 20_000, points(name=LONG)),
     "points of narrow buckets": Shape(METRICS, 4_000, points(BUCKETS, kind=10)),
     "empty Zipkin spans": Shape(ZIPKIN, 150_000, lambda count: listed(b"{%s}" % ZIPKIN_JSON_IDS, count)),

@@ -127,6 +127,11 @@ impl Scale<'_> {
         self.constants.iter().map(|(key, value)| key.len() + value.len() + ATTRIBUTE_BYTES).sum()
     }
 
+    /// Adds the constant fields of this many resources of spans. A resource holds them in a column and in an index.
+    pub(crate) fn add_resources(&mut self, count: usize) {
+        self.cost.own += count * 2 * self.constant_bytes();
+    }
+
     /// Weighs a list of spans in Thrift, without their text. Returns the number of spans.
     pub(crate) fn add_thrift_spans<'a>(&mut self, mut reader: impl Protocol<'a>) -> usize {
         let Ok((FieldType::Struct, spans)) = reader.list() else { return 0 };

@@ -8,7 +8,7 @@
 //! *journal record* is a group of inputs that the listener wrote to its journal together.
 use crate::column::timestamp_type;
 use crate::packed::{KeySet, Packed, last_end, list, map, take_values};
-use crate::streams::{StreamColumn, StreamId, with_type_of};
+use crate::streams::{StreamColumn, StreamId, batch_with_types};
 use arrow::array::{ArrayRef, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
@@ -35,9 +35,8 @@ pub enum Text {
 
 /// The number of variants of [`Text`].
 const TEXTS: usize = 5;
-/// The indexes of the columns `tokens` and `fields`.
+/// The index of the column `tokens`.
 const TOKENS_AT: usize = 7;
-const FIELDS_AT: usize = 9;
 /// A duplicate key gets the first free suffix from `#2` to `#9`. Suffixes from this number on come from a counter.
 const FIRST_COUNTED_SUFFIX: usize = 10;
 
@@ -218,9 +217,7 @@ impl MessageRows {
             self.streams.drain(map(&mut self.fields_end, &mut self.keys, &mut self.values)?)?,
             Arc::new(env_version.texts()?),
         ];
-        let is_compact = columns[FIELDS_AT].data_type() != schema.field(FIELDS_AT).data_type();
-        let schema = if is_compact { with_type_of(&schema, FIELDS_AT, &columns[FIELDS_AT]) } else { schema };
-        RecordBatch::try_new(schema, columns)
+        batch_with_types(schema, columns)
     }
 }
 

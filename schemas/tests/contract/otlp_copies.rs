@@ -4,6 +4,7 @@ use crate::otlp_odd_values::Permissive;
 use metlog_schemas::format::cost::{Terms, estimate};
 use metlog_schemas::format::otlp::{self, Signal, json};
 use metlog_schemas::format::{self, otlp_logs};
+use metlog_schemas::table::Table;
 use serde_json::{Value, json};
 
 const MEBIBYTE: usize = 1 << 20;
@@ -56,6 +57,27 @@ fn copies_of_the_name_and_unit_of_a_metric_are_charged() {
         let mut scope = scope(Signal::Metrics, 70);
         scope["metrics"][0][member] = "x".repeat(LARGE).into();
         assert_copies_are_charged(Signal::Metrics, &request(Signal::Metrics, &[], &[scope]), member);
+    }
+}
+
+#[test]
+fn a_large_resource_of_points_is_held_once_and_charged_for_at_least_its_memory() {
+    let resource = Vec::from_iter((0..8).map(|key| attribute(&key.to_string(), 1_000)));
+    // A point has those of the resource's keys that the bits of its number select.
+    let point = |number: usize| {
+        let keys = (0..8).filter(|bit| number >> bit & 1 == 1);
+        json!({"asInt": 1, "attributes": Vec::from_iter(keys.map(|key| attribute(&key.to_string(), 1)))})
+    };
+    for kinds_of_points in [1, 4, 256] {
+        let points = Vec::from_iter((0..1_024).map(|number| point(number % kinds_of_points)));
+        let scope = json!({"metrics": [{"name": "m", "gauge": {"dataPoints": points}}]});
+        let request = request(Signal::Metrics, &resource, &[scope]);
+        let terms = Terms::new(usize::MAX);
+        let charge = estimate(Signal::Metrics.code(), std::iter::once(&request[..]), &terms).bytes(&terms);
+        let batches = decode(Signal::Metrics, &request).rows.compact_batches().unwrap();
+        let held = batches[Table::Metrics].as_ref().unwrap().get_array_memory_size();
+        assert!(held <= charge, "{kinds_of_points}: {held} bytes, and {charge} charged");
+        assert_eq!(charge < 2 * MEBIBYTE, kinds_of_points < 256, "{kinds_of_points}: {charge} charged");
     }
 }
 

@@ -123,6 +123,11 @@ struct HashedField {
 }
 
 impl<'a> Numbering<'a> {
+    /// The name of a field's key.
+    fn name(&self, field: u32) -> &'a str {
+        self.keys[self.fields[field as usize].key as usize].name
+    }
+
     /// Returns the number of a field. `guess` is a field that probably has the same key, and perhaps the same value.
     #[inline(always)]
     fn number(&mut self, name: &'a str, value: &'a str, guess: Option<u32>) -> u32 {
@@ -174,6 +179,7 @@ impl<'a> Maps<'a> {
         for (batch, rows) in rows.by_batch() {
             let FieldsColumn { own, shared } = FieldsColumn::of(columns[batch])?;
             let own = Source::new(own)?;
+            let is_sorted = shared.is_some_and(|shared| shared.is_sorted());
             let mut shared = match shared {
                 Some(shared) => Some((Source::new(shared.streams)?, shared.of_rows, vec![None; shared.streams.len()])),
                 None => None,
@@ -190,6 +196,9 @@ impl<'a> Maps<'a> {
                         streams.entries(stream).map(|(name, value)| numbering.number(name, value, None)).collect()
                     });
                     lists.items.extend_from_slice(fields);
+                    if is_sorted && !fields.is_empty() {
+                        lists.items[start..].sort_by_key(|field| numbering.name(*field));
+                    }
                 }
                 lists.end();
                 previous = start..lists.items.len();

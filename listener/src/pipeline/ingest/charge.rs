@@ -31,6 +31,7 @@ impl Ingest {
         let is_copied_by_rules = match code {
             _ if code == Signal::Logs.code() => constants.iter().any(|(key, _)| checks.rules.may_write(key)),
             _ if code == Signal::Traces.code() => checks.rules.has_span_rules(),
+            _ if code == Signal::Metrics.code() => false,
             _ => !checks.rules.is_empty(),
         };
         let copies_for_sinks = usize::from(self.has_copy_sink.load(Ordering::Relaxed));
@@ -40,7 +41,6 @@ impl Ingest {
         let cost = estimate(code, datagrams, &terms);
         let is_rewritten = match code {
             _ if code == Signal::Logs.code() => checks.rules.has_message_rules(),
-            _ if code == Signal::Metrics.code() => false,
             _ => is_copied_by_rules,
         };
         // Text that rows repeat is in neither the request nor its record, so twice as much of it fits, unless rules

@@ -139,7 +139,10 @@ fn weigh_thrift<'a, P: Protocol<'a>>(datagram: &'a [u8], scale: &mut Scale<'_>) 
     let mut reader = P::new(datagram);
     match read_call(&mut reader) {
         Ok(Method::Batch) => _ = batch::weigh(reader, scale),
-        Ok(Method::Zipkin) => _ = scale.add_thrift_spans(reader),
+        Ok(Method::Zipkin) => {
+            let spans = scale.add_thrift_spans(reader);
+            scale.add_resources(spans);
+        }
         Ok(Method::Unknown) | Err(_) => (),
     }
 }

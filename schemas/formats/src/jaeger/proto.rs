@@ -117,6 +117,7 @@ pub(super) fn weigh(request: &[u8], scale: &mut Scale<'_>) {
         let service = each(process, process_field::SERVICE_NAME).last().unwrap_or_default();
         let tags = each(process, process_field::TAGS).count();
         let repeated = String::from_utf8_lossy(service).len() + tags;
+        scale.add_resources(1);
         for span in each(batch, batch_field::SPANS) {
             weigh_span(span, scale);
             scale.cost.repeated += repeated;
@@ -137,7 +138,10 @@ fn weigh_span(span: &[u8], scale: &mut Scale<'_>) {
             // A link has an attribute for the kind of reference.
             span_field::REFERENCES => (2 * LINK_BYTES, 0),
             span_field::LOGS => (EVENT_BYTES, tags_of(log_field::FIELDS)),
-            span_field::PROCESS => (0, tags_of(process_field::TAGS)),
+            span_field::PROCESS => {
+                scale.add_resources(1);
+                (0, tags_of(process_field::TAGS))
+            }
             _ => continue,
         };
         bytes += part_bytes + tags * ATTRIBUTE_BYTES;

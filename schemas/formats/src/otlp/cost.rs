@@ -7,8 +7,8 @@
 //! ```text
 //! table      shared by the rows              repeated in each row
 //! messages   the attributes of both          the names of service and host; all attributes if a key would occur twice
-//! spans      the text of the resource        the service's name, the resource's nested values, the scope
-//! metrics    nothing                         everything
+//! spans      the resource                    the service's name, the scope
+//! metrics    a large resource                the host's name, the scope, a small resource
 //! ```
 use super::fields::{
     any_field, data_field, event_field, exponential_field, histogram_field, link_field, list_field, log_field,
@@ -23,9 +23,10 @@ use crate::cost::{
     ATTRIBUTE_BYTES, EVENT_BYTES, LINK_BYTES, MESSAGE_BYTES, POINT_BYTES, SPAN_BYTES, Scale, Terms, count_bytes,
     estimate,
 };
+use metlog_model::table::metrics::COPIED_RESOURCE_BYTES_MAX;
 use std::borrow::Cow;
 use std::collections::HashSet;
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, Hash, Hasher};
 
 /// The most text that a number becomes.
 const NUMBER_BYTES: usize = 24;
@@ -59,7 +60,7 @@ pub(crate) fn weigh(signal: Signal, request: &[u8], scale: &mut Scale<'_>) {
         if signal == Signal::Logs {
             resource.repeated += copied_resource_bytes(group, scale.copied_keys);
         }
-        let resource_hash = held.hasher().hash_one(resource.encoded);
+        resource.hash = held.hasher().hash_one(if resource.is_split { group } else { resource.encoded });
         for scope_group in values(group, resource_group_field::SCOPES) {
             let mut scope = Common::from_scope(signal, scope_group);
             if signal == Signal::Logs && scale.copied_keys.iter().any(|key| key.starts_with(SCOPE_PREFIX)) {
@@ -72,19 +73,19 @@ pub(crate) fn weigh(signal: Signal, request: &[u8], scale: &mut Scale<'_>) {
             let (held_hash, held_bytes) = match signal {
                 Signal::Logs => {
                     add_records(items, &resource, &scope, scale);
-                    (held.hasher().hash_one((resource_hash, scope.encoded)), resource.bytes + scope.bytes)
+                    (held.hasher().hash_one((resource.hash, scope.encoded)), resource.bytes + scope.bytes)
                 }
                 Signal::Traces => {
                     add_spans(items, &resource, &scope, scale);
-                    (resource_hash, resource.bytes)
+                    (resource.hash, resource.bytes)
                 }
                 Signal::Metrics => {
-                    items.for_each(|metric| add_metric(metric, &resource, &scope, scale));
+                    items.for_each(|metric| add_metric(metric, &resource, &scope, &mut held, scale));
                     continue;
                 }
             };
             // Shared text is held twice: in its column, and in the index that finds it again.
-            if scale.cost.items > items_before && (resource.is_split || scope.is_split || held.insert(held_hash)) {
+            if scale.cost.items > items_before && (scope.is_split || held.insert(held_hash)) {
                 scale.cost.own += 2 * held_bytes;
             }
         }
@@ -212,14 +213,16 @@ struct Common<'a> {
     /// The message, which identifies the resource or scope unless it `is_split` into several messages.
     encoded: &'a [u8],
     is_split: bool,
+    /// Identifies a resource within its request.
+    hash: u64,
     /// The size of a copy, without `repeated`.
     bytes: usize,
     /// The size of what each row holds even if rows share the rest.
     repeated: usize,
     parts: usize,
-    /// The keys of a log record's common fields, without their prefix.
+    /// The keys of a log record's or a point's common fields, sorted and without their prefix.
     keys: Vec<Cow<'a, [u8]>>,
-    /// True if two of a log record's common fields may have the same key.
+    /// True if two of those fields may have the same key.
     may_repeat_key: bool,
 }
 
@@ -262,7 +265,7 @@ impl<'a> Common<'a> {
         let (key, nested) = split_pair(pair);
         let Some(any) = nested else {
             match (signal, key) {
-                (Signal::Logs, b"service.name" | b"host.name") => {
+                (Signal::Logs, b"service.name") | (Signal::Logs | Signal::Metrics, b"host.name") => {
                     self.repeated += pair.len();
                     return self.add_field(signal, key, 0);
                 }
@@ -276,7 +279,9 @@ impl<'a> Common<'a> {
         let nested = Nested::new(key, any);
         self.add_field(signal, key, key.len() + nested.text);
         if signal == Signal::Traces {
-            self.repeated += any.len() + ATTRIBUTE_BYTES;
+            // A span keeps the encoded value beside its text. The writer takes an index of that value for each row.
+            self.bytes += any.len();
+            self.repeated += ATTRIBUTE_BYTES;
         } else if signal == Signal::Logs && values(any, any_field::MAP).next().is_some() {
             self.bytes += nested.flattened + nested.scalars * (PREFIX_BYTES + ATTRIBUTE_BYTES);
             self.parts += nested.scalars;
@@ -294,10 +299,20 @@ impl<'a> Common<'a> {
     fn add_field(&mut self, signal: Signal, key: &'a [u8], bytes: usize) {
         self.bytes += bytes + ATTRIBUTE_BYTES;
         self.parts += 1;
-        if signal == Signal::Logs {
-            self.bytes += PREFIX_BYTES;
-            self.add_key(Cow::Borrowed(key));
+        match signal {
+            Signal::Logs => self.bytes += PREFIX_BYTES,
+            // The second of a point's two attributes `k` becomes `k#2`, which the resource may have too.
+            Signal::Metrics => self.may_repeat_key |= key.contains(&b'#'),
+            Signal::Traces => return,
         }
+        self.add_key(Cow::Borrowed(key));
+    }
+
+    /// True if a point's attribute with this key may change the key of one of the resource's tags, as from `k` to `k#2`.
+    fn may_be_renamed_by(&self, key: &[u8]) -> bool {
+        self.may_repeat_key
+            || key.contains(&b'#')
+            || self.keys.binary_search_by(|known| known.as_ref().cmp(key)).is_ok()
     }
 }
 
@@ -393,11 +408,20 @@ fn add_spans<'a>(
     }
 }
 
-fn add_metric(metric: &[u8], resource: &Common<'_>, scope: &Common<'_>, scale: &mut Scale<'_>) {
+/// Weighs a metric's points. `held` has the hashes of the resources that rows share so far.
+fn add_metric(
+    metric: &[u8],
+    resource: &Common<'_>,
+    scope: &Common<'_>,
+    held: &mut HashSet<u64>,
+    scale: &mut Scale<'_>,
+) {
     let is_name = |number| matches!(number, metric_field::NAME | metric_field::UNIT);
     let name_bytes: usize = fields(metric).filter(|(number, _)| is_name(*number)).map(|(_, name)| name.len()).sum();
     // The decoder remembers each metric that it rejects, even one without points.
     scale.cost.own += MESSAGE_BYTES;
+    // The resource's size is an upper bound, so only its excess over a copied resource is sure to be shared.
+    let shared = resource.bytes.saturating_sub(COPIED_RESOURCE_BYTES_MAX + resource.parts * ATTRIBUTE_BYTES);
     for (kind, data) in fields(metric).filter(|(number, _)| is_metric_data(*number)) {
         let attributes_field = match kind {
             metric_field::HISTOGRAM => histogram_field::ATTRIBUTES,
@@ -422,7 +446,19 @@ fn add_metric(metric: &[u8], resource: &Common<'_>, scope: &Common<'_>, scale: &
                 };
             }
             scale.add_item(bytes, parts);
-            scale.cost.repeated += resource.bytes + scope.bytes + name_bytes;
+            // Points share a resource only if they rename its tags alike.
+            if resource.bytes > COPIED_RESOURCE_BYTES_MAX {
+                let mut hasher = held.hasher().build_hasher();
+                hasher.write_u64(resource.hash);
+                let keys = values(point, attributes_field).map(|pair| split_pair(pair).0);
+                keys.filter(|key| resource.may_be_renamed_by(key)).for_each(|key| key.hash(&mut hasher));
+                if held.insert(hasher.finish()) {
+                    scale.cost.own += 2 * resource.bytes;
+                }
+            }
+            scale.cost.shared += shared;
+            scale.cost.repeated += resource.bytes - shared + resource.repeated;
+            scale.cost.repeated += scope.bytes + scope.repeated + name_bytes;
         }
     }
 }

@@ -125,10 +125,12 @@ impl Format for Scribe {
                 Ok((milo::CATEGORY, message)) => milo::weigh(message, scale),
                 Ok((CATEGORY_ZIPKIN, message)) if !scale.is_exact => {
                     scale.add_item(SPAN_BYTES, 0);
+                    scale.add_resources(1);
                     scale.doubt_thrift(message.len());
                 }
                 Ok((CATEGORY_ZIPKIN, message)) => {
                     scale.add_thrift_span(&mut Binary::new(&zipkin_span(message).unwrap_or_default()));
+                    scale.add_resources(1);
                 }
                 _ => scale.add_item(MESSAGE_BYTES, 0),
             }

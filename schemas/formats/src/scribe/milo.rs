@@ -76,6 +76,7 @@ fn span_of(frame: &[u8]) -> Option<&[u8]> {
 /// Weighs a Scribe message, without its text.
 pub(super) fn weigh(message: &[u8], scale: &mut Scale<'_>) {
     for frame in frames(message) {
+        scale.add_resources(1);
         if scale.is_exact {
             scale.add_thrift_span(&mut Binary::new(span_of(frame).unwrap_or_default()));
         } else {

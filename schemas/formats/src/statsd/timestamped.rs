@@ -6,17 +6,18 @@ use crate::statsd::MetricKind;
 use arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
+use metlog_model::streams::expand;
 use metlog_model::window::{Metric, MetricData};
 
 /// Selects the rows of timestamped statsd values; `None` if there are none. These rows are the only counters and gauges
-/// whose `samples` column is not null.
+/// whose `samples` column is not null. The result has the table's schema, even if `metrics` is compact.
 pub fn rows(metrics: &RecordBatch) -> Option<RecordBatch> {
     let kinds = metrics.column_by_name("kind")?.as_string_opt::<i32>()?;
     let samples = metrics.column_by_name("samples")?;
     let wanted = [MetricKind::Counter.name(), MetricKind::Gauge.name()];
     let is_value = |row: usize| samples.is_valid(row) && wanted.contains(&kinds.value(row));
     let selected: BooleanArray = (0..metrics.num_rows()).map(|row| Some(is_value(row))).collect();
-    filter_record_batch(metrics, &selected).ok().filter(|rows| rows.num_rows() > 0)
+    filter_record_batch(metrics, &selected).and_then(|rows| expand(&rows)).ok().filter(|rows| rows.num_rows() > 0)
 }
 
 /// A counter or gauge that was not aggregated.

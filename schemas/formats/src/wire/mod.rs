@@ -110,7 +110,10 @@ impl Format for Wire {
         for frame in Datagram::decode(datagram).iter().flat_map(Datagram::frames) {
             match frame {
                 Ok(Frame::Message(message)) => weigh_message(&message, scale),
-                _ => scale.add_item(SPAN_BYTES, 0),
+                _ => {
+                    scale.add_item(SPAN_BYTES, 0);
+                    scale.add_resources(1);
+                }
             }
         }
     }

@@ -47,11 +47,10 @@ impl Format for Zipkin {
             Some(&THRIFT) => _ = scale.add_thrift_spans(Binary::new(datagram)),
             _ => proto::weigh(datagram, scale),
         }
-        // Each span may have a resource of its own, which holds the constants in a column and in an index.
-        let resource_bytes = 2 * scale.constant_bytes();
-        scale.cost.own += (scale.cost.items - items_before) * resource_bytes;
+        // Each span may have a resource of its own.
+        scale.add_resources(scale.cost.items - items_before);
         if !scale.is_exact {
-            scale.doubt += datagram.len() * resource_bytes;
+            scale.doubt += datagram.len() * 2 * scale.constant_bytes();
         }
     }
 

@@ -16,7 +16,7 @@
 use super::{Value, text};
 use crate::column::list_of;
 use crate::packed::{KeySet, Packed, last_end, list, map, repeat_ends};
-use crate::streams::StreamColumn;
+use crate::streams::{ListColumn, StreamColumn};
 use crate::wire::short::append;
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
@@ -216,17 +216,22 @@ impl Attributes {
         self.nested.repeat(&other.nested, times);
     }
 
-    /// Appends the one closed set of `other` `times` times, but stores its keys and values only once, in `streams`,
-    /// which holds the sets that many rows share. The maps in `self` stay empty, and only the types and nested values
-    /// are repeated here.
-    pub(super) fn share(&mut self, other: &Attributes, times: usize, streams: &mut StreamColumn) {
+    /// Appends the one closed set of `other` `times` times, but stores its keys and values only once, in `streams`, and
+    /// its nested values in `nested`. The maps and lists in `self` stay empty, and only the types are repeated here.
+    pub(super) fn share(
+        &mut self,
+        other: &Attributes,
+        times: usize,
+        streams: &mut StreamColumn,
+        nested: &mut ListColumn,
+    ) {
         debug_assert!(self.keys.ends.is_empty() && other.len() == 1 && other.open_len() == 0);
         let rows = self.len()..self.len() + times;
         self.ends.resize(rows.end, 0);
-        streams.share_all(&other.keys, &other.values, rows);
-        repeat_ends(&mut self.nested_ends, &other.nested_ends, times);
+        self.nested_ends.resize(rows.end, 0);
         self.types.repeat(&other.types, times);
-        self.nested.repeat(&other.nested, times);
+        streams.share_all(&other.keys, &other.values, rows);
+        nested.push(&other.nested, times);
     }
 
     /// Keeps the first `sets` sets and discards the open one.

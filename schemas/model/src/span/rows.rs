@@ -19,7 +19,7 @@ use super::row::SpanRow;
 use super::shared::{Set, Shared};
 use crate::column::timestamp_type;
 use crate::packed::{Packed, take_values};
-use crate::streams::{StreamColumn, with_type_of};
+use crate::streams::{ListColumn, StreamColumn, batch_with_types};
 use arrow::array::{ArrayRef, Float64Array, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, SchemaRef};
@@ -89,10 +89,12 @@ pub struct SpanRows {
     /// Bits that record which parts of an OTLP span were absent or empty.
     pub(super) presence: Vec<i32>,
     pub(super) attributes: Attributes,
-    /// Only the types and nested values of resource attributes. The keys and texts are in `resources`.
+    /// Only the types of resource attributes. The rest is in `resources` and `resource_nested`.
     pub(super) resource_attributes: Attributes,
     /// The attributes of each distinct resource, held once, and which resource each row has.
     resources: StreamColumn,
+    /// The nested values of the resources, held once for each run of rows.
+    resource_nested: ListColumn,
     pub(super) scope_attributes: Attributes,
     /// Data of the input format that has no column of its own, such as `zipkin.shared`.
     pub(super) extras: Attributes,
@@ -134,6 +136,7 @@ impl SpanRows {
         self.texts.iter().map(|column| column.bytes.len()).sum::<usize>()
             + sets.into_iter().map(Attributes::text_bytes).sum::<usize>()
             + self.resources.text_bytes()
+            + self.resource_nested.text_bytes()
             + self.unfilled_rows() * (self.resource.bytes() + self.scope.bytes() + self.source.len())
             + self.events.text_bytes()
             + self.links.text_bytes()
@@ -195,7 +198,7 @@ impl SpanRows {
     }
 
     /// Drains the committed rows into one batch. If a resource has attributes, the batch is [compact](crate::streams):
-    /// its column `resource_attributes` holds each resource only once, and has another type than in `schema`.
+    /// its rows share their resources, in columns that have other types than in `schema`.
     pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
         self.rollback();
         self.fill_shared_columns();
@@ -205,8 +208,9 @@ impl SpanRows {
         };
         let ended = NullBuffer::from(take_values(&mut self.has_end));
         let [attributes, attribute_types, attribute_nested] = self.attributes.finish()?;
-        let [empty_maps, resource_types, resource_nested] = self.resource_attributes.finish()?;
+        let [empty_maps, resource_types, empty_lists] = self.resource_attributes.finish()?;
         let resource_attributes = self.resources.drain(empty_maps)?;
+        let resource_nested = self.resource_nested.drain(empty_lists)?;
         let [scope_attributes, scope_types, scope_nested] = self.scope_attributes.finish()?;
         let [extras, ..] = self.extras.finish()?;
         let events = self.finish_events(schema.field_with_name("events")?.data_type())?;
@@ -258,10 +262,7 @@ impl SpanRows {
             extras,
             Arc::new(Int32Array::from(take_values(&mut self.presence))),
         ];
-        let at = schema.index_of("resource_attributes")?;
-        let is_compact = columns[at].data_type() != schema.field(at).data_type();
-        let schema = if is_compact { with_type_of(&schema, at, &columns[at]) } else { schema };
-        RecordBatch::try_new(schema, columns)
+        batch_with_types(schema, columns)
     }
 
     /// Drains the events into the column `events`, which has a list of structs for each span.
@@ -346,7 +347,12 @@ impl SpanRows {
         if times == 0 {
             return;
         }
-        self.resource_attributes.share(&self.resource.attributes, times, &mut self.resources);
+        self.resource_attributes.share(
+            &self.resource.attributes,
+            times,
+            &mut self.resources,
+            &mut self.resource_nested,
+        );
         self.scope_attributes.repeat(&self.scope.attributes, times);
         let texts = [
             (Text::ScopeName, self.scope.name.as_str()),

@@ -15,7 +15,7 @@
 //! so `StreamColumn::share` compares the keys for every row. The finished column is *compact*: it holds each stream
 //! once, and an index for each row.
 use crate::packed::{Packed, map, take_values};
-use arrow::array::{Array, ArrayRef, DictionaryArray, StructArray, UInt32Array};
+use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, MapArray, StructArray, UInt32Array};
 use arrow::datatypes::Field;
 use arrow::error::ArrowError;
 use metlog_wire::short::equal;
@@ -85,9 +85,16 @@ pub(crate) struct StreamColumn {
     constants: Vec<(String, String)>,
     /// The stream that has only the constants, created when a row first needs it.
     constants_stream: Option<StreamId>,
+    /// See [`super::SharedColumn::is_sorted`].
+    is_sorted: bool,
 }
 
 impl StreamColumn {
+    /// A column for rows whose fields are sorted by key. The streams and the rows' own fields must each be sorted.
+    pub fn sorted() -> StreamColumn {
+        StreamColumn { is_sorted: true, ..StreamColumn::default() }
+    }
+
     /// Bytes of text, as if each row had a copy of its stream.
     pub fn text_bytes(&self) -> usize {
         self.text_bytes + self.keys.bytes.len() + self.values.bytes.len()
@@ -219,7 +226,9 @@ impl StreamColumn {
         // The first map is empty, and stands for `NO_STREAM`.
         let mut ends =
             Vec::from_iter([0].into_iter().chain(self.streams.iter().map(|stream| stream.entries.end as i32)));
-        let streams = map(&mut ends, &mut self.keys, &mut self.values)?;
+        let maps = map(&mut ends, &mut self.keys, &mut self.values)?;
+        let (entry, offsets, entries, nulls, _) = maps.as_map().clone().into_parts();
+        let streams = Arc::new(MapArray::try_new(entry, offsets, entries, nulls, self.is_sorted)?);
         let stream = DictionaryArray::try_new(UInt32Array::from(take_values(&mut self.row_streams)), streams)?;
         let part = |name, array: &dyn Array| Field::new(name, array.data_type().clone(), false);
         let parts = vec![part("own", &own), part("stream", &stream)];
@@ -233,9 +242,10 @@ impl StreamColumn {
         }
     }
 
-    /// Discards everything except the constants.
+    /// Discards the streams and the rows, and keeps the column's settings.
     fn clear(&mut self) {
-        *self = StreamColumn { constants: std::mem::take(&mut self.constants), ..StreamColumn::default() };
+        let constants = std::mem::take(&mut self.constants);
+        *self = StreamColumn { constants, is_sorted: self.is_sorted, ..StreamColumn::default() };
     }
 }
 

@@ -13,9 +13,14 @@
 //! Because the type differs, code that expects the map fails on a compact batch instead of losing fields. A batch in
 //! which no row has a stream has the table's schema.
 //!
-//! For spans, the compact column is `resource_attributes`. Each resource is a stream, and the `own` part is empty.
-//! For samples, the four text columns are compact: each row is an index into the [texts](TextColumn) of the series.
+//! The other tables have these compact columns:
+//!
+//! - `spans`: in `resource_attributes`, each resource is a stream, and the `own` part is empty. In `resource_nested`,
+//!   each row is an index into shared lists.
+//! - `metrics`: in `tags`, each large resource is a stream. Tags are sorted, so the two parts are merged by key.
+//! - `samples`: in the four text columns, each row is an index into the [texts](TextColumn) of the series.
 mod builder;
+mod lists;
 mod memory;
 #[cfg(test)]
 mod tests;
@@ -23,13 +28,14 @@ mod texts;
 
 pub(crate) use builder::StreamColumn;
 pub use builder::StreamId;
+pub(crate) use lists::ListColumn;
 pub use memory::{Measured, Meter, memory_bytes};
 pub use texts::{TextColumn, with_shared_texts};
 
 use crate::packed::{Packed, map};
 use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray, UInt32Array};
 use arrow::compute::take_record_batch;
-use arrow::datatypes::{Schema, SchemaRef, UInt32Type};
+use arrow::datatypes::{DataType, Schema, SchemaRef, UInt32Type};
 use arrow::error::ArrowError;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -51,6 +57,13 @@ pub struct SharedColumn<'a> {
     pub streams: &'a MapArray,
     /// Each row's index in `streams`.
     pub of_rows: &'a [u32],
+}
+
+impl SharedColumn<'_> {
+    /// True if a row's own fields and its stream's are merged by key. Otherwise the stream's fields come last.
+    pub fn is_sorted(&self) -> bool {
+        matches!(self.streams.data_type(), DataType::Map(_, true))
+    }
 }
 
 impl<'a> FieldsColumn<'a> {
@@ -81,26 +94,34 @@ fn compact_column(batch: &RecordBatch) -> Option<(usize, &MapArray, SharedColumn
 /// # Errors
 /// If the fields take more than 2 GiB.
 pub fn expand(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
-    // A batch without streams may still be a batch of samples with compact text columns, which `texts::expand`
-    // converts.
-    let Some((at, own, shared)) = compact_column(batch) else {
-        return Ok(texts::expand(batch)?.unwrap_or_else(|| batch.clone()));
-    };
+    let batch = texts::expand(batch)?.unwrap_or_else(|| batch.clone());
+    let Some((at, own, shared)) = compact_column(&batch) else { return Ok(batch) };
+    let is_sorted = shared.is_sorted();
     let own = Entries::new(own);
     let streams = Entries::new(shared.streams);
     let mut keys = Packed::default();
     let mut values = Packed::default();
     let mut ends = Vec::with_capacity(shared.of_rows.len());
     for (row, stream) in shared.of_rows.iter().enumerate() {
-        for (entries, index) in [(&own, row), (&streams, *stream as usize)] {
-            keys.extend(entries.keys, entries.range(index));
-            values.extend(entries.values, entries.range(index));
+        let mut copy = |entries: &Entries<'_>, range: Range<usize>| {
+            keys.extend(entries.keys, range.clone());
+            values.extend(entries.values, range);
+        };
+        let mut own_left = own.range(row);
+        let mut shared_left = streams.range(*stream as usize);
+        while is_sorted && !own_left.is_empty() && !shared_left.is_empty() {
+            let is_own_first = own.keys.value(own_left.start) < streams.keys.value(shared_left.start);
+            let (entries, left) = if is_own_first { (&own, &mut own_left) } else { (&streams, &mut shared_left) };
+            copy(entries, left.start..left.start + 1);
+            left.start += 1;
         }
+        copy(&own, own_left);
+        copy(&streams, shared_left);
         ends.push(keys.len() as i32);
     }
     let mut columns = batch.columns().to_vec();
     columns[at] = map(&mut ends, &mut keys, &mut values)?;
-    RecordBatch::try_new(with_type_of(batch.schema_ref(), at, &columns[at]), columns)
+    batch_with_types(batch.schema(), columns)
 }
 
 /// About how much memory [`expand`] adds to a batch.
@@ -128,18 +149,24 @@ pub fn pieces(batch: &RecordBatch) -> Result<Vec<RecordBatch>, ArrowError> {
 /// The size of the copies that expanding one column would make; 0 if the column is not compact.
 fn shared_column_bytes(column: &dyn Array) -> usize {
     let Some(shared) = FieldsColumn::of(column).and_then(|fields| fields.shared) else {
-        return TextColumn::new(column).map_or(0, |texts| texts.shared_bytes());
+        let of_texts = TextColumn::new(column).map(|texts| texts.shared_bytes());
+        return of_texts.or_else(|| lists::shared_bytes(column)).unwrap_or(0);
     };
     let streams = Entries::new(shared.streams);
     let bytes = Vec::from_iter((0..shared.streams.len()).map(|stream| streams.bytes(stream)));
     shared.of_rows.iter().map(|stream| bytes[*stream as usize]).sum()
 }
 
-/// A copy of `schema` in which the field at index `at` has the type of `column`.
-pub(crate) fn with_type_of(schema: &SchemaRef, at: usize, column: &ArrayRef) -> SchemaRef {
-    let mut fields = schema.fields().to_vec();
-    fields[at] = Arc::new(schema.field(at).clone().with_data_type(column.data_type().clone()));
-    Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()))
+/// Builds a batch with the names of `schema` and the types of `columns`, which may be compact.
+pub(crate) fn batch_with_types(mut schema: SchemaRef, columns: Vec<ArrayRef>) -> Result<RecordBatch, ArrowError> {
+    for (at, column) in columns.iter().enumerate() {
+        if column.data_type() != schema.field(at).data_type() {
+            let mut fields = schema.fields().to_vec();
+            fields[at] = Arc::new(schema.field(at).clone().with_data_type(column.data_type().clone()));
+            schema = Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()));
+        }
+    }
+    RecordBatch::try_new(schema, columns)
 }
 
 /// The keys and values of a map of strings.

@@ -53,19 +53,16 @@ pub fn with_shared_texts(schema: &Schema) -> SchemaRef {
     Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()))
 }
 
-/// Gives each row a copy of its shared texts; `None` if the batch has no shared texts.
+/// Gives each row a copy of its shared texts and lists; `None` if the batch has neither.
 pub(super) fn expand(batch: &RecordBatch) -> Result<Option<RecordBatch>, ArrowError> {
     if batch.columns().iter().all(|column| column.as_dictionary_opt::<UInt32Type>().is_none()) {
         return Ok(None);
     }
-    let mut fields = batch.schema_ref().fields().to_vec();
     let mut columns = batch.columns().to_vec();
-    for (field, column) in fields.iter_mut().zip(&mut columns) {
+    for column in &mut columns {
         if let Some(shared) = column.as_dictionary_opt::<UInt32Type>() {
             *column = take(shared.values(), shared.keys(), None)?;
-            *field = Arc::new(field.as_ref().clone().with_data_type(column.data_type().clone()));
         }
     }
-    let schema = Schema::new_with_metadata(fields, batch.schema_ref().metadata().clone());
-    RecordBatch::try_new(Arc::new(schema), columns).map(Some)
+    super::batch_with_types(batch.schema(), columns).map(Some)
 }

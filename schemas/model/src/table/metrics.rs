@@ -13,6 +13,7 @@ use super::{Column, ColumnEncoding, Definition, Owner, RowBuilder, Table, TableR
 use crate::carbon::percentile_names;
 use crate::column::map_of;
 use crate::sent::{Description, Origin, SentPoint, TagSource};
+use crate::streams::{StreamColumn, batch_with_types, expand};
 use crate::window::{Metric, MetricData, Window};
 use arrow::array::{
     ArrayRef, BinaryBuilder, Float64Builder, Int64Builder, MapBuilder, MapFieldNames, RecordBatch, StringBuilder,
@@ -23,6 +24,10 @@ use arrow::error::ArrowError;
 use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
+
+/// Points share the tags of a resource that has more text than this. A smaller resource is simply copied to each row.
+#[doc(hidden)]
+pub const COPIED_RESOURCE_BYTES_MAX: usize = 1_024;
 
 /// See [`super::Table::definition`].
 pub(super) fn definition() -> Definition {
@@ -179,7 +184,10 @@ pub struct MetricRows {
     seconds: Float64Builder,
     name: StringBuilder,
     kind: StringBuilder,
+    /// Each row's tags, except those in `resources`.
     tags: MapBuilder<StringBuilder, StringBuilder>,
+    /// The tags of each large resource, held once, and which resource each row has.
+    resources: StreamColumn,
     hostname: StringBuilder,
     /// The columns `count`, `sum`, `min`, `max` and `value`.
     numbers: [Float64Builder; 5],
@@ -205,6 +213,7 @@ impl Default for MetricRows {
             name: StringBuilder::new(),
             kind: StringBuilder::new(),
             tags: MapBuilder::new(Some(parts()), StringBuilder::new(), StringBuilder::new()),
+            resources: StreamColumn::sorted(),
             hostname: StringBuilder::new(),
             numbers: [(); 5].map(|()| Float64Builder::new()),
             sketch: BinaryBuilder::new(),
@@ -293,12 +302,7 @@ impl MetricRows {
         self.name.append_value(row.name);
         self.kind.append_value(row.kind);
         let tags = with_constants(row.tags, &self.constants);
-        for (key, value) in tags.iter() {
-            self.tags.keys().append_value(key);
-            self.tags.values().append_value(value);
-            self.text_bytes += key.len() + value.len();
-        }
-        let _ = self.tags.append(true);
+        self.push_tags(row.tags, &tags, point.map_or(&[], |point| point.tags));
         self.hostname.append_value(row.hostname);
         self.text_bytes += row.name.len() + row.hostname.len();
         // If the sender gave no minimum or maximum, its quantiles at the ranks 0 and 1 are used instead.
@@ -320,6 +324,28 @@ impl MetricRows {
         }
         // This ends the row's map, which is null if it has no entries.
         let _ = self.percentiles.append(has_quantiles || point.is_some());
+    }
+
+    /// Appends the `stored` tags of the last row: the `sent_tags`, which come from `sources`, and the constants.
+    fn push_tags(&mut self, sent_tags: &[(String, String)], stored: &[(String, String)], sources: &[TagSource]) {
+        let of_resource = sent_tags.iter().zip(sources).filter(|(_, source)| source.origin == Origin::Resource);
+        let resource = of_resource.map(|((key, value), _)| (key.as_str(), value.as_str()));
+        let resource_bytes: usize = resource.clone().map(|(key, value)| key.len() + value.len()).sum();
+        let mut is_shared = false;
+        if resource_bytes > COPIED_RESOURCE_BYTES_MAX {
+            let stream = self.resources.find_or_add(resource.clone());
+            // A row's keys are unique, so its own keys need no comparison with the stream's.
+            is_shared = self.resources.share(stream, self.timestamp.len() - 1, std::iter::empty());
+        }
+        let mut resource = resource.peekable();
+        for (key, value) in stored {
+            self.text_bytes += key.len() + value.len();
+            if !is_shared || resource.next_if(|(shared_key, _)| shared_key == key).is_none() {
+                self.tags.keys().append_value(key);
+                self.tags.values().append_value(value);
+            }
+        }
+        let _ = self.tags.append(true);
     }
 
     /// Stores a sender's quantiles in the `percentiles` map, under names such as `upper_90`. The rank 0 and repeated
@@ -399,6 +425,10 @@ impl RowBuilder for MetricRows {
     }
 
     fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
+        expand(&self.finish_compact()?)
+    }
+
+    fn finish_compact(&mut self) -> Result<RecordBatch, ArrowError> {
         self.text_bytes = 0;
         let time = |column: &mut Vec<i64>| -> ArrayRef {
             Arc::new(TimestampMicrosecondArray::from(std::mem::take(column)).with_data_type(timestamp_type()))
@@ -408,7 +438,7 @@ impl RowBuilder for MetricRows {
             Arc::new(self.seconds.finish()),
             Arc::new(self.name.finish()),
             Arc::new(self.kind.finish()),
-            Arc::new(self.tags.finish()),
+            self.resources.drain(Arc::new(self.tags.finish()))?,
             Arc::new(self.hostname.finish()),
         ];
         columns.extend(self.numbers.iter_mut().map(|builder| Arc::new(builder.finish()) as ArrayRef));
@@ -417,7 +447,7 @@ impl RowBuilder for MetricRows {
         columns.push(time(&mut self.start));
         columns.extend(self.timer_statistics.iter_mut().map(|builder| Arc::new(builder.finish()) as ArrayRef));
         columns.push(Arc::new(self.percentiles.finish()));
-        RecordBatch::try_new(Table::Metrics.schema(), columns)
+        batch_with_types(Table::Metrics.schema(), columns)
     }
 }
 

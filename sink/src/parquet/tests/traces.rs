@@ -130,6 +130,8 @@ async fn merge_inputs_that_a_killed_process_left_are_deleted() {
 /// keys and rows as the *expanded* batch, in which each span has its own copy.
 #[tokio::test]
 async fn compact_and_expanded_spans_are_stored_alike() {
+    // The lists `[]` and `["a"]`, each as an `AnyValue`.
+    const NESTED: [&[u8]; 2] = [b"\x2a\0", b"\x2a\x05\x0a\x03\x0a\x01a"];
     // 100 spans are too few for a search index and for trace summaries, and 5,000 are enough.
     for count in [100_u64, 5_000] {
         let mut rows = SpanRows::default();
@@ -139,6 +141,9 @@ async fn compact_and_expanded_spans_are_stored_alike() {
             if nth % 50 > 0 {
                 resource.attribute("service.name", Value::Str(["web", "db"][nth as usize / 7 % 2]));
                 resource.attribute("process.pid", Value::Int(nth.cast_signed() % 3));
+                for nested in &NESTED[..nth as usize / 11 % 3] {
+                    resource.attribute("process.command_args", Value::Nested(nested));
+                }
             }
             let mut row = rows.begin();
             row.trace_id(u128::from(1 + nth / 10).to_be_bytes()).span_id((nth + 1).to_be_bytes()).start(nth * 1_000);

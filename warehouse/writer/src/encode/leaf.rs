@@ -1,8 +1,7 @@
-//! A uniform view of the strings in one Parquet leaf column, whichever Arrow array holds them: a plain column, a column
-//! whose rows share their texts, the items of a list, or the keys or values of a map.
+//! A uniform view of the strings in one Parquet leaf column, whichever Arrow array holds them: a plain column, the
+//! items of a list, or the keys or values of a map. The rows may share their texts or lists.
 use arrow::array::{Array, AsArray};
-use arrow::datatypes::DataType;
-use metlog_model::streams::TextColumn;
+use arrow::datatypes::{DataType, UInt32Type};
 use metlog_model::wire::short::equal;
 use std::ops::Range;
 
@@ -15,7 +14,7 @@ const FEW_ROWS_NTH: usize = 4;
 pub struct Leaf<'a> {
     /// Where each row's strings start; `None` if every row has exactly one.
     entries: Option<&'a [i32]>,
-    /// The index of each row's string, if rows share strings.
+    /// The index of each row's string or list, if rows share those.
     indexes: Option<&'a [u32]>,
     offsets: &'a [i32],
     bytes: &'a [u8],
@@ -35,10 +34,23 @@ impl<'a> Leaf<'a> {
     /// Returns the `nth` leaf of a column; `None` if the column has nulls, or is of a kind that this module does not
     /// know.
     pub fn new(column: &'a dyn Array, nth: usize) -> Option<Leaf<'a>> {
-        if let Some(TextColumn { texts, indexes: indexes @ Some(_) }) = TextColumn::new(column) {
-            let offsets = texts.value_offsets();
-            return Some(Leaf { entries: None, indexes, offsets, bytes: texts.value_data(), constant: None });
+        if let Some(shared) = column.as_dictionary_opt::<UInt32Type>().filter(|_| column.null_count() == 0) {
+            let leaf = Leaf::from_values(shared.values(), nth)?;
+            let constant = (shared.values().len() == 1).then(|| leaf.cell(0));
+            return Some(Leaf { indexes: Some(shared.keys().values()), constant, ..leaf });
         }
+        let leaf = Leaf::from_values(column, nth)?;
+        let rows = column.len();
+        // All rows are equal if the column equals itself, shifted by one row.
+        let is_constant = rows > 0
+            && leaf.cell(0).equals(leaf.cell(rows - 1))
+            && leaf.entries.is_none_or(|entries| have_equal_steps(&entries[1..], &entries[..rows]))
+            && leaf.rows(1, rows).equals(leaf.rows(0, rows - 1));
+        Some(Leaf { constant: is_constant.then(|| leaf.cell(0)), ..leaf })
+    }
+
+    /// Views a column whose rows share nothing, without reading its strings.
+    fn from_values(column: &'a dyn Array, nth: usize) -> Option<Leaf<'a>> {
         let (entries, strings) = match column.data_type() {
             DataType::List(_) => (Some(column.as_list().value_offsets()), column.as_list::<i32>().values().as_ref()),
             DataType::Map(..) => {
@@ -52,14 +64,7 @@ impl<'a> Leaf<'a> {
             DataType::Binary => (strings.as_binary().value_offsets(), strings.as_binary::<i32>().value_data()),
             _ => return None,
         };
-        let leaf = Leaf { entries, indexes: None, offsets, bytes, constant: None };
-        let rows = column.len();
-        // All rows are equal if the column equals itself, shifted by one row.
-        let is_constant = rows > 0
-            && leaf.cell(0).equals(leaf.cell(rows - 1))
-            && entries.is_none_or(|entries| have_equal_steps(&entries[1..], &entries[..rows]))
-            && leaf.rows(1, rows).equals(leaf.rows(0, rows - 1));
-        Some(Leaf { constant: is_constant.then(|| leaf.cell(0)), ..leaf })
+        Some(Leaf { entries, indexes: None, offsets, bytes, constant: None })
     }
 
     /// Returns the first of `rows`, and how many rows from there on are known to be equal without comparing strings.
