@@ -52,7 +52,7 @@ pub enum Error {
     /// A thread ended before it had finished its merge.
     #[error("a thread for merging ended without a result")]
     ThreadEnded,
-    /// The predicate of an erasure failed.
+    /// The condition that selects the rows to erase could not be evaluated.
     #[error("the condition cannot be evaluated: {0}")]
     Predicate(arrow::error::ArrowError),
     /// The Iceberg export of a table is out of date.
@@ -61,14 +61,14 @@ pub enum Error {
     /// Another process changed the same day.
     #[error("another process keeps changing the same day of the warehouse; try again")]
     Conflict,
-    /// The store would let two compactors commit the same version.
+    /// The store has no conditional writes, so two compactors could commit the same version of a manifest.
     #[error(
         "the store does not support conditional writes (If-None-Match), so nothing is merged, expired or deleted; \
          upgrade it, or set `warehouse.compactor = \"none\"`"
     )]
     NoConditionalWrites,
-    /// A listener is delivering old segments again, whose rows are already in a merged object that has replaced them,
-    /// or have been moved to their hours. A query would count these rows twice.
+    /// A listener is storing old segments again, although the rows of these segments are already in the table, merged
+    /// or moved to their hours. A query would count the rows twice.
     #[error("the listener is storing old segments of {} again; repeat the query when it has caught up", .0.name())]
     Redelivery(Table),
     /// A move of rows from the unknown partition to their hours has begun or finished since the reader first looked at

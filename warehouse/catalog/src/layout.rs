@@ -1,4 +1,11 @@
-//! The keys of the objects that a compactor stores, and of the catalog's own files.
+//! The keys of the objects that a compactor stores, and of the catalog's own files. For the table `messages`:
+//!
+//! ```text
+//! catalog/messages/    the manifests, which name each day's merged objects
+//! merged/messages/     copies: merged objects that have not replaced their inputs yet
+//! messages/            the table: the listeners' objects, and the merged objects that have replaced some
+//! history/messages/    records that must survive the loss of the catalog
+//! ```
 //!
 //! Merged objects and [guards](Kind::Guard) have paths that [`ObjectPath::parse`] accepts. So older releases read a
 //! merged object like any other, and fail on a guard, instead of silently missing rows.
@@ -12,7 +19,8 @@ use serde::{Deserialize, Serialize};
 
 pub use metlog_model::object_path::{COPIES, GUARDS, MERGED};
 
-/// The listener name of the object that keeps an expired table's columns readable.
+/// The listener name of an object without rows, from which other engines learn the columns of a table whose rows have
+/// all expired.
 pub const EMPTY: &str = "metlog.empty";
 /// The prefix of the file name of a *daily object*, which repeats the rows of a day's small merged objects.
 ///

@@ -1,4 +1,4 @@
-//! Tells a warehouse from any other directory or prefix, before a command writes there.
+//! Recognises whether a directory or prefix holds a warehouse, so that a command does not write to the wrong place.
 use crate::error::Result;
 use crate::layout::Kind;
 use crate::storage::Storage;
@@ -41,8 +41,8 @@ impl Place {
             let mut objects = storage.store.list(Some(&storage.path(table.name())));
             while let Some(meta) = objects.try_next().await? {
                 let path = ObjectPath::parse(storage.key(&meta.location));
-                // Merged objects alone prove nothing, because the directory of copies looks like a warehouse in which
-                // every original has been replaced.
+                // Merged objects alone prove nothing, because a warehouse's subdirectory `merged/` looks like a
+                // warehouse that has only merged objects.
                 if path.is_some_and(|path| Kind::from(&path) == Kind::Original || has("catalog")) {
                     return Ok(Place::Warehouse);
                 }

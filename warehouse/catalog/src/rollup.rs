@@ -15,8 +15,8 @@ use std::sync::{Arc, LazyLock};
 pub enum Resolution {
     /// One row per minute. This rollup leaves out the quantile sketches, which would hardly shrink.
     Minute,
-    /// One row per hour. Rows at the very start of the hour are kept apart, because their windows belong to the hour
-    /// before.
+    /// One row per hour. Rows at the very start of the hour are kept apart, because such a row sums up the last seconds
+    /// of the hour before.
     Hour,
 }
 

@@ -343,8 +343,8 @@ impl Storage {
         }
     }
 
-    /// Overwrites an object, provided that it has not changed since it was listed. Use this only for the trace index,
-    /// which no other engine reads, and for damaged objects.
+    /// Overwrites an object, provided that it has not changed since it was listed. Use this method only for the trace
+    /// index, which no other engine reads, and for damaged objects.
     pub async fn update(&self, listed: &ObjectMeta, bytes: Bytes) -> Result<()> {
         use object_store::Error::{NotFound, Precondition};
         let key = self.key(&listed.location);

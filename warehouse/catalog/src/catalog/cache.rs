@@ -1,4 +1,5 @@
-//! Loads and caches manifests for readers.
+//! Loads and caches manifests for readers. A *manifest* is the file that names the merged objects of one day of a
+//! table.
 //!
 //! A large manifest also has a *split*, a file from which a single hour or the [`Outline`] (the totals of each hour)
 //! can be fetched. The cache reads only what a query needs from the split, and falls back to the whole manifest if the
@@ -59,9 +60,11 @@ pub struct OpenDay {
     split: Option<Arc<Split>>,
 }
 
-/// The state of an hour, borrowed from a cached manifest or split. Ask the day's outline whether the hour is sealed,
-/// because a seal that a compactor with a fast clock made too early is removed from the outline, but not from the hours
-/// in a split.
+/// The state of an hour, borrowed from a cached manifest or split.
+///
+/// To learn whether the hour is *sealed*, and so needs no listing, ask the day's outline and not this state. A
+/// compactor with a fast clock can seal an hour too early. Such a seal is removed from the outline, but stays in the
+/// split's hours.
 #[derive(Debug)]
 pub enum SharedHour {
     /// An hour of a whole manifest.
@@ -108,7 +111,7 @@ impl Default for ManifestCache {
 impl std::panic::RefUnwindSafe for ManifestCache {}
 
 impl ManifestCache {
-    /// Returns the whole manifest with the listed version and file, or an empty manifest for `None`.
+    /// Returns a whole manifest, given its version number and file. Returns an empty manifest if `listed` is `None`.
     pub async fn load(&self, storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Result<Arc<Manifest>> {
         let Some((_, meta)) = listed else { return Ok(Arc::default()) };
         let key = FileVersion::from(meta);

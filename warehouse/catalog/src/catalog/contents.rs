@@ -1,6 +1,9 @@
 //! What a manifest knows about the rows in its objects, so that a query can skip or count an object without opening it.
 //!
 //! An object is written only once, so facts from its footer stay true as long as the key and the size are the same.
+//!
+//! For example, an hour has two objects, with 100 and 50 rows. Once the hour is *sealed*, which means that the manifest
+//! names all the hour's objects, a query can count 150 rows from the [`HourTotals`] alone.
 use super::cover::Cover;
 use super::manifest::{HourState, Merged};
 use crate::layout::{COPIES, MERGED, MergedId};
@@ -43,7 +46,7 @@ pub struct HourTotals {
 struct HourNumber(i64);
 
 impl Contents {
-    /// True if reading the footer would tell no more.
+    /// True if the time range is known or the object has no rows, so that nobody needs to read the footer again.
     pub fn is_complete(&self) -> bool {
         self.rows == 0 || self.times.is_some()
     }
@@ -87,7 +90,7 @@ impl HourState {
         (contents.is_complete() || entry().is_some_and(|merged| merged.size == size)).then_some(contents)
     }
 
-    /// The objects in the table that are known to have no rows. Nothing is lost with such an object.
+    /// The objects in the table that are known to have no rows. If such an object disappears, no loss is reported.
     pub fn rowless(&self) -> Cover {
         let keys = self.checked.iter().filter(|(_, checked)| checked.rows == 0);
         Vec::from_iter(keys.filter_map(|(key, _)| ObjectPath::parse(key))).iter().collect()
@@ -127,7 +130,7 @@ impl HourState {
                 Some(size) => self.contents_with_entry(&key, size, || Some(merged)),
                 None => self.contents_with_entry(&merged.id.copy_key(table, hour), merged.size, || Some(merged)),
             });
-            // The ETag is left out, so that the digest stays the same when a copy moves into the table.
+            // The ETag is left out, so that the digest stays the same when a merged object is copied into the table.
             digest = digest.wrapping_add(hash(&key, size_in_table.unwrap_or(merged.size), ""));
         }
         let rows = all.iter().map(|contents| contents.map(|it| it.rows)).sum();
@@ -138,9 +141,9 @@ impl HourState {
 
     /// Distrusts the row counts of objects that may have been overwritten since their footers were read.
     ///
-    /// Earlier releases erased rows by overwriting objects, and recorded in `tag` which version they had read. A tag
-    /// that matches the seal is dropped. Any other tag stays, which makes the object's rows count as unknown until the
-    /// compactor reads the footer again.
+    /// Earlier releases erased rows by overwriting objects, so they stored a checksum of the ETag in `tag` beside each
+    /// row count. If the tag matches the ETag in the hour's seal, the count is still right, and the tag is dropped. Any
+    /// other tag stays, which makes the object's rows count as unknown until the compactor reads the footer again.
     pub(super) fn doubt_overwritten(&mut self) {
         if self.checked.values().all(|checked| checked.tag.is_none()) {
             return;

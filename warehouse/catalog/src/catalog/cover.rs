@@ -30,7 +30,7 @@ impl Cover {
         Cover::default().union(&unsorted)
     }
 
-    /// The reverse of [`Cover::from_ranges`].
+    /// Returns each range of segments with its listener, in the form that [`Cover::from_ranges`] takes.
     pub(crate) fn ranges(&self) -> impl Iterator<Item = (&str, RangeInclusive<u64>)> {
         self.0.iter().flat_map(|(listener, all)| all.iter().map(|(first, last)| (listener.as_str(), *first..=*last)))
     }

@@ -3,8 +3,14 @@
 //! A quiet day has many small merged objects, and opening each would take most of a query's time. A daily object
 //! repeats the rows of these objects, its *parts*, in a single file.
 //!
-//! Each part has a *mark* in the manifest: an entry of size 0 among the part's [side objects](Side), with the daily
-//! object's ID. Every release drops a merged object's side entries when the object changes, and so drops the mark too.
+//! The manifest must notice when a part changes, even if a release without daily objects makes the change. So each part
+//! gets a *mark*: an entry of size 0, with the daily object's ID, in the part's list of [side objects](Side) (summaries
+//! and rollups). Every release clears that list when a merged object changes, and so drops the mark too:
+//!
+//! ```text
+//! the daily object D is built from A, B and C    3 parts, 3 marks    queries read D
+//! rows are erased from B                         3 parts, 2 marks    the commit drops D
+//! ```
 //!
 //! **Invariant.** A daily object stays in the manifest only while every part has its mark. The exception is a daily
 //! object that holds the rows of a lost part: that object is kept for a repair, and no query reads it.
@@ -15,7 +21,7 @@ use metlog_model::time::Hour;
 use serde::{Deserialize, Serialize};
 use std::iter;
 
-/// The largest part. Reading a larger object takes longer than opening it, so a duplicate would gain little.
+/// The size limit of a part. Reading a larger object takes longer than opening it, so a duplicate would gain little.
 const PART_BYTES_MAX: u64 = 1 << 20;
 /// An hour with more merged objects contributes no parts, because a day of such hours would not fit in memory.
 const HOUR_PARTS_MAX: usize = 64;
@@ -102,7 +108,8 @@ impl Manifest {
         DailyKind::for_table(table).filter_map(|kind| Some((kind, self.daily.get(&kind.name())?)))
     }
 
-    /// Returns the keys and sizes of the day's daily objects, separate indexes and tallies.
+    /// Returns the keys and sizes of the day's daily objects, separate search indexes and *tallies*, which are files of
+    /// message counts.
     pub fn daily_files(&self, table: Table, day: Day) -> impl Iterator<Item = (String, u64)> {
         let tallies = self.tallies.iter().map(move |tally| (tally.key(day), tally.size));
         self.daily_objects(table).flat_map(move |(kind, daily)| daily.files(table, day, kind)).chain(tallies)
@@ -113,7 +120,8 @@ impl Manifest {
         self.daily.values().map(StoredDaily::bytes).chain(self.tallies.iter().map(|tally| tally.size)).sum()
     }
 
-    /// True if an hour of `messages` is sealed and still has exactly the objects that a tally has counted.
+    /// True if the manifest names all objects of an hour of `messages`, and these are still exactly the objects that a
+    /// tally has counted.
     pub fn is_as_tallied(&self, tallied: TalliedHour) -> bool {
         let hour = tallied.hour();
         self.hour(hour).totals(Table::Messages, hour).is_some_and(|totals| totals.digest == tallied.digest)

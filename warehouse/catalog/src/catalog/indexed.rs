@@ -1,4 +1,5 @@
-//! Records which segments the trace index must cover. A lookup that finds a gap searches all spans instead.
+//! Records which of the listeners' journal segments the *trace index* must cover. The index tells which objects have
+//! the spans of a trace. A lookup that finds a gap in the index searches all spans instead.
 //!
 //! Listeners write and merge the index without the catalog, so a missing index object would otherwise look just like
 //! segments without spans. The compactor's passes therefore record the segments that they have seen in the index. The
@@ -115,8 +116,8 @@ impl IndexedSegments {
     pub fn retire(&mut self, segments: &Cover) {
         self.expected = self.expected.without(segments);
         self.lost = self.lost.without(segments);
-        // Retire the segments in between too, which had no spans. Otherwise each segment with spans could need a range
-        // of its own.
+        // Also retire all lower segments that are not expected, such as segments without spans. That keeps the set
+        // small: retiring 3 and 7 stores the one range from 0 to 7.
         self.retired = self.retired.union(segments).filled().without(&self.expected);
     }
 }

@@ -1,5 +1,5 @@
-//! The objects that an hour should hold, but that are missing or damaged, and the *doubled* objects, which repeat some
-//! rows of another object.
+//! An hour's *losses*, as the day's manifest records them. A loss is an object that is missing, damaged or *doubled*. A
+//! doubled object repeats some rows of another object.
 //!
 //! A manifest keeps a loss until the object is back, or the operator accepts the loss.
 use super::{Cover, Manifest, Merged, version_of};
@@ -22,8 +22,9 @@ pub struct Losses {
     /// Merged objects in the table that share some, but not all, of their inputs with another such object. Queries skip
     /// such an object to avoid duplicate rows, and so miss the rows that only this object has.
     pub doubled: Cover,
-    /// The merged objects that are lost, or whose inputs are lost. The entries are kept because a copy or a daily
-    /// object may still have the rows.
+    /// The manifest's entries for merged objects that are lost, or whose inputs are lost. The entries are kept so that
+    /// a repair can find the rows elsewhere: in the object's copy outside the table, or in a *daily object*, which
+    /// repeats a day's small objects.
     pub merged: Vec<Merged>,
 }
 
@@ -47,7 +48,8 @@ impl Losses {
         self.damaged.keys().filter_map(|key| ObjectPath::parse(key)).collect()
     }
 
-    /// Stops counting `gone` as missing, and drops the entries in `merged` that concern no remaining loss.
+    /// Stops counting the objects in `gone` as missing, and drops the entries in `merged` that concern no remaining
+    /// loss.
     pub fn forget(&mut self, gone: &Cover, table: Table, hour: Hour) {
         self.missing = self.missing.without(gone);
         let left = self.missing.union(&self.damaged_paths().iter().collect());

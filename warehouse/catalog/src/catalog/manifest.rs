@@ -31,7 +31,8 @@ use std::ops::RangeInclusive;
 /// The format that this release reads and writes.
 pub(crate) const FORMAT: u32 = 1;
 /// An hour is *closed*, and can be sealed, this many µs after its end. By then, even a writer whose clock is ten
-/// minutes slow announces each new object of the hour with a marker.
+/// minutes slow announces each new object of the hour with a *marker*, an empty object that makes readers list the hour
+/// again.
 pub const CLOSED_AFTER_MICROS: i64 = LATE_AFTER_MICROS + 10 * 60 * SECOND;
 /// Readers trust a seal for this many µs, which bounds how long an unannounced change stays unnoticed.
 pub const TRUST_MICROS: i64 = 24 * HOUR;
@@ -43,7 +44,7 @@ pub const CLOCK_LEAD_MICROS: i64 = 2 * 60 * SECOND;
 pub struct Manifest {
     /// The version of the file's format.
     pub format: u32,
-    /// From the file name; 0 if the day has no manifest.
+    /// The version number in the file's name, or 0 if the day has no manifest.
     #[serde(skip)]
     pub version: u64,
     /// The [version](super::version_of) of the manifest's file, which changes if the file is damaged or restored.
@@ -57,15 +58,18 @@ pub struct Manifest {
     pub store_reached: i64,
     /// What retention has deleted.
     pub expired: Expired,
-    /// Boxed, because futures hold many manifests by value, and would otherwise overflow a thread's stack.
+    /// The state of each hour. The array is boxed because futures hold many manifests by value, and would otherwise
+    /// overflow a thread's stack.
     pub(super) hours: Box<[HourState; 24]>,
-    /// The day's daily objects, by [`super::DailyKind::name`]. Earlier releases drop this field when they commit.
+    /// The objects that each repeat many of the day's small objects in one file, by [`super::DailyKind::name`]. Earlier
+    /// releases drop this field when they commit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub daily: BTreeMap<String, StoredDaily>,
-    /// The tallies of the day's busy hours. Earlier releases drop this field too.
+    /// The files of message counts for the hours that have many objects. Earlier releases drop this field too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tallies: Vec<StoredTally>,
-    /// The progress of moving rows to their hours. Set only in the manifest of the unknown partition.
+    /// The progress of moving rows from the unknown partition to their hours. Set only in the manifest of the unknown
+    /// partition.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moves: Moves,
     /// What the trace index must cover. Set only in the manifest of the unknown partition of `spans`.
@@ -162,11 +166,12 @@ pub struct HourState {
     /// The size of the originals' trace summaries.
     #[serde(default, skip_serializing_if = "is_default")]
     pub summary_bytes: u64,
-    /// True if the hour was closed and copies covered all that was listed.
+    /// True if the hour is sealed, and every listed object is the input of a copy. An hour with other objects is sealed
+    /// through `sealed_replacements` or `sealed_objects` instead.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_sealed: bool,
-    /// The versions of the replacements, if the hour would be `is_sealed` except that some merged objects are in the
-    /// table already. Readers treat a non-empty list as a seal, but earlier releases list the hour.
+    /// The seal of an hour in which everything is merged, and some merged objects are in the table already: the size
+    /// and ETag of each such replacement. Earlier releases do not know this kind of seal, and list the hour.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealed_replacements: Vec<SealedReplacement>,
     /// Like `sealed_replacements`, for an hour that also has originals which stay unmerged. The list has the versions
@@ -189,7 +194,7 @@ pub struct HourState {
     #[serde(default, skip_serializing_if = "is_default")]
     pub unmerged: Cover,
     /// By key, the objects whose footers have been read: replacements, originals that may never be merged, and the
-    /// copies of a busy hour.
+    /// copies of an hour with many objects.
     #[serde(default, skip_serializing_if = "is_default")]
     pub checked: BTreeMap<String, Checked>,
     /// True if the hour has many objects, and `checked` has the row counts and times of all its objects.
@@ -201,7 +206,8 @@ pub struct HourState {
     /// True while the hour's objects are being deleted for their age. Objects that vanish meanwhile are not losses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_expired: bool,
-    /// When retention or the size cap took the hour out of the export, in µs. The objects are deleted some time later.
+    /// When retention or the size cap took the hour out of the Iceberg export, in µs. The objects are deleted some time
+    /// later.
     #[serde(default, skip_serializing_if = "is_default")]
     pub released_at: Option<i64>,
     /// When the oldest of the listed objects was stored, in µs.
@@ -213,7 +219,7 @@ pub struct HourState {
     /// The checksum of the list of the hour's objects that is stored in the directory [`layout::history`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub inventory: Option<u32>,
-    /// Only for the unknown partition: the objects that may be gone, because they have expired or were given up.
+    /// Only for the unknown partition: the objects whose absence is no loss, for example because they have expired.
     #[serde(default, skip_serializing_if = "is_default")]
     pub released: Cover,
 }
@@ -341,8 +347,8 @@ impl HourState {
 pub enum State {
     /// The object lies outside the table. Readers use the copy only while all its inputs still exist.
     Copy,
-    /// Readers use the copy, whatever becomes of the inputs. Once running queries have had time to finish, the inputs
-    /// are deleted, and the object is put into the table.
+    /// Readers use the copy, whatever becomes of the inputs. Once running queries have had time to finish, the object
+    /// is put into the table, and the inputs are deleted.
     Replacing,
     /// The object is in the table, like any other. If an input is stored again, readers ignore that input.
     Replaced,
@@ -359,7 +365,7 @@ pub struct Merged {
     pub created_at: i64,
     /// The size in bytes with which the object was written.
     pub size: u64,
-    /// The side objects, by [`Side::name`].
+    /// The summaries, rollups and other *side objects* that were derived from this object, by [`Side::name`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub sides: BTreeMap<String, StoredSide>,
     /// The size of the summary, in manifests that were written before `sides` existed.

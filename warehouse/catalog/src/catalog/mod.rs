@@ -1,4 +1,5 @@
-//! The catalog: numbered, immutable manifests for each table and day. The highest number counts.
+//! The catalog: the *manifests* that say which merged objects hold the rows of each table and day. A manifest's file
+//! never changes. Each change is stored under the next version number, and the highest number counts.
 //!
 //! ```text
 //! catalog/messages/2026-01-02.0000000006.json
@@ -100,7 +101,8 @@ impl Versions {
     }
 }
 
-/// Lists the markers with which writers announce objects that they have stored long after their hour, by hour.
+/// Lists a table's *markers*, by hour. With a marker, a writer announces an object that was stored long after the
+/// object's hour.
 pub async fn late_markers(storage: &Storage, table: Table) -> Result<BTreeMap<Hour, Vec<Path>>> {
     let mut markers: BTreeMap<Hour, Vec<Path>> = BTreeMap::new();
     for meta in storage.list(&late::directory(table)).await? {
@@ -137,8 +139,8 @@ pub async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Resu
 
 /// Returns a day's newest intact manifest, and the paths of all damaged versions.
 ///
-/// If a newer version is damaged, the returned manifest takes that version's number and loses its seals, so that it can
-/// be committed as the next version.
+/// If a newer version is damaged, the returned manifest takes that version's number, so that the caller can commit the
+/// next version. The manifest may then be out of date, so all its hours are marked as needing a listing.
 pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result<(Manifest, Vec<Path>)> {
     let mut whole = None;
     let mut damaged = Vec::new();
@@ -158,7 +160,8 @@ pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result
         for state in manifest.hours.iter_mut() {
             state.unseal();
             state.listed_at = 0;
-            // The new epoch must exceed whatever the damaged versions had counted.
+            // A changed epoch tells readers to list the hour again. So the new epoch must exceed any epoch in the
+            // damaged versions.
             state.epoch += newest << 16;
         }
     }

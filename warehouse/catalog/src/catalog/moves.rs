@@ -1,4 +1,5 @@
-//! What the unknown partition's manifest records about *moves*, which take rows from that partition to their hours.
+//! What the catalog records about *moves*. A table's *unknown partition* holds the rows that have no hour's directory
+//! yet, and a move takes such rows to their hours.
 //!
 //! A move turns some objects of the unknown partition, the *sources*, into *pieces*: one object for each hour, and one
 //! for the rows that stay. The pieces are put into the table one by one, but a single commit makes them all count:
@@ -51,12 +52,13 @@ impl Moves {
     /// The name prefix of the objects in `history/` that list the sources of finished moves.
     pub const FINISHED_RECORD: &str = "moved-";
 
-    /// True for a piece that does not count yet.
+    /// True if `path` is a piece of the current move, which readers must ignore.
     pub fn is_unfinished_piece(&self, path: &ObjectPath) -> bool {
         self.current.as_ref().is_some_and(|current| *path == current.id.piece(path.table, path.partition))
     }
 
-    /// True for an object of the unknown partition whose rows count.
+    /// True if readers use this object of the unknown partition. Readers ignore guards, the pieces of the current move,
+    /// and the sources of finished moves.
     pub fn counts(&self, path: &ObjectPath) -> bool {
         !matches!(Kind::from(path), Kind::Guard(_)) && !self.is_unfinished_piece(path) && !self.finished.contains(path)
     }

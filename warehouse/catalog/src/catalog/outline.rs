@@ -2,6 +2,9 @@
 //!
 //! Unless objects are lost, an outline's size does not grow with their number. A compactor therefore keeps only the
 //! outline of each day in memory, and a reader uses the outline to decide which hours to load.
+//!
+//! An hour is *sealed* if the manifest names all the hour's objects. A *copy* is a merged object that is not in the
+//! table yet. A *daily object* repeats the rows of a day's small merged objects, which are its *parts*.
 use super::contents::HourTotals;
 use super::cover::Cover;
 use super::daily::DailyKind;
@@ -36,7 +39,7 @@ pub struct Outline {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct HourOutline {
     totals: Option<HourTotals>,
-    /// See [`HourState::is_sealed_in_table`].
+    /// True if the hour's seal names objects in the table (see [`HourState::is_sealed_in_table`]).
     pub(crate) is_sealed_in_table: bool,
     /// The number of merged objects.
     pub merged: u64,
@@ -62,7 +65,8 @@ pub struct HourOutline {
     pub has_lost_merged: bool,
     /// True if nothing is merged, and no listed object has a row.
     pub is_rowless: bool,
-    /// The keys and sizes of the [checked](HourState::checked) objects in the table; `None` if there are many.
+    /// The keys and sizes of the [checked](HourState::checked) objects in the table; `None` if there are more than
+    /// `FILES_MAX`.
     pub files: Option<Vec<(String, u64)>>,
     /// The hour's share of each kind of daily object, in the order in which [`DailyKind`] lists a table's kinds.
     daily: Vec<DailyShare>,
@@ -73,7 +77,7 @@ pub struct HourOutline {
 pub struct DailyShare {
     /// The number of the hour's objects that are parts of the stored daily object.
     pub(crate) marked: usize,
-    /// The number of the hour's [candidates](HourState::daily_candidates).
+    /// The number of the hour's [candidates](HourState::daily_candidates): the merged objects that qualify as parts.
     pub candidates: usize,
     /// The number of candidates that are not parts yet.
     pub new: usize,
@@ -213,7 +217,7 @@ fn unmerged_bytes(state: &HourState) -> u64 {
 }
 
 impl Manifest {
-    /// See [`Outline::head`].
+    /// Returns the manifest without its lists of objects, for [`Outline::head`].
     fn head(&self) -> Manifest {
         Manifest {
             hours: Box::new(self.hours.each_ref().map(HourState::head)),

@@ -35,7 +35,7 @@ const COMPRESSION_LEVEL: i32 = 1;
 /// How much of an hour's state is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
-    /// Only the objects, perhaps without covers. That is enough to read a sealed hour.
+    /// Only the objects, perhaps without covers. That is enough for an hour that the reader need not list.
     Objects,
     /// The whole state, which is needed to compare the hour with a listing.
     Covers,
@@ -54,7 +54,8 @@ pub(super) struct Part {
     /// The part's offset, counted from the end of the root.
     start: u64,
     end: u64,
-    /// Also the part's key in the cache, since most hours stay the same in the next version of the manifest.
+    /// The hash of the compressed part. The hash is also the part's key in the cache, since most hours stay the same in
+    /// the next version of the manifest.
     pub(super) checksum: u64,
     /// The size of the uncompressed JSON.
     pub(super) plain_bytes: u64,

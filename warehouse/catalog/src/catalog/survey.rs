@@ -58,7 +58,8 @@ impl Merged {
 }
 
 impl HourState {
-    /// The merged objects that readers use whatever else is listed.
+    /// The merged objects that are replacing or have replaced their inputs. Readers use these objects whether or not
+    /// the inputs still exist.
     pub fn replacements(&self) -> impl Iterator<Item = &Merged> {
         self.merged.iter().filter(|merged| merged.state != State::Copy)
     }
@@ -153,8 +154,8 @@ impl HourState {
         lost.retain(|lost| lost.state == State::Copy || !self.hide(lost, &name(lost)));
 
         let replaced = Merged::joint_cover(self.replacements());
-        // These objects hold no rows that anybody needs, so their damage is no loss. They go back into the listing, to
-        // be deleted as usual.
+        // Damage is no loss if the object has expired, has been replaced, or is a guard, which has no rows. Such
+        // objects go back into the listing, to be deleted as usual.
         let is_void = |object: &mut Listed| {
             self.is_expired || replaced.contains(&object.path) || matches!(Kind::from(&object.path), Kind::Guard(_))
         };
@@ -185,8 +186,8 @@ impl HourState {
         }
     }
 
-    /// Adds entries for replacements that are in the table, and keeps the covers disjoint. `name` returns a cover with
-    /// only an entry's own path.
+    /// Adds entries for the `arrivals`, which are replacements newly found in the table, and keeps the covers disjoint.
+    /// `name` returns a cover with only an entry's own path.
     fn admit_all(&mut self, mut arrivals: Vec<Merged>, name: impl Fn(&Merged) -> Cover, listed: &Cover) {
         // After the loss of a catalog there are thousands of arrivals. `taken` finds the few that overlap another
         // entry, so that the rest need not be compared in pairs.
@@ -208,9 +209,14 @@ impl HourState {
         }
     }
 
-    /// Admits a replacement whose cover overlaps other entries. `new` is hidden if an entry has all its rows, and
-    /// recorded as doubled if it only partly overlaps a replacement. Otherwise `new` takes the place of the overlapping
-    /// entries.
+    /// Enters the replacement `new`, whose cover overlaps other entries. For example, if an older replacement covers
+    /// the segments 7 and 8:
+    ///
+    /// ```text
+    /// new covers 7          the older object has all its rows, and hides it
+    /// new covers 7, 8, 9    it takes the place of the older object
+    /// new covers 8, 9       it is recorded as a loss of the kind "doubled", and readers skip it
+    /// ```
     fn admit(&mut self, mut new: Merged, name: impl Fn(&Merged) -> Cover, listed: &Cover) {
         if self.hide(&new, &name(&new)) {
             return;
@@ -218,8 +224,8 @@ impl HourState {
         let is_superseded = |new: &Merged, old: &Merged| old.state != State::Copy && new.supersedes(old, &name(old));
         let is_rival =
             |old: &&mut Merged| old.state != State::Copy && !is_superseded(&new, old) && old.cover.overlaps(&new.cover);
-        // The rows that only `new` has will be stored again under another name. So the originals of these rows must not
-        // count if they return.
+        // If `new` is doubled, the compactor will store the rows that only `new` has under another name. So the inputs
+        // that these rows came from must stay hidden if a restore brings them back.
         let own = self.merged.iter().fold(new.cover.without(listed), |own, old| own.without(&old.cover));
         if let Some(rival) = self.merged.iter_mut().find(is_rival) {
             // Only extend the cover of a finished replacement. While the overlapping object is still replacing its

@@ -1,8 +1,8 @@
 //! What a manifest records about its day's [tallies](crate::tally), which hold message counts for whole hours.
 //!
 //! **Invariant.** A tally stays in the manifest only while each of its hours is sealed (the manifest names all the
-//! hour's objects), with exactly the objects that were counted. A tally's file is named like a daily object, so the
-//! same code deletes both, and does so at once after an erasure.
+//! hour's objects), with exactly the objects that were counted. A tally's file is named like a daily object (see
+//! `daily`). So the same code deletes both kinds of files, and does so at once when rows have been erased.
 use crate::layout::{Day, MergedId};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -19,7 +19,8 @@ pub struct StoredTally {
     pub size: u64,
     /// The hours whose messages were counted, in order.
     pub hours: Vec<TalliedHour>,
-    /// The numbers of the groupings that were stored. A grouping with too many groups is left out.
+    /// The numbers of the [groupings](crate::tally::Grouping) that were stored, such as by minute or by host. A
+    /// grouping with too many groups is left out.
     pub groupings: Vec<i32>,
 }
 

@@ -1,4 +1,5 @@
-//! The manifest of the unknown partition, which is stored under [`crate::layout::Day::UNPARTITIONED`].
+//! The manifest of a table's *unknown partition*, the directory for rows that have no hour's directory yet. The
+//! manifest is stored as if for the day [`crate::layout::Day::UNPARTITIONED`].
 //!
 //! The partition has no hours, so the manifest uses only its first [`HourState`]. That state's `unmerged` has all the
 //! objects that should exist.
@@ -27,8 +28,8 @@ impl Manifest {
 }
 
 impl HourState {
-    /// The losses of the unknown partition. The listing must include empty objects, and have begun after the manifest
-    /// was read.
+    /// Returns the missing and the damaged objects of the unknown partition. The listing must include empty objects,
+    /// and have begun after the manifest was read.
     pub fn unpartitioned_losses(&self, listing: &[Listed]) -> Losses {
         let missing = self.unmerged.without(&listing.iter().map(|object| &object.path).collect());
         let mut losses = Losses { missing: missing.without(&self.rowless()), ..Losses::default() };
@@ -40,8 +41,8 @@ impl HourState {
     /// Stops expecting these objects. The caller must commit this change before deleting the objects.
     pub fn release(&mut self, objects: &Cover) {
         self.unmerged = self.unmerged.without(objects);
-        // Release the segments in between too, which had no object here. Otherwise each released segment could need a
-        // range of its own.
+        // Also release all lower segments that are not expected, such as segments without an object here. That keeps
+        // the set small: releasing 3 and 7 stores the one range from 0 to 7.
         self.released = self.released.union(objects).filled().without(&self.unmerged);
     }
 }

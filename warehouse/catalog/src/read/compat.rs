@@ -21,8 +21,8 @@ impl Catalog {
 
 impl TableView {
     /// Returns the hours whose recorded totals cannot be trusted, so that their objects must be read. The hours are
-    /// compared with listings until about `objects_max` objects have been listed, and after that only seals are
-    /// checked.
+    /// compared with listings until about `objects_max` objects have been listed, and any further hour counts as
+    /// changed only if readers would distrust its seal anyway.
     ///
     /// # Errors
     /// If the store fails, or a manifest cannot be read.

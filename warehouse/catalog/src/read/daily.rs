@@ -19,7 +19,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A daily object is used only if it has at most this many unwanted bytes for each object that need not be opened.
+/// The cost of opening one part, expressed in bytes read. A daily object is used only if the rows that the query does
+/// not need cost no more than opening the parts would.
 const UNWANTED_BYTES_PER_PART: u64 = 512 << 10;
 
 /// A merged object, summary or rollup whose rows are also in a daily object.
@@ -94,8 +95,8 @@ pub fn substitute_daily<'p, O: Borrow<Object>>(
 }
 
 impl TableView {
-    /// Finds the parts of daily objects among these [objects](TableView::objects) and their side objects. Errors are
-    /// ignored, since a part that is not found is simply read by itself.
+    /// Finds the parts of daily objects among these [objects](TableView::objects) and their summaries and rollups.
+    /// Errors are ignored, since a part that is not found is simply read by itself.
     #[boxed]
     pub async fn daily_parts(&self, objects: &[Object]) -> Vec<DailyPart> {
         let day = |object: &Object| object.path.partition.hour().map(Day::from);
@@ -166,9 +167,9 @@ impl TableView {
 
     /// True if the day has daily objects, and all their files exist in the local directory.
     ///
-    /// The query then probably reads no copies (merged objects outside the table), and the directory of copies has not
-    /// been deleted as a whole. Checking each copy would take longer than the query, which starts again if a copy is
-    /// missing after all.
+    /// The caller then skips checking that each *copy*, a merged object outside the table, exists. The query probably
+    /// reads the daily objects instead, and these prove that the directory of copies has not been deleted as a whole.
+    /// The check would take longer than the query, which starts again if a copy is missing after all.
     pub(super) fn has_daily_objects(&self, manifest: &Manifest, day: Day) -> bool {
         !manifest.daily.is_empty()
             && manifest.daily_files(self.table, day).all(|(key, size)| self.storage.file_size(&key) == Some(size))

@@ -2,6 +2,12 @@
 //!
 //! The index names *originals*, the objects that listeners have stored, but an original may have been merged since. An
 //! hour is listed only if its manifest cannot explain where an original has gone.
+//!
+//! ```text
+//! web-7 exists                                   read web-7
+//! web-7 is gone, and M is known to replace it    read the merged object M
+//! web-7 is gone for no known reason              list the hour, and read all its objects
+//! ```
 use super::{Catalog, FoundObjects, Hot, Object, Resolver};
 use crate::catalog::{Detail, HourState, State, Versions};
 use crate::error::{Error, Result};
@@ -74,7 +80,7 @@ impl Catalog {
             }
         }
         if !unexplained.is_empty() {
-            // With `now` at the end of time, every seal is too old to be trusted, so the view lists the hours.
+            // With `now` at the end of time, every manifest seems too old to be trusted, so the view lists the hours.
             let view = self.view(storage.clone(), table, hot.cloned(), i64::MAX).await?;
             found.objects.retain(|object| !unexplained.contains(&object.path.partition));
             found.append(view.find(&unexplained).await?);
@@ -85,7 +91,8 @@ impl Catalog {
 }
 
 impl Resolver<'_> {
-    /// Adds what has replaced the `missing` originals to `objects`. Returns false unless that is found for all of them.
+    /// Adds to `objects` the merged objects that have replaced the `missing` originals. Returns false if a replacement
+    /// cannot be found or the hour has losses, and the caller must then list the hour.
     async fn add_replacements(
         &self,
         hour: Hour,

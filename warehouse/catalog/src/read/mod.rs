@@ -11,6 +11,10 @@
 //!    invalid, and is repeated.
 //!
 //! No step depends on timing: a slow reader can get an error, but not a wrong result.
+//!
+//! *Hot* rows are the rows that a query has taken from running listeners, and so must not read from the store as well.
+//! A *loss* is an object that is missing or damaged, or repeats rows. An [`Outline`] has a manifest's totals for each
+//! hour.
 mod compat;
 mod daily;
 mod locate;
@@ -120,8 +124,8 @@ impl Catalog {
                 Err(Error::Conflict) => continue,
                 other => other?,
             };
-            // A move announces its pieces with markers before it finishes, so the markers must be listed within the
-            // view's epoch. If the epoch has changed, list again.
+            // A move announces its new objects with markers before it finishes, so the markers must be listed within
+            // the view's epoch. If the epoch has changed, list again.
             if unpartitioned.moves.epoch != known_epoch {
                 known_epoch = unpartitioned.moves.epoch;
                 epochs()[table] = known_epoch;
@@ -167,7 +171,8 @@ struct Draft {
     day: Day,
     hours: Vec<Hour>,
     version: u64,
-    /// The hours that were listed, with their epochs.
+    /// The hours that were listed, each with its *epoch*: a counter that grows when a merged object starts to replace
+    /// its inputs.
     listed: Vec<(Hour, u64)>,
     found: Result<FoundObjects>,
 }

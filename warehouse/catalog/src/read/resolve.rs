@@ -31,7 +31,7 @@ pub(super) const LOSSES_MAX: usize = 16;
 pub struct Hot(BTreeMap<String, u64>);
 
 impl Hot {
-    /// True if all of `other`'s rows are among these.
+    /// True if the query has all the rows that `other` names.
     pub fn includes(&self, other: &Hot) -> bool {
         other.0.iter().all(|(listener, segment)| self.contains(listener, *segment))
     }
@@ -55,7 +55,7 @@ pub struct Object {
     pub path: ObjectPath,
     /// Where the object is stored, and its size.
     pub meta: ObjectMeta,
-    /// The side objects of a merged object.
+    /// The *side objects* of a merged object: the summaries, rollups or search index that are stored beside it.
     pub sides: Vec<(Side, ObjectMeta)>,
     /// True if `meta` names a summary, rollup or daily object, which a query reads in place of other objects.
     pub is_summary: bool,
@@ -79,7 +79,7 @@ impl From<&Listed> for Object {
     }
 }
 
-/// The objects that a query must read, and the losses that keep it from reading everything.
+/// The objects that a query must read, and the *losses*: objects that are missing or damaged, or repeat rows.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct FoundObjects {
@@ -122,7 +122,7 @@ impl Resolver<'_> {
         merged.cover.listeners().any(|(listener, last)| hot.0.get(listener).is_some_and(|first| last >= *first))
     }
 
-    /// The copy of a merged object.
+    /// Builds the [`Object`] with which a query reads a merged object's copy outside the table.
     pub fn copy(&self, hour: Hour, merged: &Merged) -> Object {
         self.stored_at(hour, merged, self.meta(merged.created_at, &merged.id.copy_key(self.table, hour), merged.size))
     }

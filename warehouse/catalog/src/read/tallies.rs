@@ -40,7 +40,8 @@ impl TableView {
     #[boxed]
     pub async fn busy_hours(&self, day: Day) -> Result<BusyHours> {
         let outline = self.outline(day).await?;
-        // In a local directory, checking a seal costs system calls, so skip the check for a day without busy hours.
+        // In a local directory, `totals` makes system calls to check that each hour is unchanged. Skip that cost for a
+        // day without busy hours.
         let is_quiet = day.hours().filter_map(|hour| outline.totals(hour)).all(|hour| hour.objects < BUSY_OBJECTS_MIN);
         if is_quiet && outline.head.tallies.is_empty() {
             return Ok(BusyHours::default());

@@ -1,7 +1,15 @@
-//! Reads the unknown partition, and keeps a reader's result exact while rows move from there to their hours.
+//! Reads a table's *unknown partition*, the directory for rows that have no hour's directory yet. Keeps a reader's
+//! result exact while the compactor moves rows from there to their hours.
 //!
 //! A table's *epoch* grows whenever such a move begins or finishes, and a view belongs to one epoch. After each listing
 //! of objects, the view reads the catalog again, and fails if the epoch has changed. The query then starts afresh.
+//!
+//! ```text
+//! epoch 4    the reader lists an hour, which does not have the row yet
+//! epoch 6    a move has taken the row to that hour
+//!            the reader lists the unknown partition, which no longer has the row
+//!            the reader sees that the epoch has changed, and fails instead of missing the row
+//! ```
 use super::resolve::LOSSES_MAX;
 use super::{ATTEMPTS_MAX, Catalog, FoundObjects, Object, TableView};
 use crate::catalog::{Cover, IndexedSegments, Manifest, ManifestCache, Moves, Versions};
@@ -18,8 +26,8 @@ use metlog_store::stored;
 use object_store::{ObjectMeta, ObjectStore};
 use std::sync::Arc;
 
-/// A lookup reads at most this many of the listeners' notes of stored objects, which is one page of a listing. Notes
-/// pile up while no compactor runs.
+/// Listeners write a *note* about each segment that they store, and notes pile up while no compactor runs. So a lookup
+/// of traces reads at most this many notes, which is one page of a listing.
 const NOTES_MAX: usize = 1_000;
 
 /// The conditions under which a listing of the trace index is complete.
@@ -82,14 +90,14 @@ impl TableView {
         }
     }
 
-    /// Lists the manifests again, after objects were listed, and fails unless the view's epoch still lasts.
+    /// Lists the manifests again, after objects were listed. Fails if the epoch has changed since the view was created.
     pub(super) async fn look_again(&self) -> Result<Versions> {
         for _ in 0..ATTEMPTS_MAX {
             let versions = Versions::list(&self.storage, self.table).await?;
             match load(&self.manifests, &self.storage, &versions).await {
                 Ok(manifest) if manifest.moves.epoch == self.epoch() => return Ok(versions),
                 Ok(_) => return Err(Error::Moved(self.table)),
-                // That version has been pruned.
+                // The listed version of the manifest has been deleted in favour of a newer one, so list again.
                 Err(Error::Conflict) => (),
                 Err(error) => return Err(error),
             }

@@ -1,4 +1,5 @@
-//! The results of planning one hour: merges to run before the commit, or an action to carry out after the commit.
+//! The results of planning one hour: merges to run before the day's manifest is committed, or an action to carry out
+//! after that commit.
 //!
 //! An action changes the table's directory. So an action runs only after a commit has allowed the change and the
 //! Iceberg export has stopped naming the affected objects. Every action is safe to repeat after a crash.
@@ -34,7 +35,7 @@ pub(super) enum HourOutcome {
     /// These merges must run before the commit. The listing contains their inputs.
     Merge(Merges, Vec<Listed>),
     /// The hour must be planned again after the commit, because inputs are still unmerged or merged objects may lack
-    /// side objects.
+    /// their summaries or rollups.
     MoreToMerge,
     /// This action must run after the commit.
     Act(Action),

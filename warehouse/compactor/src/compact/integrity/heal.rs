@@ -3,8 +3,8 @@
 //! - The object has been restored from a backup, so only the mark is removed.
 //! - The damage is in data derived from the rows, such as the search index, so the object is written again.
 //!
-//! A mark of damage records the object's size and ETag. Neither decay nor a restore has to change these, so only
-//! reading the object again tells whether the mark still holds.
+//! The day's manifest marks a damaged object by its size and ETag. Both can stay the same when bits flip on a disk or a
+//! backup is restored. So only reading the object again tells whether the mark still holds.
 use crate::catalog::Losses;
 use crate::codec::Remains;
 use crate::compact::context::{Context, SkippedObjects};

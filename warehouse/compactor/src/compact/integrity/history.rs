@@ -27,8 +27,8 @@ const INVENTORY: &str = "objects.json";
 /// The name prefix of the objects that list erased rows, each row as a hash of eight bytes. The name ends with the size
 /// and checksum of the object's content.
 const ERASED: &str = "erased-";
-/// The value of [`HourState::inventory`] for a stored inventory whose checksum is unknown. It differs from the checksum
-/// of the next inventory, so the stored one is rewritten or deleted.
+/// The value of [`HourState::inventory`] for a stored inventory whose checksum is unknown. This value differs from the
+/// checksum of the next inventory, so the stored inventory is rewritten or deleted.
 const UNKNOWN_CHECKSUM: u32 = 0;
 
 pub(in crate::compact) fn directory(table: Table, partition: impl Into<Partition>) -> String {

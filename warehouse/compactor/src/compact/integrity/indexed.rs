@@ -1,5 +1,6 @@
-//! Records in the catalog which segments the trace index must cover (see `catalog::IndexedSegments`), and notices when
-//! the index falls short.
+//! Records in the catalog which of the listeners' journal segments the *trace index* must cover (see
+//! `catalog::IndexedSegments`), and notices when some are missing. The index tells which objects have the spans of a
+//! trace.
 //!
 //! For example, the catalog expects the segments 1 to 9 of the listener `web`, but the names of the index's objects
 //! cover only 1 to 6. The segments 7 to 9 are then a *gap*, and lookups search all spans until a repair has indexed the
@@ -26,9 +27,9 @@ use std::collections::BTreeSet;
 /// The prefix of the listener names under which the compactor stores its own objects. Such objects are not segments of
 /// a real listener.
 pub(in crate::compact) const OWN_PREFIX: &str = "metlog.";
-/// A backup of the catalog's record of the index. The names of shards, the objects into which `shards` merges the
-/// index, do not tell which segments they cover. So without this backup, all merged segments would have to be indexed
-/// again after the loss of the catalog.
+/// The key of a backup of the catalog's record of the index. The compactor merges the listeners' index objects into
+/// *shards*, whose names do not tell which segments they cover. So without the backup, all merged segments would have
+/// to be indexed again after the loss of the catalog.
 const HISTORY_KEY: &str = "history/trace_index.json";
 
 /// Returns the segments that may have spans in a partition. The empty object that gives a new warehouse its columns is

@@ -102,8 +102,8 @@ impl RowRescuer<'_> {
         if (merged.is_filtered || holder.size != merged.size) && merged.is_intact(listing) {
             return Ok(());
         }
-        // Only originals and *doubled* objects can have unexpected rows, because the name of a replacement is never
-        // used twice. A doubled object is a replacement that shares only some of its originals with another.
+        // Only the listeners' objects and *doubled* objects can have unexpected rows, because the name of a replacement
+        // is never used twice. A doubled object is a replacement that shares only some of its inputs with another.
         let doubtful = inputs.into_iter().filter(|it| Kind::from(&it.path) == Kind::Original || is_doubled(it));
         let doubtful: Vec<&Listed> = doubtful.collect();
         let mut downloads = std::pin::pin!(download(&storage, doubtful.iter().map(|it| it.meta.clone()).collect()));

@@ -2,6 +2,16 @@
 //!
 //! A *survey* compares a listing with what the manifest expects. Readers make the same comparison, through
 //! `catalog::survey`. A pass also reads the footers of some objects, to find the objects that are cut short.
+//!
+//! An *original* is an object that a listener has stored. A merged object is a *copy* while it lies outside the table,
+//! and a *replacement* once it is in the table. The object's *cover* is the set of its inputs. For an hour in which the
+//! manifest expects three originals:
+//!
+//! ```text
+//! web-7    listed, with a valid footer    whole
+//! web-8    listed, with the size 0        damaged
+//! web-9    not listed                     missing
+//! ```
 use super::history::{read_inventory, with_erased};
 use super::moved::{MoveRecord, recorded_sources};
 use super::rows::rows_of;

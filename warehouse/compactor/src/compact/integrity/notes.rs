@@ -5,6 +5,12 @@
 //!
 //! A pass lists the notes before the tables. So by the time of the comparison, the manifests nearly always know the
 //! noted objects, and no commit is needed.
+//!
+//! ```text
+//! a note names web-7, and the manifest knows web-7     the note is deleted
+//! a note names web-8, which is unknown but exists      the note normally waits for the next pass
+//! a note names web-9, which is unknown and is gone     web-9 is recorded as lost, unless it may have expired
+//! ```
 use super::indexed::{IndexHealth, IndexKeeper};
 use super::unpartitioned::UnpartitionedKeeper;
 use crate::catalog::{self, Cover, Manifest, Versions};

@@ -1,8 +1,9 @@
 //! Notices within one pass that a bucket's lifecycle rule has deleted objects.
 //!
-//! Queries count a sealed hour from its manifest, and a pass lists a sealed hour only twice a day. But a lifecycle rule
-//! deletes the oldest objects first. So each pass lists a table's oldest hour, and goes on to the next hour for as long
-//! as the listings differ from the manifests.
+//! An hour is *sealed* once the manifest names all the hour's objects. Queries count a sealed hour's rows from the
+//! manifest, and the compactor lists such an hour only twice a day, so a deletion could go unnoticed for hours. But a
+//! lifecycle rule deletes the oldest objects first. So each pass lists a table's oldest hour, and goes on to the next
+//! hour for as long as the listings differ from the manifests.
 //!
 //! Late rows and erasures put young objects into old hours. So the pass makes the same check a second time, with the
 //! hours ordered by the age of their oldest object.
@@ -43,7 +44,8 @@ pub(in crate::compact) async fn changed_hours(
         let Some(outline) = outlines.days.get(&(table, day)) else { continue };
         for hour in day.hours().filter(|hour| !cutoffs.expires_all(*hour)) {
             let state = outline.head.hour(hour);
-            // An hour that is open or has losses needs no check, because every pass lists such an hour anyway.
+            // An hour that may still get objects, or has lost some, needs no check: every pass lists such an hour
+            // anyway.
             let is_open = state.listed_at < layout::end(hour) + CLOSED_AFTER_MICROS;
             if state.listed.objects == 0 || !state.losses.is_empty() || is_open {
                 continue;

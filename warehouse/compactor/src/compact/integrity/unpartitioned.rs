@@ -1,5 +1,5 @@
-//! Loads and commits the manifest of a table's unknown partition. That manifest records which objects the partition
-//! should have, because these objects can be lost like any others.
+//! Loads and commits the manifest of a table's *unknown partition*, the directory for rows that have no hour's
+//! directory yet. The manifest records which objects the partition should have, so that a lost object is noticed.
 use super::history::write_inventory;
 use super::losses::Surveyor;
 use crate::catalog::{self, Cover, HourState, Manifest, Versions};
