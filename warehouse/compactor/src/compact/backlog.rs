@@ -1,7 +1,8 @@
 //! Measures whether merging keeps up with the listeners, and publishes the result in `catalog/merging.json`.
 //!
-//! The backlog is published after each round (the work on a day that leads to one commit) that has left merge jobs
-//! undone, because a pass that falls behind may not end for hours.
+//! A table's *backlog* is the size of the *originals*, the objects stored by listeners, that still wait to be merged. A
+//! pass over the warehouse that falls behind may not end for hours. So the backlog is published after each *round*, the
+//! work on a day that leads to one commit, if that round has left merge jobs undone.
 use super::context::Context;
 use super::outlines::Outlines;
 use super::report::Report;
@@ -25,8 +26,10 @@ const WINDOW_MICROS: i64 = 10 * 60 * SECOND;
 /// The status names at most this many lost objects.
 const LOSSES_MAX: usize = 10;
 
-/// Readers trust a sealed hour's manifest only for a day, so passes list such hours again to renew their seals. A pass
-/// postpones renewals once it has listed this many objects in a table's sealed hours.
+/// A pass postpones renewing seals once it has listed this many objects in a table's sealed hours.
+///
+/// An hour is *sealed* if the manifest names all the hour's objects. Readers trust a seal only for a day, so passes
+/// renew each seal by listing the hour again.
 const RELISTED_MAX: u64 = 400_000;
 
 /// The content of the object at [`KEY`].
@@ -106,7 +109,7 @@ impl BacklogPublisher<'_> {
     }
 
     /// Publishes the status at the end of a pass, which has worked on the `visited` tables and completed the `finished`
-    /// ones. This also clears any backlog that a killed compactor had published for a finished table.
+    /// ones. Any backlog that a killed compactor had published for a finished table is cleared.
     ///
     /// Returns the refusal warnings that other servers have published for the tables that this pass has not visited.
     pub(super) async fn publish_pass(

@@ -1,13 +1,17 @@
 //! Checks the compactor's clock against a second source of time.
 //!
-//! A clock that is ahead is dangerous: the compactor would expire rows early, seal hours that still get rows, and
-//! replace segments that a listener may store again. A clock that is behind only delays this work. A *leap* is the
-//! amount by which the clock has advanced more than the machine's uptime accounts for.
+//! A clock that is ahead is dangerous: the compactor would expire rows early, declare hours complete that still get
+//! rows, and replace segments that a listener may store again. A clock that is behind only delays this work. A *leap*
+//! is the amount by which the clock has advanced more than the machine's uptime accounts for.
 //!
 //! | warehouse | second source | if the clock is ahead |
 //! |---|---|---|
 //! | remote store | the modification time of an object | merging and retention go by the store's time |
 //! | directory | the machine's uptime (see `metlog_store::clock`) | retention ignores the leap for a week |
+//!
+//! For example, with a retention of 30 days, a clock that leaps 40 days ahead would expire every row at once. But the
+//! uptime has grown by only a minute, so retention moves on by only a minute, and the operator has a week to correct
+//! the clock.
 use super::report::{STATUS_KEY, read_status};
 use super::settings::{Mode, Settings};
 use crate::error::Result;
@@ -107,13 +111,14 @@ impl Clock {
         })
     }
 
-    /// Measures the clock's errors. With a remote store, this makes no request if the store's time was read in the last
+    /// Measures the clock's errors. With a remote store, no request is made if the store's time was read in the last
     /// few minutes.
     pub(super) async fn check(&mut self, storage: &Storage, settings: &Settings, mode: Mode) -> Result<()> {
         self.compare_with_store(storage, mode).await?;
         if storage.directory.is_some() && !self.is_skipped {
-            // Readers of a directory notice changes to a sealed hour, so sealing early is harmless there. A command may
-            // therefore merge by a clock that is ahead.
+            // In a directory, readers notice new files even in an hour that the manifest declares complete, so
+            // finishing an hour early is harmless. A command such as `metlog compact` may therefore merge by a clock
+            // that is ahead.
             self.merges_ahead = mode != Mode::Background;
             self.advance_record(storage, settings, mode).await?;
         }

@@ -2,6 +2,9 @@
 //!
 //! A context remembers nothing about the warehouse's contents, except which objects the store refuses to deliver. This
 //! module also has the reads and checks that several parts need.
+//!
+//! An *original* is an object that a listener has stored. A *copy* is a merged object that lies outside the table until
+//! it replaces its originals. The *export* is the Iceberg metadata through which other engines read the tables.
 use super::clock::Clock;
 use super::policy;
 use super::refusals::Refusals;
@@ -215,8 +218,8 @@ impl Context {
         Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()))
     }
 
-    /// Returns the table as a query would see it, except that even sealed hours are listed instead of taken from their
-    /// manifests.
+    /// Returns the table as a query would see it, except that every hour is listed, even if the manifest claims to name
+    /// all the hour's objects.
     pub(super) async fn verified_view(&self, table: Table) -> Result<TableView> {
         let catalog = self.new_catalog();
         catalog.invalidate();
@@ -226,7 +229,7 @@ impl Context {
     /// Fails unless the store refuses to create an object twice, which every commit relies on.
     ///
     /// The test object has a second purpose. It exists before any hour is listed, and tells listeners that from now on
-    /// they must announce late objects with markers.
+    /// they must announce each object that they store long after its hour.
     pub(super) async fn check_conditional_writes(&self) -> Result<()> {
         for _ in 0..2 {
             // Each attempt has its own content. Otherwise a retry of the second create could find the first object, and
@@ -245,8 +248,8 @@ impl Context {
         self.storage.delete(vec![self.storage.path(PROBE_KEY)]).await
     }
 
-    /// Lists the unknown partition without its guards. The result includes objects that readers ignore because their
-    /// rows are being moved to their hours (see `moves`).
+    /// Lists the *unknown partition*, the directory for rows that have no hour's directory yet. The guard files of an
+    /// unfinished move (see `moves`) are left out. Objects that readers ignore because of a move are included.
     pub(super) async fn list_unpartitioned(&self, table: Table) -> Result<Vec<Listed>> {
         let mut objects = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
         objects.retain(|object| !is_guard(object));

@@ -19,8 +19,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// After crashes, merges are cut into pieces of at least this size. Smaller copies would be no better than the
-/// originals.
+/// After crashes, merges are cut into pieces of at least this size. Smaller merged objects would be no faster to read
+/// than their inputs.
 const PIECE_BYTES_MIN: u64 = 1 << 20;
 
 /// A pass in `Mode::Complete` skips an hour that has caused this many crashes.

@@ -1,4 +1,5 @@
-//! Keeps each table's Iceberg export equal to what a query would read. Days that have not changed are skipped.
+//! Keeps each table's *export*, the Iceberg metadata that other engines read, naming the same objects that a metlog
+//! query would read. Days that have not changed are skipped.
 //!
 //! # Invariant
 //!
@@ -61,7 +62,7 @@ struct Attempt<'a> {
     /// True for the hours that are about to be deleted.
     is_leaving: &'a dyn Fn(Hour) -> bool,
     transaction: Transaction,
-    /// The table as a query sees it. The view is created on first use, so that it is newer than the transaction.
+    /// The table as a query sees it. The view is created on first use, and so is newer than the transaction.
     view: Option<TableView>,
 }
 

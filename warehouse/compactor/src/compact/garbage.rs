@@ -1,5 +1,8 @@
-//! Finds and deletes garbage: old manifests with their splits (the form from which readers fetch single hours), and the
-//! copies and side objects that no remaining manifest names.
+//! Finds and deletes a day's *garbage*:
+//!
+//! - old versions of the manifest, and their *splits*, the files from which readers fetch single hours;
+//! - the files in `merged/` that no remaining version names: *copies*, which are merged objects outside the table, and
+//!   *side objects*, such as summaries and rollups.
 //!
 //! A running query may still use a manifest that has been superseded, so garbage has a grace period of one hour. For
 //! example, at 12:00:
@@ -83,9 +86,9 @@ impl GarbageCollector<'_> {
             return Ok(Garbage::default());
         }
         let mut garbage = storage.list_copies(self.table, self.day).await?;
-        // A copy that is named for a future version may still be committed, so it is not garbage. The exception is such
-        // a copy that was in `self.copies` already: it is left from a deleted catalog, after which version numbers
-        // start again.
+        // A copy's name has the version of the manifest that will introduce the copy. If that version does not exist
+        // yet, the copy may still be committed, and is not garbage. The exception is a copy that was already listed in
+        // `self.copies`: such a copy is left from a deleted catalog, after which version numbers start again.
         let is_decided = |path: &Path, id: MergedId| id.version() <= *newest || self.copies.contains_key(path);
         garbage.retain(|path, _| path.filename().and_then(MergedId::parse).is_some_and(|id| is_decided(path, id)));
         let first_used = if collect == Collect::WithoutGrace { all.len() - 1 } else { first_kept };
@@ -140,9 +143,9 @@ impl GarbageCollector<'_> {
         Ok(())
     }
 
-    /// Returns the copies that were written since `started_at` and are already in the table as replacements. These
-    /// copies need no grace period, just as their originals got none: only a query that began in those few seconds can
-    /// be reading them.
+    /// Returns the copies that were written since `started_at` and have already replaced their inputs in the table.
+    /// These copies need no grace period, just as the inputs got none: only a query that began in the few seconds since
+    /// `started_at` can be reading such a copy.
     pub(super) fn replaced_copies(&self, manifest: &Manifest, started_at: i64) -> Vec<Path> {
         let is_new = |merged: &Merged| merged.state == State::Replaced && merged.created_at >= started_at;
         let new = manifest.merged_by_hour(self.day).filter(|(_, merged)| is_new(merged));

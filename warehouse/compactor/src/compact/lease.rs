@@ -1,6 +1,9 @@
-//! Decides which compactor works in each interval. Leases only save work: overlapping passes are safe.
+//! Decides which compactor works in each *interval*, the time from one pass over the warehouse to the next. Leases only
+//! save work: overlapping passes are safe.
 //!
-//! A lease is an object that is named after the end of its interval. Whoever creates the object holds the lease.
+//! A lease is an object that is named after the end of its interval. Whoever creates the object holds the lease. For
+//! example, with an interval of five minutes, compactors that wake at 12:01 and 12:03 both want the lease named for
+//! 12:05, and only the first gets it.
 //!
 //! | lease | taken by | its holder |
 //! |---|---|---|
@@ -9,8 +12,8 @@
 //!
 //! A *server* is a compactor on a dedicated machine, and a *host* is one on an application's machine (see [`Role`]).
 //! With a lease for each table, a server that is held up by a busy table leaves the remaining tables to other servers.
-//! A host takes no lease while a server is alive, unless the host is set to delete data and the server's settings for
-//! that differ.
+//! A host normally takes no lease while a server is alive. The exception is a host with settings that delete data, such
+//! as retention, if the server's settings differ.
 use super::settings::micros;
 use crate::error::Result;
 use crate::storage::Storage;
@@ -39,8 +42,8 @@ const ALIVE_MICROS_MAX: i64 = 3 * HOUR;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Role {
-    /// On an application's host. Such a compactor merges only while no server does, or if the server lacks its settings
-    /// for deleting data.
+    /// On an application's host. Such a compactor merges only while no server does, or if the host has settings for
+    /// deleting data that the server does not share.
     #[default]
     Host,
     /// On a machine that is dedicated to metlog. Servers divide the tables among themselves, and share the merge jobs
@@ -51,7 +54,8 @@ pub enum Role {
 #[derive(Debug, Default)]
 pub(super) struct Lease {
     pub(super) role: Role,
-    /// A checksum of the settings that make this compactor delete data, or 0 if there are none.
+    /// A checksum of the settings that make this compactor delete data (retention, `max_bytes` and `replace_after`), or
+    /// 0 if there are none.
     pub(super) removal_digest: u32,
     /// True from a crash or a failed pass until the next commit. A failing server does not announce itself, so that the
     /// hosts take over merging.

@@ -1,4 +1,6 @@
-//! The compactor: passes over the warehouse that merge, replace, expire and erase.
+//! The compactor: *passes* over the warehouse that merge small objects, and remove rows that have expired or are being
+//! erased. A pass merges *originals*, the objects that listeners have stored, into *copies* outside the table. A copy
+//! may later *replace* its originals. The crate's documentation has an example, and the other terms.
 //!
 //! Any number of compactors may run, and each may be killed or stalled at any step. A pass keeps no journal. Instead,
 //! the pass compares each hour's listing with the manifest, commits its decisions, and only then changes the table. The
@@ -116,8 +118,8 @@ pub struct Compactor {
     unfinished_tally: Option<daily::tallies::UnfinishedTally>,
     /// The keys and versions of damaged objects that could not be healed.
     incurable: BTreeSet<(String, u32)>,
-    /// The merged objects that failed their check after being copied into the table. They are merged again when their
-    /// hour is next planned.
+    /// The merged objects that failed their check after being copied into the table. These objects are merged again
+    /// when their hour is next planned.
     unsound: BTreeSet<MergedId>,
     /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects
     /// must not be reported as lost.
@@ -210,8 +212,8 @@ impl Compactor {
         Compactor { replacement: if is_set { Replacement::AsSet } else { Replacement::ByDefault(None) }, ..self }
     }
 
-    /// Keeps the originals beside their copies. This also becomes the warehouse's default, so that compactors without
-    /// this setting keep the originals too.
+    /// Keeps the originals beside their copies. That choice also becomes the warehouse's default, so that compactors
+    /// without this setting keep the originals too.
     #[must_use]
     pub fn without_replacement(mut self) -> Compactor {
         self.replacement = Replacement::Never;

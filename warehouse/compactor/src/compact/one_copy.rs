@@ -1,7 +1,7 @@
-//! Decides whether merged objects replace their originals when `replace_after` is not set.
+//! Decides whether merged objects replace their *originals*, the listeners' objects, when `replace_after` is not set.
 //!
 //! A warehouse that was created to keep each row only once has a marker object, and there the default is to replace. In
-//! a warehouse without the marker, the originals stay beside their copies.
+//! a warehouse without the marker, the originals stay and the merged objects duplicate their rows.
 use super::context::Context;
 use super::settings::{Mode, Settings};
 use crate::error::Result;
@@ -41,8 +41,9 @@ impl Replacement {
                     tracing::warn!("warehouse: cannot delete {ONE_COPY_KEY}, so other compactors may replace: {error}");
                 }
             }
-            // Test deleting first. A replacement that cannot delete its inputs leaves its guards behind, and other
-            // engines would fail on the guards for good.
+            // First test that the store allows deleting. While rows are in the table twice, a replacement keeps *guard*
+            // files there that make other engines fail. If the originals could not be deleted, the guards would stay
+            // for good.
             Replacement::ByDefault(last @ (None | Some(false))) => {
                 let outcome = context.try_deleting().await;
                 if let (Err(error), None) = (&outcome, last) {
@@ -57,8 +58,9 @@ impl Replacement {
         Ok(())
     }
 
-    /// Returns a checksum of the settings that make this compactor delete data, or 0 if there are none. A host compares
-    /// this digest with a server's, to find out whether the server does all of the host's work.
+    /// Returns a checksum of the settings that make this compactor delete data, or 0 if there are none. A compactor on
+    /// an application's host compares its digest with a dedicated server's, to find out whether all work can be left to
+    /// that server (see `lease`).
     pub(super) fn removal_digest(self, settings: &Settings) -> u32 {
         let replace_after = settings.replace_after.filter(|_| self == Replacement::AsSet);
         if settings.retention.is_empty() && settings.max_bytes.is_none() && replace_after.is_none() {

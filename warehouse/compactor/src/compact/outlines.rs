@@ -26,9 +26,9 @@ pub(super) struct Outlines {
     pub(super) finished_tables: BTreeSet<Table>,
     /// Each listener's highest segment seen so far.
     pub(super) last_segments: HashMap<String, u64>,
-    /// The covers of the *held-back* copies in the manifests that this compactor has committed. Such a copy lacks the
-    /// expired rows of an original, but cannot replace the original while its listener could store it again (see
-    /// `replace::filter`).
+    /// The inputs of each *held-back copy* in the manifests that this compactor has committed. Such a copy is a merged
+    /// object that lacks the expired rows of an input, but cannot replace that input while a listener could store it
+    /// again (see `replace::filter`).
     held_back: BTreeMap<(Table, Hour), Vec<Cover>>,
 }
 
@@ -47,7 +47,8 @@ impl Outlines {
         days.any(|((_, day), outline)| day.hours().any(|hour| outline.head.hour(hour).expects_objects()))
     }
 
-    /// Returns the hours of a table that are [withheld](Context::is_withheld) from the export.
+    /// Returns the hours of a table that are [kept out](Context::is_withheld) of the Iceberg export, because the size
+    /// cap may be about to delete them.
     pub(super) fn withheld_hours(&self, context: &Context, table: Table) -> BTreeSet<Hour> {
         let days = self.days.iter().filter(|((of, _), _)| *of == table);
         days.flat_map(|((_, day), outline)| day.hours().filter(|hour| context.is_withheld(outline.head.hour(*hour))))
@@ -60,7 +61,7 @@ impl Outlines {
         days.any(|((_, day), outline)| day.hours().any(|hour| outline.hour(hour).replacing_bytes > 0))
     }
 
-    /// Returns the size of the hours that have left the export, and are only kept for running queries.
+    /// Returns the size of the hours that have left the Iceberg export, and are only kept for running queries.
     pub(super) fn released_bytes(&self) -> u64 {
         let hours = self.days.iter().flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)));
         let released = hours.filter(|(hour, outline)| outline.head.hour(*hour).released_at.is_some());

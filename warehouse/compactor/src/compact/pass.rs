@@ -1,17 +1,17 @@
-//! The order of the work in one pass.
+//! The order of the work in one *pass*, a run of the compactor over the warehouse.
 //!
 //! For each table in turn, a pass:
 //!
-//! 1. moves rows out of the unknown partition;
+//! 1. moves rows to their hours from the *unknown partition*, where rows without an hour's directory wait;
 //! 2. works through the days, newest first (see `day`);
 //! 3. updates the Iceberg export.
 //!
 //! Then, for the whole warehouse, the pass:
 //!
 //! 1. checks that the objects which listeners have reported exist, and merges the trace index;
-//! 2. applies the size cap;
+//! 2. applies the *size cap*: deletes the oldest hours if the warehouse exceeds `max_bytes`;
 //! 3. *sweeps*: expires the data that belongs to no hour, in the unknown partition and the trace index;
-//! 4. builds tallies and daily objects (see `daily`), and writes the status.
+//! 4. stores message counts, combines each quiet day's small objects (see `daily`), and writes the status.
 //!
 //! If one table fails, the error is reported and the pass goes on with the other tables.
 use super::Compactor;
@@ -52,7 +52,7 @@ enum Visit {
     Finished,
     /// Some of the work has failed, or another server has taken the table over.
     Unfinished,
-    /// Another server holds the table's lease.
+    /// Another server holds the table's *lease*, the right to work on the table in this interval.
     Elsewhere,
 }
 
@@ -111,8 +111,8 @@ impl Compactor {
         status.tables = self.outlines.measure(&self.context, tables, &empty, &mut report).await;
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
         let cap = match self.context.settings.max_bytes.filter(|max_bytes| total > *max_bytes) {
-            // Replacing is blocked because deleting fails, so the originals still take up space. The size cap waits:
-            // otherwise it would delete history to make room for originals that the next pass may replace.
+            // The store refuses to delete, so objects that are already merged still take up space. The size cap waits:
+            // otherwise it would delete history to make room for objects that the next pass may replace.
             Some(_) if self.replacement == Replacement::ByDefault(Some(false)) => {
                 CapPlan::blocked_by(CapObstacle::CannotDelete)
             }
@@ -169,7 +169,8 @@ impl Compactor {
         Ok(report)
     }
 
-    /// Builds the error text of the warehouse's status. `refused_elsewhere` has the refusal warnings of other servers.
+    /// Builds the error text of the warehouse's status. `refused_elsewhere` has other servers' warnings about requests
+    /// that the store has refused.
     fn describe_problems(&self, report: &Report, refused_elsewhere: Vec<String>) -> Option<String> {
         let mut refusals = self.context.refusals.warnings(report, None);
         for warning in refused_elsewhere {
@@ -188,8 +189,8 @@ impl Compactor {
         problems.reduce(|first, second| format!("{first}; {second}"))
     }
 
-    /// Lets the pass try refused objects again. A background pass forgets only the objects that the store now delivers,
-    /// and any other pass forgets all refusals.
+    /// Lets the pass retry the objects that the store has refused to deliver. A background pass forgets only the
+    /// objects that the store now delivers, and any other pass forgets all refusals.
     pub(super) async fn forget_refusals(&mut self, mode: Mode) -> Result<()> {
         let Context { refusals, storage, .. } = &mut self.context;
         let keys = if mode == Mode::Background { refusals.ask_again(storage).await? } else { refusals.clear() };
@@ -281,10 +282,10 @@ impl Compactor {
             report.errors.push((table, Hour::of(self.context.now()).into(), error));
         }
         self.run_table(task, table, report).await?;
-        // Listing the older hours may have revealed later segments, which prove that earlier segments will not be
-        // stored again. Copies that were held back for that reason (see `replace::filter`) can now replace their
-        // inputs. A pass in `Mode::Complete` is run by a command and has no next pass, so go through the table once
-        // more.
+        // A merged object without expired rows must wait to replace its inputs while a listener could store an input
+        // again (see `replace::filter`). Listing the older hours may have revealed later segments of that listener,
+        // which ends the wait. A pass in `Mode::Complete` is run by a command and has no next pass, so go through the
+        // table once more.
         if task.mode == Mode::Complete && self.outlines.ended_holds(table).next().is_some() {
             let again = Task { mode: Mode::Background, cutoffs: task.cutoffs.clone(), ..*task };
             Box::pin(self.run_table(&again, table, report)).await?;

@@ -1,4 +1,5 @@
-//! Decides which of an hour's objects are merged next. This module does no I/O.
+//! Decides which of an hour's objects are merged next. The candidates are *originals*, which listeners have stored, and
+//! *copies*, the results of earlier merges that still lie outside the table. This module does no I/O.
 //!
 //! While an hour is *open*, so that more originals are expected, only originals are merged. Once the hour is over,
 //! small copies are merged too, but only if that at least doubles their size or the result is tiny. So a row in a busy
@@ -27,9 +28,13 @@ use metlog_model::time::SECOND;
 pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
 /// A copy of at least this size is not merged again.
 const COPY_BYTES_MAX: u64 = 16 << 20;
-/// An indexed original of at least `STAYING_BYTES_MIN` divided by this number stays unmerged in two cases: if it has
-/// nothing to be merged with, and while a copy could not replace it because its listener might store it again. Smaller
-/// originals are merged, so that daily objects can include their rows.
+/// `STAYING_BYTES_MIN` divided by this number is the least size at which an original with a search index may stay
+/// unmerged. Below `STAYING_BYTES_MIN`, such an original stays only in two cases:
+///
+/// - There is nothing to merge the original with.
+/// - The listener might store the original again, so that no copy could replace it yet.
+///
+/// Smaller originals are merged, because only merged objects can be combined into a day's single object (see `daily`).
 pub(super) const STAYING_FRACTION: u64 = 8;
 /// A move out of the unknown partition (see `moves`) takes no further object once its objects have this many bytes.
 pub(super) const MOVE_BYTES: u64 = 8 << 20;
@@ -69,7 +74,8 @@ pub(super) struct Situation {
     pub(super) originals: Vec<Candidate>,
     /// The copies that may be merged again.
     pub(super) copies: Vec<Candidate>,
-    /// True if even a single small original is merged, so that the hour can be sealed.
+    /// True if even a single small original is merged, so that the manifest can name all the hour's objects and readers
+    /// need no listing.
     pub(super) is_worth_sealing: bool,
     pub(super) original_bytes_max: u64,
     pub(super) job_bytes: u64,

@@ -63,7 +63,7 @@ impl Refusals {
         self.reasons.borrow().range(start.clone()..).next().is_some_and(|(key, _)| key.starts_with(&start))
     }
 
-    /// True if the store refuses any object of this hour, in the table or among the copies.
+    /// True if the store refuses any object of this hour, in the table or in `merged/`.
     pub(super) fn has_any_in(&self, table: Table, hour: Hour) -> bool {
         if self.reasons.borrow().is_empty() {
             return false;

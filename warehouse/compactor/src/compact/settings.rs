@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A compactor's configuration. With the default settings, a compactor adds copies and deletes no original.
+/// A compactor's configuration. With the default settings, a compactor adds merged objects, and deletes none of the
+/// *originals*, the objects that listeners have stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Settings {
     /// The compression level of the objects that the compactor writes, as in the Parquet sink's configuration.
@@ -81,6 +82,8 @@ pub(super) fn micros(duration: Duration) -> i64 {
 
 /// The times, in µs, before which a table's rows have expired. Each cutoff is the start of an hour, or 0 if nothing
 /// expires.
+///
+/// For example, at 12:40 on 10 January, a retention of seven days gives the cutoff 12:00 on 3 January.
 #[derive(Debug, Clone)]
 pub(crate) struct Cutoffs {
     table: Table,

@@ -1,10 +1,15 @@
-//! Merges the listeners' objects of the trace index into shards (see `catalog::Shard`), so that a lookup reads few
-//! objects.
+//! Merges the listeners' objects of the *trace index*, which tells where each trace's spans are stored, into *shards*
+//! (see `catalog::Shard`). A lookup then reads few objects.
 //!
 //! A hash of the trace ID decides which shards can have the entries of a trace. The shards form a tree in which each
 //! shard but the leaves has four children. A merge reads either some listeners' objects, which count as part of the
-//! root, or four objects of one shard. If there are few entries, the output is one object of the same shard. Otherwise
-//! the entries are divided among the shard's children. So memory does not grow with the index.
+//! root, or four objects of one shard. A large result is divided among the shard's children, so memory does not grow
+//! with the index:
+//!
+//! ```text
+//! 4 objects of shard2 with few entries     become 1 object of shard2
+//! 4 objects of shard2 with many entries    become objects of shard20, shard21, shard22 and shard23
+//! ```
 //!
 //! # Invariants
 //!
@@ -98,7 +103,7 @@ pub(super) struct ShardMerger<'a> {
 }
 
 impl ShardMerger<'_> {
-    /// Runs the merges that are due among the objects that the last survey of the index listed. If none is due, no
+    /// Runs the merges that are due among the objects that `IndexKeeper::survey` last listed. If none is due, no
     /// request is made.
     pub(super) async fn run(&mut self, mode: Mode, report: &mut Report) {
         match Box::pin(self.merge_due(mode, report)).await {
@@ -138,8 +143,9 @@ impl ShardMerger<'_> {
         }
         // The catalog records which segments the index must cover, and a merge *retires* its inputs' segments from that
         // record. Retiring a segment also retires the lower segments that the catalog does not expect, which would hide
-        // the loss of their objects. So first make the catalog expect every stored segment. The listeners' notes name
-        // all of these segments, because the notes are read after the listing.
+        // the loss of their objects. So first make the catalog expect every stored segment. Listeners write a note
+        // about each segment that they store. The notes are read after the index was listed, and so name all of these
+        // segments.
         let noted = read_notes(storage).await?.of_table(Table::Spans);
         let noted = noted.values().fold(Cover::default(), |all, some| all.union(some));
         self.index.survey(&noted, true).await?;
@@ -164,8 +170,8 @@ impl ShardMerger<'_> {
                 Ok(outputs)
             }
             Err(error) => {
-                // Retire the outputs before deleting them: another compactor's survey may have recorded them as
-                // expected.
+                // Retire the outputs before deleting them: another compactor may have listed the outputs, and recorded
+                // them as expected.
                 Box::pin(self.index.retire(&segments(&outputs))).await?;
                 delete(context, outputs).await?;
                 Err(error)

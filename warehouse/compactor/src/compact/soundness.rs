@@ -59,8 +59,8 @@ impl CopyChecker<'_> {
         Ok(self.context.unreadable_input(self.table, merged.inputs_in(listing)).await?.is_none())
     }
 
-    /// Removes a waiting copy from `state` if the copy is unsound or refused, and its inputs are the better source.
-    /// Returns true if the copy was removed.
+    /// Removes a waiting copy from `state` if the copy is unsound or the store refuses to deliver it, and its inputs
+    /// are the better source. Returns true if the copy was removed.
     ///
     /// A copy that matches its checksums stays, even if this release cannot decode it.
     pub(super) async fn drop_if_unsound(

@@ -1,4 +1,5 @@
-//! Lists the trace index, removes erased traces from the index, and adds traces that no listener has indexed.
+//! Maintains the *trace index*, whose entries tell in which hours each trace has spans. This module lists the index,
+//! removes erased traces, and adds traces that no listener has indexed.
 //!
 //! An erasure removes traces in three steps, so that a later erasure can finish the work after an interruption:
 //!
@@ -31,8 +32,8 @@ const NOTES: &str = "catalog/erased-traces";
 const PRUNING_KEY: &str = "catalog/pruned-traces.json";
 /// An erasure whose newest note is older than this many µs is taken to have been interrupted.
 const ERASURE_MICROS: i64 = HOUR;
-/// An object with added entries has a number in place of a segment: the time in seconds, followed by this many random
-/// bits.
+/// The number of random bits in the name of an index object that the compactor adds. In place of a segment number, the
+/// name has the time in seconds, followed by these bits.
 const RANDOM_BITS: u32 = 24;
 /// The listener name under which the compactor adds entries. No object with spans has this name, so a lookup reads all
 /// objects of the entry's hour.
@@ -41,7 +42,7 @@ pub(super) const REBUILT: &str = "metlog.rebuilt";
 pub(super) const ADDED_ENTRIES_MAX: usize = 1 << 20;
 /// The total size of the notes that one rewrite of the index handles.
 const NOTE_BYTES_MAX: u64 = 16 << 20;
-/// How often pruning starts again because the index was being merged, or rows were being moved.
+/// The most times that pruning starts again because the index was being merged, or rows were being moved.
 const CONFLICTS_MAX: usize = 4;
 
 /// An object of the trace index, as listed.
@@ -78,8 +79,8 @@ fn checksum(note: &[u8]) -> String {
     format!("{:08x}", crc32c::crc32c(note))
 }
 
-/// A filter that matches no row, but passes each batch and the batch's trace IDs to a function. This lets callers read
-/// rows through `Codec::count`.
+/// A filter that matches no row, but passes each batch and the batch's trace IDs to a function. The filter lets callers
+/// read rows through `Codec::count`.
 pub(super) struct Inspect<F>(pub(super) RefCell<F>);
 
 impl<F: FnMut(&RecordBatch, Vec<&str>) -> std::result::Result<(), ArrowError>> RowFilter for Inspect<F> {

@@ -1,9 +1,18 @@
-//! The last stage of a pass: builds the daily objects that are due, and drops the ones that the size cap has no room
-//! for.
+//! The last stage of a pass: builds the daily objects that are due, and drops the ones that do not fit under the *size
+//! cap*, `warehouse.max_bytes`.
 //!
 //! A *daily object* combines the small merged objects of a quiet day, called its *parts*, so that a query of the day
 //! makes fewer requests. The parts stay in place. Since a daily object only duplicates rows, this stage makes its own
 //! commits, and leaves a day to the next pass after any conflict.
+//!
+//! For a table with one small merged object an hour, and with `PARTS_MIN` at 6:
+//!
+//! ```text
+//! 5 hours are finished     no daily object yet
+//! 6 hours are finished     the object is built from 6 parts
+//! 12 hours are finished    the object is built again, from 12 parts
+//! the day is over          the object is built again as soon as it lacks any part
+//! ```
 pub(super) mod tallies;
 
 use super::context::{Context, SkippedObjects, download};
@@ -93,7 +102,8 @@ impl DailyBuilder<'_> {
         }
     }
 
-    /// Returns the size of a day's daily objects. Tallies are excluded, because the size cap counts them with the rows.
+    /// Returns the size of a day's daily objects. The message counts that `tallies` stores are excluded, because the
+    /// size cap counts these files together with the rows.
     fn stored_bytes(&self, key: (Table, Day)) -> u64 {
         self.outlines.days[&key].head.daily.values().map(StoredDaily::bytes).sum()
     }
@@ -109,7 +119,8 @@ impl DailyBuilder<'_> {
         let manifest = &outline.head;
         let now = self.context.now();
         let mut changes = Vec::new();
-        // A day with losses is left alone, because its daily object may be the last source of the lost rows.
+        // A day with missing or damaged objects is left alone, because its daily object may be the last source of the
+        // lost rows.
         if manifest.has_losses() {
             return changes;
         }
@@ -228,8 +239,8 @@ impl DailyBuilder<'_> {
         Ok(())
     }
 
-    /// Returns a merged object with its current location: in the table if it has replaced its inputs, or else among the
-    /// copies.
+    /// Returns a merged object with its current location: in the table if it has replaced its inputs, or else in
+    /// `merged/`.
     fn object(&self, table: Table, hour: Hour, merged: &Merged) -> Object {
         let mut object = Resolver { storage: &self.context.storage, table, hot: None }.copy(hour, merged);
         if merged.state == State::Replaced {

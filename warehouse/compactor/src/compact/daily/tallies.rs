@@ -179,7 +179,7 @@ impl TallyBuilder<'_> {
         Ok(counted)
     }
 
-    /// Counts one hour. If the deadline passes, this saves the progress for the next pass and returns `None`.
+    /// Counts one hour. If the deadline passes, saves the progress for the next pass and returns `None`.
     async fn count_hour(
         &mut self,
         catalog: &Arc<Catalog>,
@@ -287,7 +287,8 @@ fn attempt(hour: TalliedHour) -> (String, u64) {
     (format!("the tally of {}", layout::directory(TABLE.name(), hour.hour())), hour.digest)
 }
 
-/// Counts objects from the tallies in their search indexes where possible, and downloads the remaining objects.
+/// Adds the messages of `objects` to `counter`. Where an object's search index has ready counts for each row group,
+/// these counts are used. The remaining objects are downloaded whole.
 async fn count_objects(storage: &Storage, objects: Vec<ObjectMeta>, counter: &mut dyn Counter) -> Result<()> {
     let indexed = try_join_all(objects.iter().map(|meta| tallies_of_row_groups(storage, meta))).await?;
     let mut others = Vec::new();

@@ -1,9 +1,10 @@
 //! *Describes* busy hours: records the row count and time range of each object in the manifest, so that queries can
 //! skip or count an object without opening it. An hour is *busy* if a query would read many objects for it.
 //!
-//! The survey of an hour (see `integrity::losses`) already reads the footers of new merged objects and large originals
-//! in the table. This module reads the remaining footers: of copies, and of objects that an earlier release has checked
-//! without recording their times.
+//! The counts and times come from the objects' footers. When `integrity::losses` checks an hour for damage, it already
+//! reads the footers of the table's new merged objects and large unmerged objects. This module reads the remaining
+//! footers: of merged objects that are not in the table yet, and of objects that an earlier release has checked without
+//! recording their times.
 use super::DayJob;
 use crate::catalog::{Checked, HourState, Outline, State};
 use crate::error::Result;
@@ -21,13 +22,14 @@ impl DayJob<'_> {
         self.compactor.context.reads_footers && objects >= self.compactor.context.limits.busy_objects_min
     }
 
-    /// True for a busy hour that is not described yet. The job lists such an hour even if the hour is sealed.
+    /// True for a busy hour that is not described yet. The job lists such an hour even if it needs no other work.
     pub(super) fn is_description_due(&self, outline: &Outline, hour: Hour) -> bool {
         let is_busy = outline.totals(hour).is_some_and(|totals| self.is_busy(totals.objects));
         self.may_describe && is_busy && !outline.head.hour(hour).is_described
     }
 
-    /// Describes an hour's merged objects, and the `staying` originals, which are large enough to stay unmerged.
+    /// Describes an hour's merged objects, and the `staying` objects, which listeners have stored and which are large
+    /// enough to stay unmerged.
     pub(super) async fn describe(
         &mut self,
         state: &mut HourState,

@@ -2,12 +2,13 @@
 //! step that needs that commit before work can go on ends the hour's turn in the round:
 //!
 //! 1. Compare the listing with the manifest, and heal damaged objects where possible.
-//! 2. Finish the replacements that are due, delete leftovers that no reader uses, or remove rows that have expired or
-//!    are being erased.
-//! 3. Merge originals into copies, and then build the side objects that are missing.
-//! 4. Start the replacements that are due, or join small replacements.
-//! 5. Write the hour's inventory (see `integrity::history`), describe the objects of a busy hour (see `describe`), and
-//!    seal the hour.
+//! 2. Finish replacing the inputs of merged objects, delete objects that no reader uses, or remove rows that have
+//!    expired or are being erased.
+//! 3. Merge *originals*, the listeners' objects, into *copies* outside the table. Then build any missing summaries and
+//!    rollups.
+//! 4. Let the copies that are due start to replace their inputs, or merge the table's small merged objects again.
+//! 5. Write the list of the hour's objects to `history/`, and record row counts (see `describe`). Then *seal* the hour:
+//!    record that the manifest names all its objects, so that readers need no listing.
 use super::DayJob;
 use crate::catalog::{HourState, Manifest, Versions};
 use crate::compact::action::{Action, HourOutcome};
@@ -27,8 +28,8 @@ use object_store::path::Path;
 use std::collections::BTreeMap;
 
 impl DayJob<'_> {
-    /// Lists an hour. `absent_at` is the time at which this round found that the hour has no directory. If it is set,
-    /// an empty listing is returned without a request.
+    /// Lists an hour. `absent_at` is the time at which this round found that the hour has no directory. If that time is
+    /// given, an empty listing is returned without a request.
     pub(super) async fn list(&mut self, hour: Hour, absent_at: Option<i64>) -> Result<Listing> {
         let mut listing =
             Listing { started_at: absent_at.unwrap_or(self.compactor.context.now()), ..Listing::default() };
@@ -65,8 +66,9 @@ impl DayJob<'_> {
         let known = state.known();
         let has_new_piece = listing.objects.iter().any(|it| it.path.listener == MOVED && !known.contains(&it.path));
         if has_new_piece && has_unfinished_piece(&self.compactor.context.storage, self.table, &listing.objects).await? {
-            // An unfinished move out of the unknown partition has added an object, a *piece*, to this hour. Leave the
-            // hour's markers in the store, because they must still announce the piece when the move is finished.
+            // An unfinished move out of the unknown partition has added an object, a *piece*, to this hour. Keep the
+            // hour's *markers*, the empty objects that make readers list the hour, so that readers find the piece once
+            // the move is finished.
             self.markers.remove(&hour);
             return Ok(HourOutcome::Finished);
         }
@@ -167,8 +169,8 @@ impl DayJob<'_> {
         Ok(())
     }
 
-    /// Fails if a guard was written for a manifest later than `version`. Either another compactor has committed since,
-    /// or the catalog was lost during a replacement.
+    /// Fails if a *guard*, a file that marks an unfinished replacement, was written for a manifest later than
+    /// `version`. Either another compactor has committed since, or the catalog was lost during a replacement.
     async fn check_guards(&self, version: u64, state: &HourState, objects: &[Listed]) -> Result<()> {
         let is_unknown = |object: &&Listed| match Kind::from(&object.path) {
             Kind::Guard(id) => id.version() > version && !state.replacements().any(|merged| merged.holds(id)),
@@ -213,8 +215,8 @@ impl DayJob<'_> {
         if inputs.is_empty() {
             return Ok(None);
         }
-        // Test deleting first. A replacement that cannot delete its inputs leaves its guards behind, and other engines
-        // would fail on the guards for good.
+        // First test that the store allows deleting. A replacement that could not delete its inputs would leave its
+        // guard files behind, and these files would make other engines fail for good.
         self.compactor.context.try_deleting().await?;
         let version = manifest.version + 1;
         let state = manifest.hour_mut(hour);

@@ -7,9 +7,17 @@
 //! 5. Act: replace or delete objects in the table.
 //!
 //! A round's decisions rest on listings made after step 1, and the commit fails if another compactor has committed
-//! since. An hour that was acted on is planned again in the next round, until nothing is left to do. An original that
-//! appears after an hour's first listing is a *newcomer*, and is left to the next pass: listeners that store late rows
-//! would otherwise keep the hour from ever being finished.
+//! since. An hour that was acted on is planned again in the next round, until nothing is left to do. For an hour that
+//! has expired:
+//!
+//! ```text
+//! round 1    list web-7 and web-8, commit that the hour has expired, delete both objects
+//! round 2    list nothing, commit that the hour is empty
+//! ```
+//!
+//! An *original* is an object that a listener has stored, and a *copy* is a merged object outside the table. An
+//! original that appears after an hour's first listing is left to the next pass. Listeners that store late rows would
+//! otherwise keep the hour from ever being finished.
 //!
 //! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `parts` constructs
 //! the helpers that carry out the steps, each with the state that it needs.
@@ -50,15 +58,16 @@ const ACTIONS_MAX: usize = 12;
 /// erased.
 const HOLD_MICROS: i64 = 15 * 60 * SECOND;
 
-/// Directs the parts of a compactor through one day, and commits their decisions.
+/// Runs the rounds for one day of a table.
 pub(super) struct DayJob<'j> {
     compactor: &'j mut Compactor,
     task: &'j Task<'j>,
     table: Table,
     day: Day,
     report: &'j mut Report,
-    /// The markers of late objects, which are deleted once their hour is finished. The markers were listed before any
-    /// hour was. An hour with an entry here is planned even if the entry is empty.
+    /// The *markers*: empty objects with which writers announce that an old hour has a new object. The markers were
+    /// listed before any hour was, and are deleted once their hour is finished. An hour with an entry here is planned
+    /// even if the entry is empty.
     markers: BTreeMap<Hour, Vec<Path>>,
     /// The originals in this job's first listing of each hour.
     first_listed: BTreeMap<Hour, Cover>,
@@ -66,11 +75,11 @@ pub(super) struct DayJob<'j> {
     expired: Expired,
     /// The copies written in this round.
     uncommitted: Vec<UncommittedCopy>,
-    /// The day's copies and side objects at the start of this round, with their sizes.
+    /// The day's copies, summaries and rollups at the start of this round, with their sizes.
     copies: BTreeMap<Path, u64>,
     /// The hour that is being planned or acted on.
     current_hour: Option<Hour>,
-    /// False if this pass has read too many footers already, and leaves describing busy hours (see `describe`) to a
+    /// False if this pass has read too many footers already, and leaves recording row counts (see `describe`) to a
     /// later pass.
     may_describe: bool,
     /// When this job started, in µs.

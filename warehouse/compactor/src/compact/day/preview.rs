@@ -1,4 +1,4 @@
-//! A dry run's work on one hour.
+//! Predicts what a pass would do to one hour, for a dry run.
 //!
 //! A real pass can need several commits for an hour, and changes the table between them. A dry run takes the same steps
 //! in one go, and changes only the hour's state in memory.
@@ -24,7 +24,7 @@ struct ObjectSize {
 
 impl DayJob<'_> {
     /// Adds to the report what a real pass would do to an hour. Unless the whole hour expires, `manifest` is left with
-    /// the hour's resulting state, from which the size cap is planned.
+    /// the hour's resulting state, from which the dry run later predicts what `warehouse.max_bytes` would delete.
     pub(super) async fn preview(&mut self, manifest: &mut Manifest, hour: Hour, listing: &Listing) -> Result<()> {
         let objects = &listing.objects;
         let version = manifest.version + 1;

@@ -3,7 +3,8 @@
 //! An erasure is a pass over one table whose task has a filter, so it uses the same code that expires rows. This module
 //! puts the steps in order:
 //!
-//! 1. Remove the rows from the unknown partition, and then from the hours.
+//! 1. Remove the rows from the *unknown partition*, the directory for rows without an hour's directory, and then from
+//!    the hours.
 //! 2. Start again if another compactor has moved rows from the unknown partition to an hour in between.
 //! 3. Remove the erased traces from the trace index, and update the Iceberg export.
 use super::Compactor;
@@ -54,9 +55,12 @@ impl Compactor {
         Ok(report)
     }
 
-    /// Replaces each held-back copy among a day's `objects` with the copy's inputs. A *held-back* copy lacks the
-    /// expired rows of its inputs, but cannot replace the inputs yet (see `replace::filter`). The inputs still have the
-    /// expired rows, which other engines can still read, and which an erasure would therefore remove.
+    /// Replaces each held-back copy among a day's `objects` with the copy's inputs, so that the count includes all rows
+    /// that an erasure would remove.
+    ///
+    /// A *held-back copy* is a merged object that lacks the expired rows of its inputs, but cannot replace the inputs
+    /// yet (see `replace::filter`). Other engines can still read the expired rows in the inputs, so an erasure removes
+    /// matching rows there too.
     async fn prefer_held_inputs(
         &self,
         table: Table,
@@ -80,8 +84,8 @@ impl Compactor {
         Ok(())
     }
 
-    /// Removes the matching rows from all stored objects of a table, and deletes the copies and side objects that held
-    /// these rows.
+    /// Removes the matching rows from all stored objects of a table, and deletes the merged copies, summaries and
+    /// rollups that held these rows.
     ///
     /// The erasure is complete if the report has neither errors nor unreadable objects. Otherwise, run it again.
     ///

@@ -6,8 +6,9 @@
 //! Only bytes that deleting old hours can free are counted. Otherwise data out of the cap's reach, such as rows dated
 //! in the future, would make the cap delete all history.
 //!
-//! Copies are deleted together with their hour, and no sooner. Dropping copies first would save history only briefly:
-//! rows always grow back to the cap, so in the end no hour would have a copy.
+//! A *copy*, a merged object that duplicates objects in the table, is deleted together with its hour and no sooner.
+//! Dropping copies first would save history only briefly: rows always grow back to the cap, so in the end no hour would
+//! have a copy.
 use super::remaining::{PieceSizes, remaining_rows};
 use crate::codec::prune_index;
 use crate::compact::context::Context;
@@ -74,7 +75,8 @@ pub(in crate::compact) struct CapPlan {
     pub(in crate::compact) outcome: CapOutcome,
     /// The number of objects in the hours that the cap deletes, apart from the hours that retention deletes anyway.
     pub(in crate::compact) objects: u64,
-    /// The objects of the unknown partition and the trace index that have rows or entries to remove.
+    /// The objects that belong to no single hour, and have something to remove: rows in the unknown partition, or
+    /// entries of the trace index.
     pub(in crate::compact) to_sweep: BTreeSet<Path>,
 }
 
@@ -188,14 +190,15 @@ impl CapPlanner<'_> {
                         continue;
                     }
                     let sums = outline.hour(hour);
-                    // Originals that are about to be replaced do not count. Like superseded copies, they are only kept
-                    // for running queries.
+                    // Objects that a merged object is about to replace do not count, because they are only kept for
+                    // running queries.
                     let is_due = self.context.is_replace_due(hour);
                     let leaving = sums.replacing_bytes + sums.ready_bytes.filter(|_| is_due).unwrap_or_default();
                     let totals = inventory.hours.entry(hour).or_default();
                     totals.objects += outline.head.hour(hour).listed.objects;
                     totals.bytes += sums.stored_bytes.saturating_sub(leaving);
-                    // A tally is deleted with the first of its hours.
+                    // A *tally*, a file of message counts, can cover several hours, and is deleted with the first of
+                    // these hours.
                     let tallies = outline.head.tallies.iter();
                     let tallies = tallies.filter(|tally| tally.hours.first().is_some_and(|it| it.hour() == hour));
                     totals.bytes += tallies.map(|tally| tally.size).sum::<u64>();

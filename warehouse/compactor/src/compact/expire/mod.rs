@@ -1,9 +1,18 @@
 //! Finds the rows of an hour that have expired or are being erased.
 //!
 //! If all rows of an hour have expired, the hour's objects are deleted unread. Otherwise this module finds the objects
-//! that have matching rows, and `replace::filter` replaces each with an object that lacks these rows.
+//! that have matching rows, and `replace::filter` replaces each with an object that lacks these rows. For example, if
+//! the logger `debug` is kept for 7 days and all others for 30:
+//!
+//! ```text
+//! the hour is 3 days old     nothing is due
+//! the hour is 8 days old     the objects with rows of `debug` are rewritten
+//! the hour is 31 days old    all objects are deleted
+//! ```
 //!
 //! `cap` decides which hours expire early for lack of room, and `sweep` expires the entries of the trace index.
+//!
+//! A *copy* is a merged object outside the table, and an *original* is an object that a listener has stored.
 pub(super) mod cap;
 pub(super) mod remaining;
 pub(super) mod sweep;
@@ -120,8 +129,8 @@ impl Expirer<'_> {
     /// Returns the objects to rewrite in order to remove `rows` matching rows from the object `meta`, which queries
     /// read.
     ///
-    /// Usually that is the object itself. For a copy that has not begun to replace its inputs, it is the inputs that
-    /// have matching rows, so that a warehouse which keeps its originals keeps the unaffected ones.
+    /// Usually `meta` itself is rewritten. But if `meta` is a copy that has not begun to replace its inputs, only the
+    /// inputs with matching rows are rewritten. A warehouse that keeps its originals then keeps the unaffected ones.
     async fn inputs_for(
         &mut self,
         state: &HourState,

@@ -1,5 +1,5 @@
-//! Computes in memory what would be left of objects after an erasure or retention. The size cap and `room` use the
-//! results to predict sizes.
+//! Computes in memory what would be left of objects after an erasure or retention. From the sizes, `cap` predicts
+//! whether the warehouse will fit `max_bytes`, and `room` predicts how much free disk space a rewrite needs.
 use crate::codec::{Rewritten, RowFilter};
 use crate::compact::context::Context;
 use crate::compact::policy::MOVE_BYTES;
@@ -31,7 +31,8 @@ pub(in crate::compact) fn remaining_rows(
     Ok(Some(RemainingRows { object, rows, erased_rows }))
 }
 
-/// Predicts the size of the unknown partition after rows have been removed from it.
+/// Predicts the size of the *unknown partition*, the directory for rows without an hour's directory, after rows have
+/// been removed there.
 ///
 /// Rows are removed by *moves* (see `moves`). A move takes several objects, its *sources*, and puts the rows that stay
 /// in the unknown partition into one new object, a *piece*. The piece is smaller than the sources would be if each were

@@ -1,7 +1,10 @@
-//! Expires the entries of the trace index.
+//! Expires the entries of the *trace index*. Each entry says that a trace has spans in a certain hour.
 //!
 //! An object of the index has entries for many hours, so it cannot be deleted together with an hour's directory.
 //! Instead, a sweep rewrites each object without the entries whose spans are gone.
+//!
+//! For example, an object has entries for the hours 3, 4 and 5. Once hour 3 has expired, the object is rewritten with
+//! the entries for 4 and 5. Once all three hours have expired, the object is deleted.
 use crate::catalog::covered_segments;
 use crate::codec::prune_index;
 use crate::compact::integrity::indexed::IndexKeeper;

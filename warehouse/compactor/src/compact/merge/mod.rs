@@ -1,4 +1,12 @@
-//! Turns the merges that `policy` chooses for an hour into jobs, and records the resulting copies in the hour's state.
+//! Turns the merges that `policy` chooses for an hour into jobs, and records the results in the hour's state. A job
+//! merges *originals*, the objects that listeners have stored, into a *copy* outside the table. Earlier copies can be
+//! inputs too:
+//!
+//! ```text
+//! before    copy A of web-7 and web-8; web-9 and web-10 are unmerged
+//! job       merge A, web-9 and web-10
+//! after     copy B of web-7 to web-10; A has left the hour's state
+//! ```
 //!
 //! A *round*, the work on a day that leads to one commit, uses the [`HourMerger`] in three steps: `plan_merges` for
 //! each hour, `run_jobs` for the jobs of all hours together, and `enter` for each hour again. Readers see a copy only
@@ -47,7 +55,8 @@ struct Candidates<'s> {
     /// The originals, by their positions in the listing.
     originals: Vec<usize>,
     copies: Vec<&'s Merged>,
-    /// True if the hour already has a merged object, and can be sealed once these candidates are merged too.
+    /// True if the hour already has a merged object. Even a single original is then merged, so that the manifest can
+    /// name all the hour's objects and readers need no listing.
     is_worth_sealing: bool,
 }
 
@@ -273,8 +282,8 @@ impl HourMerger<'_> {
     /// True for an original that should be merged, and is in no merged object yet.
     fn is_pending(&self, state: &HourState, covered: &Cover, object: &Listed) -> bool {
         let skipped = &self.skipped;
-        // An unsettled original cannot be replaced, so a copy of it would be a duplicate for up to a week. Such an
-        // original stays unmerged if it has an index.
+        // An original that its listener may store again cannot be replaced, so a copy would duplicate the rows for up
+        // to a week. Such an original stays unmerged if it has a search index and is not too small.
         let is_held = self.context.settings.replace_after.is_some() && !self.planner.is_settled(object);
         let is_large = object.meta.size >= self.context.limits.staying_bytes_min;
         let stays = (is_large || is_held) && self.context.can_stay(state, covered, object);

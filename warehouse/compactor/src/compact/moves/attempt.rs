@@ -1,7 +1,13 @@
-//! One attempt to carry out a move: stage the pieces, commit, publish the pieces, commit again, and delete the sources.
-//! A *move* cuts objects of the unknown partition, its *sources*, into *pieces*, one for each hour. Pieces are first
-//! *staged* outside the table, and then *published* by copying them into the table. The parent module explains the
-//! steps.
+//! One attempt to carry out a *move*, which takes rows from the unknown partition to their hours. A move cuts objects
+//! of that partition, the *sources*, into *pieces*, one for each hour:
+//!
+//! 1. *Stage* the pieces: store them outside the table.
+//! 2. Commit that the move has begun.
+//! 3. Write *guards*, files that make other engines fail while rows are in the table twice.
+//! 4. *Publish* the pieces: copy them into the table.
+//! 5. Commit that the move has finished, and delete the sources.
+//!
+//! The parent module deletes the guards afterwards, and explains why a kill at any step is safe.
 use super::{Mover, Source, staging_directory};
 use crate::catalog::{self, Cover, Defect, Manifest, Move, Moves, Versions};
 use crate::codec::Piece;
@@ -75,8 +81,8 @@ impl Mover<'_> {
         add_to_record(self.context, table, MoveRecord::Finished, &moved).await?;
 
         if is_first_attempt {
-            // A *repeated* move is one whose sources have been moved before. It does not stage the rows that the
-            // earlier move has put into their hours. So the staged partitions do not account for all rows of its
+            // A *repeated* move is one whose sources have been moved before. Such a move does not stage the rows that
+            // the earlier move has put into their hours. So the staged partitions do not account for all rows of its
             // sources, and the export must look at every day.
             let explained = if planned.is_repeated { Cover::default() } else { moved };
             self.release(table, &staged.partitions, explained).await?;
@@ -147,12 +153,13 @@ impl Mover<'_> {
                 if loss.defect == Defect::Missing && self.rows_of_piece(&loss.path, hour).await? == Some(rest.rows) =>
             {
                 // The hour's only missing object is a piece of an earlier move, and had exactly as many rows as remain
-                // here. So these are taken to be its rows. Store the rows under that piece's name, so that the rows
-                // count once even if a backup of the piece is restored too.
+                // here. So the remaining rows are taken to be the lost ones. Store the rows under that piece's name, so
+                // that the rows count once even if a backup of the piece is restored too.
                 self.context.storage.put(&loss.path.key(), rest.object).await?;
                 Ok(None)
             }
-            // The lost object may have these rows and may yet be restored, so adding them could double them.
+            // The lost object may have these rows and may yet be restored, so adding the rows could make them count
+            // twice.
             [loss, ..] => Err(Error::Lost(loss.clone())),
         }
     }
@@ -166,7 +173,7 @@ impl Mover<'_> {
     }
 
     /// Copies the staged pieces into the table, and deletes everything that this attempt or an earlier one has staged.
-    /// Before copying, this records in `history/` that the move has begun, and writes the guards.
+    /// Before copying, records in `history/` that the move has begun, and writes the guards.
     async fn publish_pieces(&mut self, table: Table, planned: &Move, partitions: &[Partition]) -> Result<()> {
         let storage = self.context.storage.clone();
         let own = partitions.iter().map(|partition| storage.path(&staged_key(table, planned.attempt, *partition)));

@@ -1,5 +1,5 @@
-//! Decides which days' rows leave the unknown partition. The rule limits the number of partitions that a sender with a
-//! broken clock can create.
+//! Decides which days' rows leave the *unknown partition*, the directory for rows that have no hour's directory yet.
+//! The rule limits the number of directories that a sender with a broken clock can create.
 //!
 //! Real history is either recent or dense, whereas times from a broken clock are scattered over decades. So the older a
 //! day is, the more rows are needed to create its partitions. The first line that fits a day applies:
@@ -64,9 +64,9 @@ pub(super) async fn choose_days(context: &Context, table: Table, sources: &[Sour
 
 /// Returns the days whose rows move, in order. The rows of a day that has expired stay, to be deleted where they are.
 ///
-/// But the rows of a day that the table already has always move. A repeated move, one whose objects have been moved
-/// before, relies on this rule: it looks for the rows of an earlier move only in the hours to which it would move rows
-/// itself.
+/// But the rows of a day that the table already has always move. That rule matters when an object is moved a second
+/// time, as after a restore. The second move looks for duplicates only in the hours to which it moves rows, so these
+/// hours must include all that the first move filled.
 fn moving_days(mut days: RowsByDay, existing: &[Day], today: i64, cutoffs: &Cutoffs) -> Vec<i64> {
     days.retain(|day, rows| {
         let has_expired = Day(*day).hours().all(|hour| cutoffs.expires_all(hour));

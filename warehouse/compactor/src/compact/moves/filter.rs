@@ -1,4 +1,5 @@
-//! Removes rows from the unknown partition, for retention or an erasure, by a move that leaves these rows out.
+//! Removes expired or erased rows from the *unknown partition*, the directory for rows that have no hour's directory
+//! yet. The rows are removed by a move that leaves them out.
 //!
 //! A move (see the parent module) reads some objects, its *sources*, and stores their remaining rows under new names,
 //! so no object is overwritten. If the compactor is killed, another one takes the move over without knowing the filter,
@@ -141,11 +142,11 @@ impl Mover<'_> {
         report: &mut Report,
     ) -> Result<()> {
         let storage = &self.context.storage;
-        // Test deleting first. A move that cannot delete its sources leaves its guards behind, and other engines would
-        // fail on the guards for good.
+        // First test that the store allows deleting. While rows are in the table twice, a move keeps *guard* files
+        // there that make other engines fail. If the sources could not be deleted, the guards would stay for good.
         self.context.try_deleting().await?;
         // A source whose rows readers ignore has been moved before and stored again, so most of its rows are in the
-        // table already. An ordinary repeated move must deal with that source first.
+        // table already. `move_rows` must first move that source again, which leaves out the duplicates.
         if sources.iter().any(|source| !manifest.moves.counts(&source.listed.path)) {
             return Err(Error::Moved(table));
         }

@@ -1,8 +1,9 @@
 //! Moves rows from the unknown partition to their hours, so that imported history becomes ordinary history.
 //!
-//! A listener gives only 64 small hours of a segment their own objects, and stores the remaining rows in one object
-//! without an hour. A move cuts such *sources* into *pieces*, one for each hour. Passes then merge the pieces like any
-//! other originals.
+//! Imported history can spread one segment of a listener's journal over thousands of hours. Among the hours with few
+//! rows, the listener gives only 64 their own objects. The remaining rows go into one object in the *unknown
+//! partition*, a directory without an hour. A *move* cuts such objects, its *sources*, into *pieces*, one for each
+//! hour. Passes then merge the pieces like any objects from listeners.
 //!
 //! # Example
 //!
@@ -10,7 +11,8 @@
 //!
 //! 1. Three pieces are staged in `merged/moving/`: one for each hour, and one for the row that stays.
 //! 2. A commit begins the move. Readers still use `web-7`, and ignore the pieces.
-//! 3. Guards go into the unknown partition. The pieces are copied into the table, read back, and announced by markers.
+//! 3. *Guards*, files that are not Parquet, go into the unknown partition. The pieces are copied into the table and
+//!    read back, and a marker tells readers to list each piece's hour again.
 //! 4. The staged pieces are deleted, and a second commit finishes the move. Readers now use the pieces, not `web-7`.
 //! 5. The pieces are exported. Then `web-7` is deleted, and finally the guards, which have made other engines fail.
 //!    Queries on an earlier Iceberg snapshot keep working, because a snapshot names a link to `web-7` (see
@@ -116,8 +118,8 @@ impl Mover<'_> {
         UnpartitionedKeeper { context: self.context, freed: self.freed, outlines: self.outlines }
     }
 
-    /// Exports the unknown partition and the `others`, which must happen before sources are deleted. See [`Release`]
-    /// for `moved`.
+    /// Updates the Iceberg export of the unknown partition and of the `others`, which must happen before sources are
+    /// deleted. `moved` has the sources whose rows are now all in these partitions.
     async fn release(&mut self, table: Table, others: &[Partition], moved: Cover) -> Result<()> {
         let partitions = others.iter().copied().chain([Partition::Unknown]).collect();
         let release = Release { partitions, moved, is_final: others.is_empty() };

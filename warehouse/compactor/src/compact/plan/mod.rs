@@ -10,6 +10,10 @@
 //! | `Copy` | a merge has stored the object |
 //! | `Replacing` | the hour is old enough, and no listener will store an input again |
 //! | `Replaced` | a listing shows the object in the table, and none of its inputs |
+//!
+//! An *original* is an object that a listener has stored. A *copy* is a merged object that lies outside the table. A
+//! *swap* puts a copy into the table and deletes the copy's inputs. The *export* is the Iceberg metadata for other
+//! engines.
 pub(super) mod rules;
 
 use super::context::{Context, is_guard};
@@ -51,15 +55,14 @@ pub(super) struct Planner<'a> {
 
 impl Planner<'_> {
     /// True if an hour must be listed in this pass. `is_wanted` means that the caller has a reason of its own, such as
-    /// a marker. An hour is also listed if its last listing is older than `age_max` µs.
+    /// a newly announced object. An hour is also listed if its last listing is older than `age_max` µs.
     pub(super) fn needs_planning(&self, hour: Hour, outline: &Outline, is_wanted: bool, age_max: i64) -> bool {
         let state = outline.head.hour(hour);
         let now = self.context.now();
         let cutoffs = &self.task.cutoffs;
         let sums = outline.hour(hour);
-        // A *withheld* hour has been taken out of the export, so that the size cap can delete it. The cap decides about
-        // such an hour later in the pass. The cap either deletes the hour, or has the hour planned and so exported
-        // again.
+        // A *withheld* hour has been taken out of the export, so that it can be deleted to meet the size cap,
+        // `max_bytes`. A later stage of the pass either deletes the hour, or plans the hour and so exports it again.
         let is_up_to_cap = self.context.is_withheld(state) && !cutoffs.expires_all(hour);
         if is_up_to_cap && self.task.awaits_cap {
             return false;
@@ -128,8 +131,8 @@ impl Planner<'_> {
         state.merged.iter().filter(|it| it.state == State::Replacing).filter(is_due).map(|merged| merged.id).collect()
     }
 
-    /// Records a listing in the hour's state, and unseals the hour. The listing must have been checked for losses
-    /// already.
+    /// Records a listing in the hour's state, and marks the hour as one that readers must list. The listing must have
+    /// been checked for missing and damaged objects already.
     ///
     /// The merged objects are brought up to date too. Copies and side objects that no longer exist are dropped,
     /// finished swaps become `Replaced`, and a copy stops being held back (see `replace::filter`) once no listener will
@@ -165,7 +168,8 @@ impl Planner<'_> {
         state.unseal();
     }
 
-    /// Forgets the side objects that are not among `existing` with the right size, so that they are built again.
+    /// Forgets the side objects, such as summaries and rollups, that are not among `existing` with the right size, so
+    /// that they are built again.
     fn drop_lost_sides(&self, merged: &mut Merged, hour: Hour, existing: &BTreeMap<Path, u64>) {
         merged.sides.retain(|name, stored| {
             let path = |side: Side| self.context.storage.path(&side.key(self.table, hour, stored.id));

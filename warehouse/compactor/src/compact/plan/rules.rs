@@ -1,5 +1,9 @@
 //! The rules that decide which objects and rows survive. Each rule is a pure function of a listing, a manifest and the
 //! time, so the tests below need no store.
+//!
+//! An *original* is an object that a listener has stored. A merged object starts as a *copy* outside the table, and
+//! later replaces its inputs in the table. During that replacement, *guard* files make other engines fail, so that they
+//! cannot count rows twice.
 use super::Listing;
 use crate::catalog::{HourState, Merged, State};
 use crate::compact::context::is_guard;
@@ -47,6 +51,7 @@ pub(in crate::compact) fn removal(
 /// True if an original is *settled*: its listener will not store the original again, so a merged object may replace it.
 ///
 /// A listener starts storing a segment only when the previous one is stored, so only the `last_segment` is in doubt.
+/// For example, `web-7` is settled as soon as `web-8` has been seen.
 pub(super) fn is_settled(original: &Listed, last_segment: Option<u64>, now: i64) -> bool {
     original.path.listener == MOVED
         || Kind::from(&original.path) != Kind::Original
@@ -72,8 +77,8 @@ pub(super) fn state_after_listing(merged: &Merged, objects: &[Listed], copy_size
 pub(in crate::compact) fn leftovers(state: &HourState, listing: &Listing) -> Vec<Path> {
     let replaced = Merged::joint_cover(state.merged.iter().filter(|merged| merged.state == State::Replaced));
     let is_replaced = |object: &Listed| replaced.contains(&object.path);
-    // Guards are deleted only once the returned inputs are gone. Otherwise other engines would count the rows of these
-    // inputs twice.
+    // Guards are deleted only once the inputs that were stored again are gone. Otherwise other engines would count the
+    // rows of these inputs twice.
     let has_doubles = listing.objects.iter().any(is_replaced);
     let is_leftover = |object: &&Listed| if has_doubles { is_replaced(object) } else { is_guard(object) };
     let names: BTreeSet<_> = listing.objects.iter().filter_map(|object| object.meta.location.filename()).collect();

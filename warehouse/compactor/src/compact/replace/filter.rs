@@ -3,10 +3,17 @@
 //! No object is overwritten, because other engines cache objects by path. Instead, the remaining rows get a new name,
 //! and replace their inputs as any merged object does.
 //!
-//! Other engines would count the remaining rows twice if a listener then stored an input again. An original is
-//! *settled* once that can no longer happen. So for retention, the copy of an original that is not settled is *held
-//! back*: queries and the export use the copy, but the original stays in the table until it is settled. An erasure
-//! cannot wait so long, and replaces the original at once.
+//! Other engines would count the remaining rows twice if a listener then stored an input again. A listener's object, an
+//! *original*, is *settled* once that can no longer happen. Until then, retention *holds back* the new object, called
+//! the *copy*:
+//!
+//! ```text
+//! web-8 has the rows a and b, and a expires    the copy gets only b
+//! web-8 is its listener's last segment         queries and the Iceberg export use the copy, but web-8 stays
+//! the listener stores web-9                    web-8 is settled, and the copy replaces it
+//! ```
+//!
+//! An erasure cannot wait so long, and replaces the original at once.
 use super::Replacer;
 use crate::catalog::{Cover, HourState, Merged};
 use crate::codec::RowFilter;
@@ -22,7 +29,7 @@ use std::collections::{BTreeSet, VecDeque};
 pub(in crate::compact) struct Matching {
     pub(in crate::compact) key: String,
     pub(in crate::compact) size: u64,
-    /// The object's cover, if it is a merged object.
+    /// For a merged object, the set of objects that were merged into it.
     pub(in crate::compact) cover: Option<Cover>,
     /// The number of rows that must be removed.
     pub(in crate::compact) rows: u64,

@@ -6,8 +6,15 @@
 //! - a replacement that has been rewritten under its old name;
 //! - a replacement from an earlier release that has lost its search index.
 //!
-//! The commit that introduces the new object removes the entries of its inputs from the manifest. The new cover
-//! includes the inputs' covers, and the paths of the inputs themselves.
+//! The commit that introduces the new object removes the entries of its inputs from the manifest. Each entry has a
+//! *cover*, the set of objects that readers ignore in favour of the merged object. The new cover includes the inputs'
+//! covers, and the inputs themselves:
+//!
+//! ```text
+//! A covers web-7, web-8
+//! B covers web-9
+//! C, joined from A and B, covers web-7, web-8, web-9, A, B
+//! ```
 use super::Replacer;
 use crate::catalog::{Cover, HourState, Merged, State};
 use crate::compact::policy::{self, Candidate};
@@ -38,8 +45,9 @@ impl Replacer<'_> {
         let replaced = state.merged.iter().filter(|merged| merged.state == State::Replaced && !is_new(merged));
         let found = replaced.filter_map(|merged| Some((merged, merged.replacement_in(listing)?)));
         let mut found: Vec<(&Merged, &Listed)> = found.filter(|(_, listed)| !is_skipped(listed)).collect();
-        // Replacements with unknown originals are not joined with others. Every trace lookup must read such an object,
-        // so joining would make lookups read more rows.
+        // A replacement from an earlier release may not record which objects were merged into it, and is then not
+        // joined with others. Every trace lookup must read such an object, so joining would make lookups read more
+        // rows.
         found.sort_by_key(|(merged, _)| !merged.knows_originals());
         let joinable =
             found.iter().take_while(|(merged, _)| merged.knows_originals() && self.planner.is_replace_due(hour));

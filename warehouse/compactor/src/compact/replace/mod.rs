@@ -1,13 +1,13 @@
 //! Lets a merged object take the place of its inputs, but only after the object has been read back whole.
 //!
-//! Every replacement follows the same order:
+//! The merged object starts as a *copy* outside the table. Every replacement follows the same order:
 //!
-//! 1. The copy is committed, and then exported.
+//! 1. The copy is committed in the day's manifest, and then named in the Iceberg export.
 //! 2. Queries that began earlier get time to finish.
 //! 3. `swap` puts the copy into the table, and deletes the inputs.
 //!
-//! This holds whether the copy merges originals, joins merged objects (`join`), or leaves out rows (`filter`). The last
-//! two kinds are `Replacing` from the start, since readers must not fall back to their inputs.
+//! The order holds whether the copy merges listeners' objects, joins merged objects (`join`), or leaves out rows
+//! (`filter`). The last two kinds are `Replacing` from the start, since readers must not fall back to their inputs.
 //!
 //! The object is checked twice. The copy is read before the commit that starts the replacement, and is merged again if
 //! damaged. The object in the table is read before the inputs are deleted; if damaged, that object is replaced together
@@ -32,7 +32,7 @@ use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use std::collections::BTreeSet;
 
-/// Replaces the originals of one day of a table with merged objects.
+/// Replaces the objects of one day of a table with merged objects.
 pub(super) struct Replacer<'a> {
     pub(super) context: &'a Context,
     pub(super) task: &'a Task<'a>,
@@ -43,8 +43,8 @@ pub(super) struct Replacer<'a> {
     pub(super) planner: Planner<'a>,
     pub(super) runner: JobRunner<'a>,
     pub(super) skipped: &'a mut SkippedObjects,
-    /// The merged objects that failed their check after being copied into the table. They are merged again when their
-    /// hour is next planned.
+    /// The merged objects that failed their check after being copied into the table. These objects are merged again
+    /// when their hour is next planned.
     pub(super) unsound: &'a mut BTreeSet<MergedId>,
     pub(super) report: &'a mut Report,
 }

@@ -1,4 +1,5 @@
-//! Carries out a committed replacement, called a *swap*:
+//! Carries out a *swap*: puts a merged object into the table in the place of its inputs, after a commit has allowed
+//! that:
 //!
 //! 1. Write guards into the hour's directory. Guards are not Parquet, so other engines fail instead of counting rows
 //!    twice.
@@ -24,8 +25,8 @@ Parquet, so that queries fail rather than count rows twice. If it stays, run `me
 
 /// How a replacement ended.
 enum SwapOutcome {
-    /// The swap is finished. `originals` counts the deleted originals, and is 0 if the swap's purpose was to remove
-    /// rows.
+    /// The swap is finished. `originals` counts the deleted inputs that listeners had stored, and is 0 if the swap's
+    /// purpose was to remove rows.
     Swapped { originals: u64 },
     /// The object in the table differs from the one that was merged, so the inputs and the guards stay.
     Unsound,
@@ -62,8 +63,8 @@ impl Replacer<'_> {
     /// engines fail for as long as the rows are in the table twice.
     async fn replace(&self, hour: Hour, merged: &Merged, listing: &[Listed]) -> Result<SwapOutcome> {
         let storage = &self.context.storage;
-        // First delete the copies of the joined inputs. Otherwise a stalled server could resume an earlier swap, and
-        // put such an input back into the table.
+        // Some inputs may be merged objects themselves. First delete their copies in `merged/`. Otherwise a stalled
+        // server could resume an earlier swap, and put such an input back into the table.
         storage.delete(merged.joined().map(|id| storage.path(&id.copy_key(self.table, hour))).collect()).await?;
         let guards = merged.id.guard_keys(self.table, hour);
         for guard in &guards {
@@ -95,8 +96,9 @@ impl Replacer<'_> {
 
     /// Writes a marker that makes the next pass list an hour in which guards are left.
     ///
-    /// Without the marker, the guards could go unnoticed: while this server was stalled, another may have finished the
-    /// replacement and sealed the hour, and this server may have lost its turn.
+    /// Without the marker, the guards could go unnoticed. While this server was stalled, another may have finished the
+    /// replacement and recorded that the hour needs no more listing. And this server may not be the one that runs the
+    /// next pass.
     async fn announce_guards(&mut self, hour: Hour, merged: &Merged) -> Result<()> {
         // The marker gets a new name, since a pass that has listed an existing marker may be about to delete that one.
         let path = ObjectPath { segment: self.context.random(), ..merged.id.path(self.table, hour) };

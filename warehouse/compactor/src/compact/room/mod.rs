@@ -1,10 +1,10 @@
-//! Makes room on a volume that is too full for a commit.
+//! Makes room on a volume that is too full for a *commit*, the write of a day's next manifest.
 //!
 //! Objects are normally deleted in the order "commit, export, wait, delete". But a full volume takes no commit, so
 //! retention could never free any space. When a pass fails for lack of space, this module therefore:
 //!
 //! 1. deletes the objects whose rows are all due to go, without a commit;
-//! 2. deletes garbage and, if necessary, objects that can be built again;
+//! 2. deletes old manifests and unused merged objects, and if necessary, objects that can be built again;
 //! 3. runs the pass again, which records the deletions.
 //!
 //! This exception is safe because no row is lost that the commit would have kept. `note` tells other compactors about
@@ -59,8 +59,8 @@ impl Room {
 }
 
 impl Compactor {
-    /// Runs `pass`. If the pass runs out of space, this makes room and runs the pass again. For an erasure, `erasure`
-    /// gives the table and the rows that may be deleted.
+    /// Runs `pass`. If the pass runs out of space, makes room and runs the pass again. For an erasure, `erasure` gives
+    /// the table and the rows that may be deleted.
     pub(crate) async fn with_room(
         &mut self,
         erasure: Option<(Table, &dyn RowFilter)>,
@@ -213,14 +213,14 @@ impl RoomMaker<'_> {
         room: &mut Room,
     ) -> Result<()> {
         let objects = self.context.storage.list_objects(&layout::directory(table.name(), partition)).await?;
-        // A guard means that a replacement is unfinished, and some rows are present twice. Leave the partition to the
-        // pass, and only note how much room the pass needs.
+        // A guard file means that a merged object is still replacing its inputs, and some rows are present twice. Leave
+        // the partition to the pass, and only note how much room the pass needs.
         if objects.iter().any(|object| matches!(Kind::from(&object.path), Kind::Guard(_))) {
             room.needs(objects.iter().map(|object| object.meta.size).max().unwrap_or_default());
             return Ok(());
         }
-        // Deleting an original invalidates its copy, which may be the last source of a damaged original's rows. So
-        // leave an hour with an unreadable object alone.
+        // A merged copy is discarded once any of its inputs is deleted. But the copy may be the last source of a
+        // damaged input's rows, so leave an hour with an unreadable object alone.
         if partition != Partition::Unknown && self.context.unreadable_input(table, objects.iter()).await?.is_some() {
             return Ok(());
         }
@@ -247,7 +247,7 @@ impl RoomMaker<'_> {
     }
 
     /// Deletes garbage (see `garbage`) without waiting for running queries. If there is still too little room to remove
-    /// rows, this also deletes objects that can be built again.
+    /// rows, also deletes objects that can be built again.
     async fn delete_spare(&self, room: &Room) -> Result<()> {
         self.context.storage.remove_temporary_files(WRITE_TIME);
         let needed = room.rewritten_bytes.map_or(0, |bytes| bytes + COMMIT_BYTES);
@@ -282,7 +282,8 @@ impl RoomMaker<'_> {
         garbage.delete(&self.context.storage).await
     }
 
-    /// Deletes a day's side objects and daily objects, and the copies whose originals are all readable.
+    /// Deletes the objects of a day that can be built again: summaries, rollups, daily objects (see `daily`), and the
+    /// merged copies whose inputs are all readable.
     async fn delete_derived(&self, table: Table, day: Day, manifest: &Manifest) -> Result<()> {
         // A daily object may be the last source of a lost object's rows, so a day with losses keeps its daily objects.
         let daily = manifest.daily_files(table, day).filter(|_| !manifest.has_losses());

@@ -1,4 +1,5 @@
-//! The *notes* that tell other compactors which objects were deleted to make room, before a commit could record that.
+//! The *notes* that tell other compactors which objects were deleted to make room on a full volume, before a manifest
+//! could record the deletions.
 //!
 //! If the deleting compactor is killed before its commit, the next compactor would otherwise report these objects as
 //! lost.
@@ -40,7 +41,7 @@ impl FreedNote {
         }
     }
 
-    /// Deletes the note. Call it only when all deletions that the note names are committed.
+    /// Deletes the note. Call this method only when all deletions that the note names are committed.
     pub(super) async fn withdraw(&self, storage: &Storage) -> Result<()> {
         storage.delete(Vec::from_iter((self.written > 0).then(|| storage.path(&self.key)))).await
     }

@@ -14,8 +14,8 @@ use metlog_model::table::Table;
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The objects to delete, each with the objects that hold its rows from then on. A copy maps to its originals, for
-/// example.
+/// The objects to delete, each with the objects that hold its rows from then on. For example, a merged object that only
+/// duplicates its inputs maps to these inputs, and an expired object maps to nothing.
 pub(super) type Doomed = BTreeMap<Path, Vec<Object>>;
 
 /// Returns the files that the current snapshot names for a day.

@@ -1,5 +1,5 @@
-//! Downloads whole objects for a verification, and checks each against its checksums. An object from an earlier release
-//! has no checksums, and is decoded instead.
+//! Downloads whole objects for `metlog verify`, and checks each against its checksums. An object from an earlier
+//! release has no checksums, and is decoded instead.
 //!
 //! The results are cached by key and version, so that a second look at an hour downloads only what has changed.
 use super::remedy::Fix;
@@ -43,7 +43,7 @@ pub(super) struct Content {
     pub(super) has_whole_rows: bool,
     /// The number of rows, according to the object's footer.
     pub(super) rows: Option<u64>,
-    /// The object's traces that the index lacked when the object was read.
+    /// The object's traces that the trace index lacked when the object was read.
     pub(super) unindexed: Vec<String>,
 }
 
@@ -100,7 +100,7 @@ impl Inspector<'_> {
         Ok(self.content(&meta).cloned().map(|content| (meta, content)))
     }
 
-    /// Checks objects that a pass can build again, such as copies and side objects.
+    /// Checks objects that the compactor can build again, such as merged copies, summaries and rollups.
     pub(super) async fn look_at_derived(
         &mut self,
         files: Vec<(String, Format)>,

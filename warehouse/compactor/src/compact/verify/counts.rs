@@ -1,5 +1,6 @@
 //! Checks the precomputed counts from which queries answer without reading rows. The catalog's row counts are compared
-//! with the objects, and the tallies with the catalog's row counts.
+//! with the objects, and the *tallies*, the files of message counts by minute, host and so on, are compared with the
+//! catalog's row counts.
 //!
 //! Checksums cannot replace this check. They show that a file is unchanged since it was written, but not that the file
 //! has the right content.
@@ -16,8 +17,8 @@ use metlog_model::time::Hour;
 use std::collections::BTreeMap;
 
 impl Inspector<'_> {
-    /// Removes from `state` the row counts that differ from the objects' footers, so that a survey records them again.
-    /// Returns a problem for each wrong count.
+    /// Removes from `state` the row counts that differ from the objects' footers, so that the counts are read from the
+    /// footers again. Returns a problem for each wrong count.
     pub(super) fn drop_wrong_counts(&self, state: &mut HourState, hour: Hour, listing: &[Listed]) -> Vec<Problem> {
         let mut problems = Vec::new();
         for Listed { path, meta } in listing {
