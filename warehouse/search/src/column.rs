@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// A low compression level, because codes are nearly random, and higher levels gain nothing.
 const ZSTD_LEVEL: i32 = 1;
 
-/// Values of consecutive rows.
+/// A decoded column of the search index, for consecutive rows.
 #[derive(Debug)]
 pub struct Column {
     /// The values that the codes refer to. In a column of texts, the first value is null.
@@ -69,7 +69,7 @@ impl Column {
         for (at, plane) in (1..).zip(higher.chunks_exact(rows)) {
             codes.iter_mut().zip(plane).for_each(|(code, byte)| *code |= u32::from(*byte) << (8 * at));
         }
-        // Not `any`, whose early exit would keep the compiler from testing several codes at once.
+        // `fold` is used instead of `any`, whose early exit would keep the compiler from testing several codes at once.
         let is_damaged = codes.iter().fold(false, |found, code| found | (*code > count as u32));
         let offsets = OffsetBuffer::from_lengths([0].into_iter().chain(lengths()));
         let nulls = NullBuffer::from_iter((0..=count).map(|at| at > 0));

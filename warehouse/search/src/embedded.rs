@@ -1,4 +1,5 @@
-//! The index inside a Parquet object: a section after each row group, and a key-value in the footer that locates them.
+//! The search index inside a Parquet object. Each row group is followed by its own index, called a *section*, and an
+//! entry in the footer locates the sections.
 //!
 //! ```text
 //! row group 0 | section 0 | row group 1 | section 1 | … | footer
@@ -19,7 +20,8 @@ use std::ops::Range;
 /// The footer's key for the index. The value is a JSON array with an item for each row group: either null, or the
 /// offsets of the section's start, the section's directory, and the section's end.
 pub const KEY: &str = "metlog.index";
-/// The rows per block, which is also the rows per page of messages, so that a search skips whole pages.
+/// The rows in a *block*, the unit that a search can skip. A page of messages has as many rows, so a search skips whole
+/// pages.
 pub const BLOCK_ROWS: usize = 2_048;
 /// The column of spans whose values are indexed whole, like the items of a list.
 pub const TRACE_ID: &str = "trace_id";
@@ -31,7 +33,7 @@ const MAGIC: &[u8; 4] = b"MLS3";
 pub struct Place {
     /// The bytes of the whole section.
     pub section: Range<u64>,
-    /// The bytes at the end of the section that [`Place::decode`] takes.
+    /// The bytes of the *directory*, the table of contents at the end of the section, which [`Place::decode`] takes.
     pub directory: Range<u64>,
 }
 
@@ -80,7 +82,7 @@ pub fn is_intact(section: &[u8], rows: usize) -> bool {
     Place::of(section, 0).and_then(decode).is_some_and(|directory| directory.has_intact_parts(section))
 }
 
-/// What the codes of a column stand for.
+/// Whether a column has one *code*, an index into the column's distinct values, for each row or for each stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CodesOf {
     /// The column has a code for each row.
@@ -154,13 +156,14 @@ impl Builder {
         Ok(())
     }
 
-    /// Adds the tally of all rows in the section.
+    /// Adds the section's row counts by minute and label.
     pub fn tally(&mut self, tally: Tally) -> Result<()> {
         self.section.tally = Some(append_part(&mut self.bytes, &tally.encode()?));
         Ok(())
     }
 
-    /// Returns the encoded section. `indexed` names the columns whose keys are in `postings`.
+    /// Returns the encoded section. `indexed` names the columns whose values are in `postings`, the record of which
+    /// blocks have which hashes.
     pub fn finish(mut self, indexed: Vec<String>, postings: Postings) -> Result<Vec<u8>> {
         self.section.buckets.push(self.bytes.len() as u64);
         let blocks = self.section.rows.len().div_ceil(BLOCK_ROWS);

@@ -1,4 +1,5 @@
-//! The keys, or hashes, under which the index records a block's values. Keys are stored, so they must never change.
+//! The *keys* of the search index: hashes of the values in a block of rows. A search computes the keys of what it looks
+//! for, and skips the blocks that lack them. Keys are stored, so the way in which they are computed must never change.
 //!
 //! To support substring searches, a text has a key for each of its *minimizers*. In every window of 16 bytes, the
 //! minimizer is the 8-byte substring with the least hash:
@@ -10,8 +11,9 @@
 //!
 //! The choice depends on nothing outside the window, so a text has all the keys of each of its substrings.
 //!
-//! An index that is embedded in its Parquet object has only the minimizers within IDs. An ID in a substring is part of
-//! an ID in the whole text, so the same guarantee holds.
+//! An index that is embedded in its Parquet object has only the minimizers within *IDs*: runs of at least 16 ASCII
+//! letters, digits, `-` and `_` that have a digit. An ID in a substring is part of an ID in the whole text, so the same
+//! guarantee holds.
 use crate::shape::Scanner;
 use twox_hash::XxHash64;
 

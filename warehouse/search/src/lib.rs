@@ -1,5 +1,8 @@
-//! The search index, which says which blocks of rows may match, repeats some values as columns, and has a [`tally`] of
-//! row counts.
+//! The search index, which saves a query from reading most rows of an object. The index has three kinds of data:
+//!
+//! - [`keys`], which are hashes of values, say which *blocks* of consecutive rows may match.
+//! - *Columns* repeat some fields in a form that is quick to test.
+//! - A [`tally`] has row counts by minute and label.
 //!
 //! An index is stored as a series of *parts*, each ending in a checksum. Numbers are little-endian.
 //!
@@ -78,7 +81,7 @@ pub struct Directory {
 pub struct Section {
     /// The rows that the section covers, counted from the start of the object.
     pub rows: Range<usize>,
-    /// Keys are reduced to fingerprints below this number.
+    /// To save space, each 64-bit key is reduced to a *fingerprint*, a number below this one.
     fingerprints: u64,
     /// Where each bucket of fingerprints starts, and where the last one ends.
     buckets: Vec<u64>,
@@ -97,7 +100,8 @@ pub struct Section {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MapSummary {
     name: String,
-    /// True if any row has an exception text. Exception texts are indexed with the same keys as texts in [`TEXT`].
+    /// True if any row has an *exception text*: the joined values of fields such as `error.message`. Exception texts
+    /// are indexed with the same keys as texts in [`TEXT`].
     pub has_exceptions: bool,
     /// The map's keys under which any row has an ID; `None` if there are too many.
     pub id_keys: Option<BTreeSet<String>>,
@@ -110,7 +114,8 @@ pub struct MapSummary {
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredColumn {
     name: String,
-    /// `None` for the shapes of a text, and for the exception texts of a map.
+    /// The key in the map whose values the column has. `None` for the shapes of a text, and for the exception texts of
+    /// a map.
     key: Option<String>,
     bytes: Range<u64>,
     /// The least and the greatest value, if all values are numbers.

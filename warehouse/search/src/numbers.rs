@@ -1,7 +1,12 @@
-//! A column of numbers, for a field whose values are too many and too long for a dictionary, and the bounds of a field.
+//! The search index's column of numbers, for a field such as a duration, whose values are too many and too long for a
+//! dictionary. Also has a field's [`Bounds`], the least and the greatest value.
 //!
-//! The column has a `double` for each row, with NaN for null. The low bytes of all rows come first, and the whole is
-//! compressed like a column of texts.
+//! The column has a `double` for each row, with NaN for null. The bytes are stored by their position in the number,
+//! lowest first, and then compressed like a column of texts. For the rows `a`, `b` and `c`:
+//!
+//! ```text
+//! a0 b0 c0   a1 b1 c1   …   a7 b7 c7
+//! ```
 use super::column::{Column, decompress};
 use arrow::array::Float64Array;
 use arrow::buffer::NullBuffer;

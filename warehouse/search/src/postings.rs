@@ -1,8 +1,9 @@
-//! The *postings* of a section of the index: which blocks of rows have which keys, in about two bytes for each pair.
+//! The *postings* of the search index: which blocks of rows have which *keys*, the 64-bit hashes of values. Each pair
+//! of a key and a block takes about two bytes.
 //!
 //! Keys are reduced to *fingerprints*, small numbers that keep the order of the keys. The range of fingerprints is cut
-//! into buckets of a few KiB, so that a lookup reads a single bucket. A bucket is a series of Rice codes, and stores
-//! gaps instead of absolute numbers:
+//! into buckets of a few KiB, so that a lookup reads a single bucket. A bucket stores gaps instead of absolute numbers,
+//! as Rice codes, which are short for small numbers:
 //!
 //! ```text
 //! postings   fingerprint 5 in blocks 0 and 3; fingerprint 9 in block 2
@@ -83,6 +84,7 @@ pub(super) fn posting(key: u64, block: usize) -> u64 {
     key & !BLOCK_MASK | block as u64
 }
 
+/// Scales a key down to a number below `fingerprints`, keeping the order of keys.
 pub(super) fn fingerprint(key: u64, fingerprints: u64) -> u64 {
     ((u128::from(key & !BLOCK_MASK) * u128::from(fingerprints)) >> 64) as u64
 }
@@ -91,6 +93,7 @@ pub(super) fn bucket(fingerprint: u64) -> usize {
     (fingerprint / BUCKET_FINGERPRINTS) as usize
 }
 
+/// The low bits of the Rice code for the gaps between `count` of the `blocks`: the logarithm of the average gap.
 fn block_bits(blocks: usize, count: usize) -> u32 {
     (blocks / (count + 1)).max(1).ilog2()
 }
@@ -164,6 +167,8 @@ pub(super) fn find(bucket: &[u8], fingerprint: u64, blocks: usize) -> Option<Vec
 }
 
 /// Writes Rice codes: a number's high part as that many zeros and a one, then its low bits.
+///
+/// With two low bits, 11 has the high part 2 and the low part 3, and is written as `0 0 1`, then `1 1`.
 #[derive(Default)]
 struct BitWriter {
     bytes: Vec<u8>,

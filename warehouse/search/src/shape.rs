@@ -150,6 +150,8 @@ fn may_be_id(word: &[u8]) -> bool {
 
 /// True if searching shapes for this literal gives the same matches as searching texts, with or without regard to case.
 /// That holds if the literal has no digit, and neither of its ends can be a piece of a hexadecimal ID.
+///
+/// For example, `timeout` qualifies. `face` does not: the text `face7` has that literal, but its shape `0` does not.
 pub fn preserves(literal: &str) -> bool {
     let words = || literal.as_bytes().split(|byte| !is_of_word(*byte));
     !literal.bytes().any(|byte| byte.is_ascii_digit())

@@ -21,7 +21,7 @@ pub const CONNECTION_NAMES: [&str; 3] = ["tcp.connect", "tls.connect", "dns.look
 pub struct Tally {
     /// What the rows of a group have in common, besides their minute.
     pub columns: Vec<TallyColumn>,
-    /// The number of rows.
+    /// The number of rows in each group.
     pub counts: Vec<u32>,
     /// The time of the earliest row, in µs. Encoded as the difference from the previous group's.
     pub earliest: Vec<i64>,

@@ -189,6 +189,8 @@ impl ManifestCache {
         Ok(hours.iter().map(|hour| SharedHour::InManifest(Arc::clone(&manifest), *hour)).collect())
     }
 
+    /// Returns some hours of a split, and fetches the ones that are not cached. Returns `None` if the split is gone or
+    /// damaged.
     async fn read_parts(
         &self,
         storage: &Storage,

@@ -130,6 +130,8 @@ impl TableView {
         parts
     }
 
+    /// Finds the parts of one daily object among `objects`. Returns `None` if the manifest no longer has all the parts
+    /// that the daily object was built from.
     fn parts_of(
         &self,
         outline: &Outline,

@@ -307,6 +307,8 @@ impl TableView {
         Resolver { storage: &self.storage, table: self.table, hot: self.hot.as_ref() }
     }
 
+    /// Carries out steps 3 and 4 of the module's description, and repeats both for each day whose listing has become
+    /// invalid.
     async fn find_days(
         &self,
         mut days: BTreeMap<Day, Vec<Hour>>,

@@ -233,6 +233,7 @@ impl Resolver<'_> {
         self.choose(manifest.hour(hour), manifest.version, hour, listing, is_usable)
     }
 
+    /// Applies the table at the top of this file to one hour's listing.
     fn choose(
         &self,
         state: &HourState,

@@ -1,5 +1,12 @@
-//! Builds the daily side objects: combines the summaries or rollups of a day's merged objects, the *parts*, into one
-//! object with the same rows.
+//! Combines the summaries, or the rollups, of a day's merged objects into one object, so that a query of the day opens
+//! one file instead of many. The inputs are called *parts*. Rows are never added up, and parts that are sorted by name
+//! are interleaved:
+//!
+//! ```text
+//! part of hour 0    cpu, load
+//! part of hour 1    cpu, mem
+//! result            cpu, cpu, load, mem
+//! ```
 use super::decode::decode_as;
 use super::encode::{config, merged_properties};
 use crate::error::Result;

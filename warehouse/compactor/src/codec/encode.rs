@@ -1,7 +1,8 @@
 //! Writes merged and rewritten objects as Parquet.
 //!
-//! The objects use the sink's encodings, but have a row order and row groups that let queries make few requests.
-//! Messages and spans are laid out exactly as the sink does it, so that a merge can copy their row groups unchanged.
+//! The objects use the same encodings as the *sink*, the code with which listeners store rows. But the row order and
+//! the row groups are chosen so that queries make few requests. Messages and spans are laid out exactly as the sink
+//! does it, so that a merge can copy their row groups unchanged.
 use super::Output;
 use super::decode::Decoder;
 use super::join::is_joined;
@@ -28,14 +29,14 @@ use parquet::file::properties::WriterPropertiesBuilder;
 pub(super) const GROUP_BYTES_MAX: usize = 32 << 20;
 /// The memory that a batch takes besides its values. This overhead matters when the inputs are tiny.
 const BATCH_BYTES: usize = 4 << 10;
-/// The most rows in a row group of an object that is sorted by a key.
+/// The most rows in a row group of an object that is sorted by a *key*, such as a metric's name.
 const GROUP_ROWS_MAX: usize = 512 * 1024;
 /// Objects that are sorted by a key have about this many row groups, so that a query for one key reads a fixed share of
 /// the object, and the footer stays small.
 const KEYED_GROUPS: usize = 16;
 /// A small object that is sorted by a key has fewer row groups, so that all but the last can have this many rows.
 const KEYED_GROUP_ROWS_MIN: usize = 8 * 1024;
-/// The number of pages into which such a row group is divided, except in a table of samples.
+/// The number of pages in each row group of an object that is sorted by a key, except in a table of samples.
 const KEYED_GROUP_PAGES: usize = 4;
 /// The rows in a page of samples. A query for one host's series then reads about one page, however many hosts the
 /// object has.
@@ -73,8 +74,8 @@ pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32)
         let without_filter =
             |it: WriterPropertiesBuilder, name: &&str| it.set_column_bloom_filter_enabled((*name).into(), false);
         let mut properties = order.iter().fold(properties, without_filter);
-        // In pages of this size, zstd's level 2 also finds matches of five bytes, which is how much many values have in
-        // common.
+        // In pages of `SERIES_PAGE_ROWS` values, zstd's level 2 also finds matches of five bytes. Many values have just
+        // five bytes in common, so this column gains from level 2.
         if compression_level == 1 {
             properties = properties.set_column_compression("value".into(), config(2).compression()?);
         }
@@ -85,6 +86,7 @@ pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32)
     Ok(if order == table.definition().order { properties } else { properties.set_sorting_columns(None) })
 }
 
+/// Writes one object, and builds its summaries and rollups from the same rows.
 pub(super) struct Encoder {
     file: File,
     sides: Sides,
@@ -127,8 +129,8 @@ impl Encoder {
         Ok(Encoder { file: File::plain(table, properties.into_builder())?, sides: Sides::default() })
     }
 
-    /// Creates the encoder of a merged object and its `sides`. `rows` estimates the rows to be encoded, without the row
-    /// groups that are copied unchanged.
+    /// Creates the encoder of a merged object and its `sides`, the summaries and rollups that are stored beside it.
+    /// `rows` estimates the rows to be encoded, without the row groups that are copied unchanged.
     pub(super) fn merged(table: Table, rows: u64, sides: &[Side], compression_level: i32) -> Result<Encoder> {
         let builder = merged_properties(table, rows, compression_level)?;
         let properties = builder.clone().build();
@@ -200,8 +202,8 @@ impl Encoder {
         Ok(())
     }
 
-    /// Ends the current row group, so that each row group spans little time. This does nothing unless the encoder
-    /// collects whole row groups, as it does for a search index.
+    /// Ends the current row group, so that each row group spans little time. Does nothing unless the encoder collects
+    /// whole row groups, as it does for a search index.
     pub(super) fn end_group(&mut self) -> Result<()> {
         match &mut self.file {
             File::Plain(_) => Ok(()),

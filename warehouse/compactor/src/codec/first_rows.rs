@@ -1,7 +1,13 @@
-//! Writes the summary of merged samples: a side object with the first row of each series.
+//! Writes the *summary* of merged samples: a small object, stored beside the merged one, with the first row of each
+//! series.
+//!
+//! ```text
+//! merged object    load at 10:00, load at 10:01, up at 10:00, up at 10:01
+//! summary          load at 10:00, up at 10:00
+//! ```
 //!
 //! A query can list series from the summary without reading all samples. The summary consists of real rows, so the
-//! table's columns and permissions apply to it unchanged.
+//! table's columns and permissions apply unchanged.
 use super::series_runs::first_of_runs;
 use super::side::SideWriter;
 use crate::error::Result;

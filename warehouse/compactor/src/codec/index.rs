@@ -1,7 +1,8 @@
 //! Reads, builds and prunes the objects of the trace index.
 //!
 //! An object of the index is Parquet, sorted by trace ID. Each entry says in which segment and hour a trace has spans.
-//! A listener's object has the listener in its name, whereas a shard mixes listeners and so has a `listener` column.
+//! A listener's object has the listener in its name, whereas a *shard*, into which the compactor merges the objects of
+//! many listeners, has a `listener` column.
 use super::decode::decode_as;
 use crate::catalog::Shard;
 use crate::error::Result;
@@ -26,7 +27,7 @@ const PAGE_ROWS: usize = 2 * 1024;
 const GROUP_ROWS: usize = 32 * 1024;
 const TRACE_DIGITS: usize = 32;
 
-/// One entry of the index: the original of this listener, segment and hour has spans of the trace.
+/// One entry of the index: the object that this listener stored for this segment and hour has spans of the trace.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IndexEntry<'a> {
     pub(crate) trace: &'a str,

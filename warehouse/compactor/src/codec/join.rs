@@ -1,4 +1,4 @@
-//! Merges objects of messages or spans, which is called *joining* them.
+//! Merges objects of messages or spans by *joining* them: putting their row groups one after another.
 //!
 //! In these tables each row group is sorted and indexed on its own, so a merge needs no overall sort. A large row group
 //! that has a search index and checksums is copied unchanged, together with its index. The other row groups are decoded
@@ -29,8 +29,8 @@ pub(super) const COPIED_ROWS_MIN: u64 = 50_000;
 /// A row group is also copied if it has this many bytes, since long rows end a row group early.
 const COPIED_BYTES_MIN: u64 = 2 << 20;
 
-/// True for the tables that this module merges: messages and spans. Their originals already have the layout of merged
-/// objects, and a search index.
+/// True for the tables that this module merges: messages and spans. In these tables, the listeners' objects already
+/// have the layout of merged objects, and a search index.
 pub(crate) fn is_joined(table: Table) -> bool {
     table == Table::Messages || layout::has_traces(table)
 }

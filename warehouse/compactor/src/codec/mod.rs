@@ -1,7 +1,7 @@
 //! Everything that reads or writes the rows inside objects.
 //!
 //! The rest of the compactor works on rows through the trait [`Codec`]. [`Parquet`] is the real implementation, and the
-//! simulation substitutes a much cheaper one. How objects are merged depends on the table:
+//! tests in `simulation` substitute a much cheaper one. How objects are merged depends on the table:
 //!
 //! | table | module | method |
 //! |---|---|---|
@@ -78,9 +78,9 @@ pub(crate) trait Codec: Send + Sync {
     /// Splits the rows of `objects` into new objects, called *pieces*: one for each hour of the sorted `days` that has
     /// rows, and one for all other rows.
     fn split(&self, table: Table, objects: Vec<Bytes>, days: Vec<i64>) -> Result<Pieces>;
-    /// Builds the given side objects from a merged object.
+    /// Builds the given *side objects*, such as summaries and rollups, from a merged object.
     fn sides(&self, table: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>>;
-    /// Begins the tally of an hour.
+    /// Returns an empty counter for an hour's *tally*, the file with the hour's message counts.
     fn counter(&self) -> Box<dyn Counter>;
     /// Combines the tallies of several hours into one.
     fn combine_tallies(&self, parts: &[EncodedTally]) -> Result<EncodedTally>;
@@ -106,14 +106,14 @@ pub(crate) struct Rewritten {
 pub(crate) enum Reading {
     /// Each input is decoded as it is added.
     Eager,
-    /// Inputs are decoded only as the copy is written, unless they need sorting. If an input cannot be decoded or is
-    /// out of order, [`Merger::finish`] fails.
+    /// Inputs are decoded only as the merged object is written, unless they need sorting. If an input cannot be decoded
+    /// or is out of order, [`Merger::finish`] fails.
     Lazy,
 }
 
 /// Builds one merged object.
 pub(crate) trait Merger {
-    /// Adds all rows of an object. After an error, [`Merger::is_spoiled`] tells whether some were added.
+    /// Adds all rows of an object. After an error, [`Merger::is_spoiled`] tells whether some rows were added.
     fn add(&mut self, object: Bytes) -> Result<()>;
     /// True if a failed [`Merger::add`] has added only some rows of its object, so that the result must not be used.
     fn is_spoiled(&self) -> bool;
@@ -267,7 +267,7 @@ impl Codec for Parquet {
     }
 }
 
-/// The merger for all tables but messages and spans. It sorts the rows of all inputs together.
+/// The merger for all tables but messages and spans, which sorts the rows of all inputs together.
 struct ParquetMerger {
     codec: Parquet,
     table: Table,

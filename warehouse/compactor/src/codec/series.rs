@@ -1,10 +1,10 @@
-//! Writes the summary of merged metrics: a side object with a few of the merged object's own rows, among which every
-//! series occurs.
+//! Writes the *summary* of merged metrics: a small object, stored beside the merged one, with at least one row of each
+//! series.
 //!
-//! A row is kept if its series has not occurred with the same percentile names before, or only with shorter windows.
-//! For example, of three rows of a series with windows of 10, 10 and 60 seconds, the first and the third are kept.
-//! These rows are all that listing Graphite's names needs. They are real rows, so the table's columns and permissions
-//! apply to the summary unchanged.
+//! A row is kept if its series has not occurred with the same percentile names before, or only with shorter windows. A
+//! *window* is the time whose values a row sums up. For example, of three rows of a series with windows of 10, 10 and
+//! 60 seconds, the first and the third are kept. The kept rows are enough to list Graphite's names. The summary
+//! consists of real rows, so the table's columns and permissions apply unchanged.
 //!
 //! A row that comes from an OTLP point keeps further data in its `percentiles`. Of that data, only the point's
 //! description tells series apart, because PromQL's names are derived from the description.

@@ -174,6 +174,8 @@ pub(super) fn first_of_runs(rows: &RecordBatch) -> Result<RecordBatch> {
     Ok(expand(&take_record_batch(rows, &UInt32Array::from(starts))?)?)
 }
 
+/// Turns sorted blocks of packed runs back into rows. A series can span blocks, so its runs are held until the next
+/// series begins.
 struct Unpacker {
     packing: Packing,
     sorted: Run,

@@ -5,6 +5,14 @@
 //! 3. At the end, all runs are merged, with only one block of each run decompressed at a time.
 //!
 //! An input that is sorted already skips the first two steps, and is read as a run of its own.
+//!
+//! With chunks of three rows:
+//!
+//! ```text
+//! input     5 1 4 2 6 3
+//! runs      1 4 5 | 2 3 6
+//! output    1 2 3 4 5 6
+//! ```
 use crate::error::Result;
 use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
 use arrow::compute::{SortOptions, concat_batches, interleave_record_batch, take_record_batch};
@@ -118,6 +126,7 @@ impl Waiting {
     }
 }
 
+/// Takes batches in any order, and returns their rows sorted.
 pub(super) struct Sorter {
     order: Rc<Order>,
     chunk: Vec<RecordBatch>,

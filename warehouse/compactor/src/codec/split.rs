@@ -1,5 +1,11 @@
-//! Splits objects of the unknown partition into *pieces*: one object for each hour, laid out as a listener would write
-//! it. The rows of days that are not moved go into one last piece, which stays in the unknown partition.
+//! Splits objects of the *unknown partition*, the directory for rows without an hour's directory, into *pieces*: one
+//! object for each hour, laid out as a listener would write it. The caller chooses the days. The rows of all other days
+//! go into one last piece, which stays in the unknown partition. If only today is chosen:
+//!
+//! ```text
+//! rows      today 03:10, today 03:50, today 04:20, one in the year 2099
+//! pieces    hour 3 with two rows, hour 4 with one, the unknown partition with one
+//! ```
 use super::Parquet;
 use super::decode::decode;
 use super::encode::Encoder;

@@ -1,5 +1,6 @@
-//! Counts messages for a [tally](metlog_catalog::tally), either from their rows or from the tallies of their row
-//! groups.
+//! Builds a [tally](metlog_catalog::tally): a small file with an hour's message counts, from which charts are drawn
+//! without reading the messages. The counts come either from the rows, or from the smaller tallies that the search
+//! index keeps for each row group.
 //!
 //! Messages are counted by type, logger, severity and service, in four *groupings*:
 //!
@@ -158,8 +159,9 @@ pub(crate) struct EncodedTally {
 pub(crate) trait Counter {
     /// Adds all messages of an object.
     fn add_object(&mut self, object: Bytes) -> Result<()>;
-    /// Adds an object without tokens from the tallies of its row groups. If any of these tallies has too little detail,
-    /// nothing is added and the result is false.
+    /// Adds an object's messages from the tallies of its row groups. These tallies do not count the column `tokens`, so
+    /// that column must be empty in every row. If any tally has too little detail, nothing is added and the result is
+    /// false.
     fn add_row_groups(&mut self, tallies: &[Tally]) -> bool;
     fn finish(&self) -> Result<EncodedTally>;
 }

@@ -148,6 +148,7 @@ impl Clock {
         if self.is_skipped || lead <= SLACK_MICROS { 0 } else { lead }
     }
 
+    /// For a directory, measures the leap since the stored [`Record`] of time and uptime, and stores the new record.
     async fn advance_record(&mut self, storage: &Storage, settings: &Settings, mode: Mode) -> Result<()> {
         let stored = storage.get(&storage.path(clock::KEY)).await?;
         let checksum = crc32c::crc32c(stored.as_deref().unwrap_or_default());

@@ -51,6 +51,7 @@ pub enum Role {
     Server,
 }
 
+/// One compactor's view of the leases: which it holds, and who won the others.
 #[derive(Debug, Default)]
 pub(super) struct Lease {
     pub(super) role: Role,
@@ -188,6 +189,7 @@ impl Lease {
         Ok(())
     }
 
+    /// On a server that is not failing, extends the time until which hosts leave the work to servers.
     async fn announce(&mut self, storage: &Storage, now: i64) -> Result<()> {
         let life = self.interval.saturating_mul(3).clamp(ALIVE_MICROS_MIN, ALIVE_MICROS_MAX);
         if self.role == Role::Server && !self.is_failing && now >= self.announced_at + life / 6 {
@@ -201,6 +203,8 @@ impl Lease {
         Ok(())
     }
 
+    /// Tries to get the lease of a table, or with `None` of the pass, for the interval that contains `time`. Returns
+    /// who holds the lease.
     async fn claim(&mut self, storage: &Storage, table: Option<Table>, time: i64) -> Result<Holder> {
         let start = time - time.rem_euclid(self.interval);
         if let Some((_, holder)) = self.last.get(&table).filter(|(last, _)| *last >= start) {

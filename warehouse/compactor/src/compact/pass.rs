@@ -11,7 +11,7 @@
 //! 1. checks that the objects which listeners have reported exist, and merges the trace index;
 //! 2. applies the *size cap*: deletes the oldest hours if the warehouse exceeds `max_bytes`;
 //! 3. *sweeps*: expires the data that belongs to no hour, in the unknown partition and the trace index;
-//! 4. stores message counts, combines each quiet day's small objects (see `daily`), and writes the status.
+//! 4. stores message counts, repeats each quiet day's small objects in one (see `daily`), and writes the status.
 //!
 //! If one table fails, the error is reported and the pass goes on with the other tables.
 use super::Compactor;

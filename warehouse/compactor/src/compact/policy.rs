@@ -106,6 +106,7 @@ pub(super) struct Plan {
     pub(super) too_large: Vec<usize>,
 }
 
+/// Chooses an hour's next merges, by the rules at the top of this file.
 pub(super) fn plan(hour: &Situation) -> Plan {
     let size = |at: &usize| hour.originals[*at].size;
     let stored_at = |at: &usize| hour.originals[*at].stored_at;

@@ -242,6 +242,7 @@ impl Merge<'_> {
         Ok(())
     }
 
+    /// Stores the collected entries: in this shard if they are few, or else divided among the shard's children.
     async fn flush(&mut self) -> Result<()> {
         let is_large = self.builder.entry_count() > self.entries_max() / 2;
         let shards = self.shard.children().filter(|_| is_large).map_or(vec![self.shard], Vec::from);

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct DataFile {
     pub(crate) key: String,
-    /// The key of the object's [link](super::links), if it has one. The manifest then names the link instead of the
-    /// object.
+    /// The key of the object's [link](super::links), if it has one: a second name that outlives the object, for queries
+    /// that are still running. The manifest then names the link instead of the object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) link: Option<String>,
     pub(super) size: u64,
@@ -31,8 +31,8 @@ pub(crate) struct DataFile {
 }
 
 impl DataFile {
-    /// Creates an entry from what the catalog knows about an object's rows. This is all there is if the store refuses
-    /// to deliver the footer.
+    /// Creates an entry from what the catalog knows about an object's rows. The export falls back to such an entry if
+    /// the store refuses to deliver the footer.
     pub(super) fn from_contents(storage: &Storage, object: &Object, contents: Option<Contents>) -> DataFile {
         DataFile {
             key: storage.key(&object.meta.location).to_owned(),

@@ -1,10 +1,18 @@
-//! The *links* through which a snapshot names the objects of the unknown partition. A link is a hard link in a
-//! directory, and a copy in a bucket.
+//! The *links* through which an Iceberg snapshot names the objects of the *unknown partition*, the directory for rows
+//! without an hour's directory. A link is a hard link in a local warehouse, and a copy in a bucket.
 //!
-//! A move of rows from the unknown partition to their hours deletes the old objects, its *sources*, at once, because
-//! engines that read the table's directory fail while a row is there twice. That would break running queries on the
-//! export if the snapshot named the sources directly. A link normally stays for as long as any kept version names the
-//! link, so these queries can finish. Only commands and a full disk delete links sooner.
+//! Once the compactor has moved such an object's rows to their hours, the object is deleted at once, because engines
+//! that read the table's directory fail while a row is there twice. If the snapshot named the object directly, the
+//! deletion would break running queries on the export:
+//!
+//! ```text
+//! version 4 names a link to web-7     a query starts on version 4
+//! the rows move, web-7 is deleted     the query goes on reading the link
+//! version 4 is deleted                the link is deleted too
+//! ```
+//!
+//! A link normally stays for as long as any kept version names the link. Only commands such as `metlog compact`, and a
+//! full disk, delete links sooner.
 use super::{DataFile, Transaction, Version};
 use crate::catalog::version_of;
 use crate::error::{Error, Result};

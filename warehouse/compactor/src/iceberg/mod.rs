@@ -143,8 +143,8 @@ impl Transaction {
         self.base.number == 0 && !self.files.contains_key(FIRST_EXPORT)
     }
 
-    /// Tells other compactors that the first version is being made. Call this before looking up any object for that
-    /// version.
+    /// Tells other compactors that the first version is being made. Call this method before looking up any object for
+    /// that version.
     ///
     /// A compactor that is about to delete objects then either sees the announcement and exports too, or has already
     /// hidden these objects from the lookup.
@@ -308,6 +308,8 @@ impl Transaction {
         self.prune(keep_since, now).await
     }
 
+    /// Stores the next version, and returns its number and content. Fails with a conflict if another compactor has
+    /// committed first.
     async fn create(&mut self, manifests: &[ManifestFile], now: i64) -> Result<(u64, Bytes)> {
         let version = self.base.number + 1;
         let location = self.location();

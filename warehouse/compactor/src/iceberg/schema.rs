@@ -60,7 +60,7 @@ impl TableSchema {
         let columns: Vec<_> = fields.iter().map(Node::field).collect();
         Ok(TableSchema {
             // Earlier exports, in which a column shares a partition field's ID, use `last_id` as their schema ID.
-            // Adding 1 keeps this schema distinct from theirs.
+            // Adding 1 keeps this schema distinct from the earlier one.
             json: json!({"type": "struct", "schema-id": last_id + 1, "fields": columns}),
             name_mapping: fields.iter().map(Node::mapping).collect(),
             last_id,

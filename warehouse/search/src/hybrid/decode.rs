@@ -1,4 +1,5 @@
-//! Reads levels and dictionary indices from a page.
+//! Reads the small numbers in a Parquet page: dictionary indices, and the *levels* that say where lists begin and which
+//! values are null. The parent module shows how the numbers are stored, as repeated or bit-packed *runs*.
 //!
 //! Each public function decodes `count` numbers of the same width in bits, and returns `None` if the bytes are too
 //! short or malformed.
@@ -51,7 +52,7 @@ pub fn unpack(bytes: &[u8], width: usize, count: usize, numbers: &mut Vec<u32>) 
     numbers.clear();
     runs(bytes, width, count, |run, start, end| match run {
         Run::Repeated(number) => numbers.resize(end, number),
-        // Eight numbers fit in a word.
+        // Eight numbers of this width fit in 64 bits, so one read yields all eight.
         Run::Packed(bytes) if width <= 8 => {
             for eighth in 0..(end - start).div_ceil(8) {
                 let word = word(&bytes[eighth * width..]);

@@ -1,4 +1,14 @@
-//! Writes levels and dictionary indices into a page.
+//! Writes the small numbers in a Parquet page: dictionary indices, and the *levels* that describe lists. The parent
+//! module shows how the numbers are stored.
+//!
+//! Each item of a list, and each empty list, has two levels. The repetition level is 0 at the start of a row, and the
+//! definition level tells an item from an empty list:
+//!
+//! ```text
+//! rows          ["a",      "b"]       []       ["c"]
+//! repetition    0          1          0        0
+//! definition    present    present    empty    present
+//! ```
 use metlog_model::wire::varint;
 
 /// The lengths of a page's lists, as pairs of a length and its number of consecutive rows. For example, the lengths 2,

@@ -7,8 +7,8 @@
 //!
 //! A pattern depends on its message alone, unlike the templates that the Drain algorithm learns as it reads. A message
 //! therefore has the same pattern in every time range, on every server and for every reader, and a filter can name the
-//! pattern. Patterns are made from [shapes](crate::shape), so nearly all of them can be computed from an index that has
-//! the shapes.
+//! pattern. A pattern is made from the message's [shape](crate::shape), the text with `0` for each number. So nearly
+//! all patterns can be computed from the shapes in the search index.
 #[cfg(test)]
 mod tests;
 
@@ -81,7 +81,7 @@ fn mask(text: &str, pattern: &mut String) {
     let mut previous = 0..0;
     while at < bytes.len() {
         if !starts_word(&bytes[at..]) {
-            // A closing tag is not a path.
+            // Skip both bytes of `</`, so that a closing tag such as `</div>` is not taken for a path.
             at += if bytes[at..].starts_with(b"</") { 2 } else { 1 };
             continue;
         }
@@ -180,7 +180,7 @@ fn scan(bytes: &[u8]) -> Word {
             b':' if at < 2 && bytes[0] == b':' => (),
             _ => break,
         }
-        // Keeps the scan linear in a long run of punctuation.
+        // End the word in a long run of punctuation, which keeps the scan linear.
         if at > length + 2 {
             break;
         }

@@ -1,5 +1,6 @@
-//! Computes one row of a rollup. [`Columns`] reads rows of the table `metrics`, a [`Group`] combines the rows of one
-//! series, and [`RollupRows`] turns the groups into columns again.
+//! Computes one row of a *rollup*, which has the totals of each metric series by minute or by hour. [`Columns`] reads
+//! rows of the table `metrics`, a [`Group`] combines the rows of one series, and [`RollupRows`] turns the groups into
+//! columns again.
 use crate::rollup::{Combine, MEASURES, schema};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, Float64Array, Float64Builder, Int64Array, Int64Builder,
@@ -16,7 +17,7 @@ use std::sync::Arc;
 const SEPARATOR: u8 = 0xff;
 /// Stands for a null text in a series' key. UTF-8 never contains this byte either.
 const NULL: &[u8] = &[0xfe];
-/// The estimated memory of one bin of a sketch.
+/// The estimated memory of one bin of a *sketch*, the summary of a timer's values from which percentiles are computed.
 const BIN_BYTES: usize = 8;
 /// The estimated memory of one percentile.
 const PERCENTILE_BYTES: usize = 64;
@@ -110,8 +111,8 @@ impl Group {
         for at in entries.clone() {
             let key = keys.value(at);
             let value = get(values, at, |at| values.value(at));
-            // Skip the entries that preserve an OTLP point, which cannot be combined. Also skip a repeated key, because
-            // SQL finds only the first of equal keys.
+            // A row from OpenTelemetry keeps further data about its point in `percentiles`. Skip these entries, which
+            // cannot be combined. Also skip a repeated key, because SQL finds only the first of equal keys.
             if key.starts_with(sent::PREFIX) || (entries.start..at).any(|earlier| keys.value(earlier) == key) {
                 continue;
             }

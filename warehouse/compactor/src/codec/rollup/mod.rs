@@ -1,4 +1,10 @@
-//! Writes a *rollup*: a side object in which the rows of each metric series are combined by minute or by hour.
+//! Writes a *rollup*: a small object, stored beside a merged one, in which the rows of each metric series are combined
+//! by minute or by hour.
+//!
+//! ```text
+//! metrics      10:00:10 count 5    10:00:20 count 7    10:01:10 count 2    10:01:20 count 1
+//! by minute    10:00:20 count 12, rows 2               10:01:20 count 3, rows 2
+//! ```
 //!
 //! The input must be sorted by name and time. A *group* combines the rows of one series in one interval. Only the
 //! groups of one name and one interval are open at a time, and memory stays bounded. A rollup that would be too large,
@@ -47,6 +53,7 @@ struct Interval {
     /// The number of minutes or hours since 1970.
     number: i64,
     /// True for the rows at exactly the start of an hour, which an hourly rollup keeps apart from the rest of the hour.
+    /// Such a row sums up the last seconds of the hour before.
     is_on_the_hour: bool,
 }
 

@@ -108,6 +108,7 @@ impl DailyBuilder<'_> {
         self.outlines.days[&key].head.daily.values().map(StoredDaily::bytes).sum()
     }
 
+    /// Decides which of a day's daily objects to build or drop, given that all together may take `room` bytes.
     fn daily_changes(
         &self,
         outline: &Outline,

@@ -138,6 +138,7 @@ impl<'j> DayJob<'j> {
         losses.next().map_or(Ok(()), |loss| Err(Error::Lost(loss)))
     }
 
+    /// Finds the hours that need work, and runs rounds until all are finished or the day has to be abandoned.
     async fn run_rounds(&mut self, versions: &Versions, exists: bool) -> Result<()> {
         let key = (self.table, self.day);
         // A large manifest should also be stored as a *split*, from which readers can fetch single hours. The split is

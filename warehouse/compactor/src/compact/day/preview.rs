@@ -65,6 +65,8 @@ impl DayJob<'_> {
         Ok(())
     }
 
+    /// Pretends that the merged objects which have begun to replace their inputs have finished: each takes the place of
+    /// its inputs in `sizes`.
     fn finish_replacing(&mut self, state: &mut HourState, hour: Hour, sizes: &mut Sizes) {
         for merged in state.merged.iter_mut().filter(|merged| merged.state == State::Replacing && !merged.is_held) {
             let before = sizes.len();

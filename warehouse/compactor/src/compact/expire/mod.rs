@@ -92,6 +92,8 @@ impl Expirer<'_> {
         Ok(())
     }
 
+    /// Reads the objects that a query would read, and returns the ones to rewrite. An erasure also records the matching
+    /// rows and traces before they are removed.
     async fn find_rows(&mut self, manifest: &mut Manifest, hour: Hour, objects: &[Listed]) -> Result<Due> {
         let Expirer { context, task, table, .. } = *self;
         let cutoffs = &task.cutoffs;

@@ -73,6 +73,8 @@ impl RowRescuer<'_> {
         Ok(())
     }
 
+    /// Stores under new names the rows of `inputs` that are neither in `merged` nor elsewhere in the hour, and were not
+    /// erased.
     async fn keep_rows_beyond(
         &mut self,
         manifest: &Manifest,

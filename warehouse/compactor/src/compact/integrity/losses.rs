@@ -210,6 +210,8 @@ impl Surveyor<'_> {
         Ok(within.into_iter().collect())
     }
 
+    /// Reads the footers of the objects that have changed or that no merge will read, and records each object in
+    /// `state` as checked or damaged. An object that was unreadable or damaged before is read whole.
     async fn check_footers(
         &self,
         state: &mut HourState,

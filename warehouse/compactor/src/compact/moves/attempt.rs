@@ -95,6 +95,7 @@ impl Mover<'_> {
         Ok(())
     }
 
+    /// Cuts the sources into pieces, and stores the pieces outside the table.
     async fn stage(&mut self, table: Table, moves: &Moves, planned: &Move, mut sources: Vec<Bytes>) -> Result<Staged> {
         let view = if planned.is_repeated { Some(self.context.verified_view(table).await?) } else { None };
         if planned.is_repeated {
@@ -191,6 +192,8 @@ impl Mover<'_> {
         storage.delete(own.into_iter().collect()).await
     }
 
+    /// Copies one piece into the table, unless an earlier attempt has left a good one there. Then writes the marker
+    /// that makes readers list the piece's hour.
     async fn publish_piece(&self, table: Table, planned: &Move, partition: Partition) -> Result<()> {
         let path = planned.id.piece(table, partition);
         let key = path.key();

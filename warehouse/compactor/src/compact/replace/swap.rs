@@ -1,5 +1,5 @@
-//! Carries out a *swap*: puts a merged object into the table in the place of its inputs, after a commit has allowed
-//! that:
+//! Carries out a *swap*, which puts a merged object into the table in the place of its inputs. The swap is committed in
+//! the day's manifest first, and then has these steps:
 //!
 //! 1. Write guards into the hour's directory. Guards are not Parquet, so other engines fail instead of counting rows
 //!    twice.

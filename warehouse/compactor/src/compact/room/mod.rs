@@ -204,6 +204,8 @@ impl RoomMaker<'_> {
         Box::pin(delete_exported(self.context, table, Some(hour.into()), doomed)).await
     }
 
+    /// Deletes a partition's objects in which every row matches `filter`. If only some rows of an object match, records
+    /// in `room` how much space the rewrite needs.
     async fn delete_matching(
         &mut self,
         table: Table,

@@ -1,5 +1,16 @@
-//! Inspects one partition: reads its objects, and compares them with the manifest as a pass would. The result is a list
-//! of problems, each with the fix that a repair would apply. Nothing here writes to the store.
+//! Inspects one partition for `metlog verify`: reads the partition's objects, and compares them with the day's
+//! manifest. The result is a list of problems, each with the fix that a repair would apply. Nothing here writes to the
+//! store.
+//!
+//! An *original* is an object that a listener has stored. A merged object is a *copy* while it lies outside the table,
+//! and a *replacement* once it takes the place of its inputs. A *guard* is a file that makes other engines fail while
+//! rows are in the table twice. Some problems and their fixes:
+//!
+//! ```text
+//! web-7 is missing, but a copy has its rows        Fix::PutBack
+//! web-8 is damaged only in its search index        Fix::Rewrite
+//! web-9 is missing, and nothing else has its rows  Fix::None
+//! ```
 use super::content::{Content, Format};
 use super::remedy::{Fix, Source};
 use super::{ATTEMPTS_MAX, Inspector, Problem, directory};
@@ -143,8 +154,8 @@ impl Inspector<'_> {
         self.surveyor.survey((table, hour), state, &mut listing, &sizes, &BTreeSet::new()).await?;
 
         for loss in manifest.hour(hour).losses.iter(table, hour) {
-            // The survey reads footers, and may have marked an object whose rows are intact. That object has a
-            // `Rewrite` problem already, and is not a loss.
+            // `survey` reads footers, and may have marked an object as damaged although its rows are intact. That
+            // object has a `Rewrite` problem already, and is not a loss.
             if problems.iter().all(|problem| !matches!(&problem.fix, Fix::Rewrite(path) if *path == loss.path)) {
                 problems.push(self.explain(&loss, &manifest, hour, &all).await?);
             }
@@ -163,8 +174,8 @@ impl Inspector<'_> {
         Ok(Inspection { problems, manifest: Some(manifest), listing, damaged: Vec::new() })
     }
 
-    /// Updates which objects `state` marks as damaged, so that of the objects that were read, exactly those that have
-    /// lost rows are marked. Returns the problems that cost no rows: damage outside the rows, and outdated marks.
+    /// Updates the marks of damage in `state`: an object that was read is marked if, and only if, it has lost rows.
+    /// Returns the problems that cost no rows: damage outside the rows, and outdated marks.
     fn update_marks(&self, state: &mut HourState, listing: &[Listed]) -> Vec<Problem> {
         let mut problems = Vec::new();
         for object in listing {
@@ -226,7 +237,8 @@ impl Inspector<'_> {
         Ok(Problem::new(&key, loss.defect, &reason, Some(only(hour)), fix).with_rows(rows))
     }
 
-    /// Looks for another source of a missing or damaged object's rows: a copy, the object's inputs, or a daily object.
+    /// Looks for another source of a missing or damaged object's rows: a copy, the object's inputs, or the *daily
+    /// object* that repeats the day's small merged objects.
     async fn find_fix(&mut self, loss: &Loss, manifest: &Manifest, hour: Hour, all: &[Listed]) -> Result<Fix> {
         let table = self.table;
         let state = manifest.hour(hour);
@@ -309,7 +321,7 @@ impl Inspector<'_> {
         problems
     }
 
-    /// Returns the keys of the hour's copies, side objects and trace summaries that queries may read.
+    /// Returns the keys of the hour's copies, summaries, rollups and separate search indexes that queries may read.
     async fn derived_files(&self, state: &HourState, hour: Hour) -> Result<Vec<(String, Format)>> {
         let storage = &self.context.storage;
         let mut files = Vec::new();

@@ -1,12 +1,13 @@
-//! Verification: reads everything that a warehouse holds, reports what is damaged, missing or doubled, and on request
-//! repairs it.
+//! Verification: reads everything that a warehouse holds, and reports the objects that are damaged, are missing, or
+//! repeat rows. On request, a verification also repairs these objects.
 //!
 //! A verification handles one hour and a few objects at a time, and may run beside any number of listeners and
 //! compactors. A repair of one day has these steps:
 //!
 //! 1. An `Inspector` reads the day's objects, and lists the problems.
-//! 2. The remedies put lost objects back, and remove damaged ones.
-//! 3. An ordinary pass over the day, without retention, rebuilds the derived objects.
+//! 2. The *remedies* (see `remedy`) put lost objects back, and remove damaged ones.
+//! 3. An ordinary pass over the day, without retention, rebuilds the *derived* objects: merged copies, summaries,
+//!    rollups and the like.
 //! 4. A second inspection shows which problems are left.
 mod content;
 mod counts;
@@ -37,7 +38,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use trace_index::TraceIndex;
 
-/// How often an inspection is repeated because the warehouse changed meanwhile.
+/// The most attempts at an inspection while the warehouse keeps changing.
 const ATTEMPTS_MAX: usize = 16;
 
 /// What to verify, and what to do about the findings.
@@ -75,7 +76,7 @@ pub enum FindingOutcome {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// The object's key, relative to the warehouse. If the problem is with an entry of the catalog or the trace index,
-    /// this describes the entry.
+    /// the text describes the entry.
     pub key: String,
     /// The kind of problem.
     pub defect: Defect,
@@ -137,7 +138,7 @@ impl Problem {
 
 /// Directs the verification of one table, as `DayJob` directs the work on a day. The verifier lets an [`Inspector`]
 /// find the problems, applies the remedies, and runs a pass. The whole compactor is borrowed, because the pass may need
-/// any part.
+/// any of its state.
 struct Verifier<'v> {
     compactor: &'v mut Compactor,
     scope: &'v Scope,
@@ -194,8 +195,8 @@ impl Compactor {
         if scope.tables == Table::ALL {
             Box::pin(verify_records(&self.context, scope, on_event)).await?;
         }
-        // When accepting losses, ignore the notes that could not be deleted above. Such a note would report an accepted
-        // loss again.
+        // Listeners write a *note* about each object that they store. When accepting losses, ignore the notes that
+        // could not be deleted above, because such a note would report an accepted loss again.
         let notes = if scope.accepts_losses { Default::default() } else { read_notes(&self.context.storage).await? };
         let mut totals = Totals::default();
         for table in scope.tables.iter().copied() {
@@ -260,8 +261,8 @@ impl Verifier<'_> {
         self.mend(&index).await?;
         let left = if self.scope.repairs { Vec::new() } else { self.inspector().look_at_index().await? };
         self.tell(index, left);
-        // The gaps of the trace index may be closed only by a repair of all hours, because only such a repair adds
-        // every lost trace.
+        // A *gap* is a segment whose entries the trace index has lost. Only a repair of all hours may declare the gaps
+        // closed, because only such a repair adds every lost trace.
         let has_all_hours = self.scope.hours.start <= Hour(0) && self.scope.hours.end >= Hour::of(TIMESTAMP_END);
         let index_gaps = match layout::has_traces(table) && self.scope.repairs && has_all_hours {
             true => Box::pin(self.compactor.index_keeper().survey(&Cover::default(), true)).await?,
@@ -384,8 +385,8 @@ impl Verifier<'_> {
         found.into_iter().for_each(|problem| (self.on_event)(Event::Finding(problem.finding)));
     }
 
-    /// Reports the `found` problems that are gone as repaired or accepted, and the problems that are `left` after the
-    /// remedies as they are.
+    /// Reports each problem with its outcome. A problem that was `found` but is not `left` after the remedies counts as
+    /// repaired or accepted. The problems in `left` are reported unchanged.
     fn tell(&mut self, found: Vec<Problem>, left: Vec<Problem>) {
         let keys: BTreeSet<&str> = left.iter().map(|problem| problem.finding.key.as_str()).collect();
         for Problem { finding, .. } in found.into_iter().filter(|problem| !keys.contains(problem.finding.key.as_str()))

@@ -1,5 +1,14 @@
-//! The changes that a verification makes directly: recording losses, putting objects back, and removing damaged
-//! objects. All other repairs are left to an ordinary pass.
+//! The changes that `metlog verify` makes directly: recording losses, putting objects back, and removing damaged
+//! objects. All other repairs are left to an ordinary pass of the compactor.
+//!
+//! The rows of a lost object may survive in a *copy*, which is a merged object outside the table, or in a *daily
+//! object*, which repeats a day's small merged objects. For example, with two *originals*, as listeners' objects are
+//! called:
+//!
+//! ```text
+//! found     a copy of web-7 and web-8; web-7 is intact, and web-8 is missing
+//! repair    store the copy's rows, less those of web-7, as a merged object that replaces web-8
+//! ```
 use super::hour::Inspection;
 use super::{ATTEMPTS_MAX, Problem, Verifier};
 use crate::catalog::{Cover, Defect, HourState, Manifest, Merged, State};
@@ -71,8 +80,8 @@ impl<F: RowFilter> RowFilter for OtherParts<'_, F> {
 }
 
 /// True if carrying out moves may mend a problem. A move (see `moves`) cuts objects of the unknown partition into one
-/// *piece* for each hour. So a missing piece counts too: a move makes it again if the objects that it was cut from have
-/// been restored.
+/// *piece* for each hour. So a missing piece counts too: a move makes the piece again if the objects from which the
+/// piece was cut have been restored.
 fn may_need_move(Problem { finding, fix }: &Problem) -> bool {
     let is_piece = || ObjectPath::parse(&finding.key).is_some_and(|path| path.listener == metlog_store::MOVED);
     matches!(fix, Fix::Move) || (matches!((fix, finding.defect), (Fix::None, Defect::Missing)) && is_piece())
@@ -86,8 +95,8 @@ pub(super) async fn move_aside(storage: &Storage, key: &str) -> Result<()> {
 }
 
 impl Verifier<'_> {
-    /// In a repair, applies the fixes `Delete`, `Index` and `Rewrite`, and finishes moves if that can help. Outside a
-    /// repair, this does nothing.
+    /// In a repair, applies the fixes `Delete`, `Index` and `Rewrite`, and finishes moves if that can help. Does
+    /// nothing unless the scope asks for repairs.
     pub(super) async fn mend(&mut self, problems: &[Problem]) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
         for Problem { finding, fix } in problems.iter().filter(|_| self.scope.repairs) {
@@ -121,7 +130,8 @@ impl Verifier<'_> {
             self.state.contents.retain(|_, content| !content.has_whole_rows);
         }
         let Some((hour, manifest)) = partition.hour().zip(look.manifest) else {
-            // Have the unknown partition's inventory written again, in case `mend` has just deleted a damaged one.
+            // Have the unknown partition's *inventory*, the list of its objects in `history/`, written again, in case
+            // `mend` has just deleted a damaged one.
             self.compactor
                 .unpartitioned()
                 .update(self.table, &Cover::default(), |state| state.inventory = None)
@@ -240,8 +250,8 @@ impl Verifier<'_> {
                 .update(table, &Cover::default(), |state| state.release(&accepted))
                 .await;
         };
-        // Delete the copies of the accepted objects, because their covers would report the loss again. Such a copy is
-        // either damaged too, or has already been used by a repair.
+        // Delete the copies of the accepted objects, because a copy's footer names its inputs, and so would reveal the
+        // loss again. Such a copy is either damaged too, or has already been used by a repair.
         let is_useless =
             |merged: &&Merged| accepted.contains(&merged.id.path(table, hour)) || merged.cover.overlaps(&accepted);
         let useless = manifest.hour(hour).losses.merged.iter().filter(is_useless);
@@ -255,7 +265,7 @@ impl Verifier<'_> {
         // The inventory still names the accepted objects. The pass that follows writes a new one.
         storage.delete(vec![storage.path(&history::inventory_key(table, hour))]).await?;
         if let Some(root) = &storage.directory {
-            // This removes the directory only if it is empty.
+            // `remove_dir` fails unless the directory is empty, which is the intent.
             let _ = std::fs::remove_dir(root.join(super::directory(table, partition)));
         }
         Ok(())

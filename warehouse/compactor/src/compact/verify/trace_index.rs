@@ -1,4 +1,5 @@
-//! Checks that the trace index finds every stored trace, and adds the traces that are missing.
+//! Checks that the *trace index*, which tells in which hours each trace has spans, finds every stored trace. A repair
+//! adds the traces that are missing.
 //!
 //! A verification goes hour by hour, but the index is sorted by trace ID. So the index is read again for each range of
 //! hours whose entries fit in memory.
@@ -31,6 +32,8 @@ const FRESH_MICROS: i64 = 60 * SECOND;
 /// How long the check waits for the index entries of fresh spans.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// What a verification has read of the trace index: the number of entries for every hour, and the entries of a range of
+/// hours.
 #[derive(Default)]
 pub(super) struct TraceIndex {
     /// The objects of the index that lookups use.
@@ -131,7 +134,7 @@ impl Inspector<'_> {
 
     /// Returns the `traces` that have no index entry for `hour`.
     pub(super) async fn unindexed(&mut self, hour: i64, mut traces: Vec<String>) -> Result<Vec<String>> {
-        // A refused object of the index may have any entry, so no trace is known to be missing.
+        // An index object that the store refuses to deliver may have any entry, so no trace is known to be missing.
         if self.context.refusals.has_any_below(FOLDER) {
             return Ok(Vec::new());
         }
@@ -187,7 +190,8 @@ impl Verifier<'_> {
     /// check, but a lookup finds only some of its spans.
     pub(super) async fn add_split_traces(&mut self, gaps: &Cover) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
-        // A lost shard, or a lost object with added entries, may have had entries for any partition.
+        // An index object that the compactor wrote is not named after listeners' segments, so a lost one may have had
+        // entries for any partition.
         let affects_all = gaps.listeners().any(|(name, _)| name.starts_with(OWN_PREFIX));
         let is_affected = |segments: &Cover| segments.overlaps(gaps) || (affects_all && !segments.is_empty());
         for partition in span_partitions(&self.compactor.context.storage, is_affected).await? {

@@ -1,7 +1,15 @@
-//! One merge [`Job`], and the [`Worker`] that reads the job's inputs and uploads a copy.
+//! One merge [`Job`], and the [`Worker`] that reads the job's inputs and uploads the *copy*: a merged object that lies
+//! outside the table.
 //!
 //! A job is plain data, so any thread or machine can run it. A job decides and commits nothing. Each attempt gives its
 //! copy a new name, so no attempt can overwrite a committed copy.
+//!
+//! A copy need not hold all of the job's inputs. The [`JobResult`] says what became of each:
+//!
+//! ```text
+//! inputs    web-7     web-8         web-9     web-10
+//! result    merged    unreadable    merged    left for a later job, because the copy was full
+//! ```
 use super::memory::{Memory, Share};
 use crate::catalog::{Cover, Fingerprint, Merged, State, StoredSide};
 use crate::codec::{Codec, Fit, Output, Reading, RowFilter};
@@ -24,9 +32,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// No object without rows exceeds this size, so the footer of a larger object need not be decoded to find out.
+/// An object without rows is never larger than this, so only smaller objects are checked for being empty.
 const ROWLESS_BYTES_MAX: usize = 16 << 10;
 
+/// An order to merge some objects of one hour into one copy.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) hour: i64,
@@ -34,7 +43,8 @@ pub(crate) struct Job {
     pub(crate) version: u64,
     /// The key and size of each input.
     pub(crate) inputs: Vec<(String, u64)>,
-    /// The covers of the inputs that are merged objects, by position in `inputs`.
+    /// For each input that is a merged object, its *cover*: the set of objects that were merged into it. The key is the
+    /// position in `inputs`.
     pub(crate) covers: BTreeMap<usize, Cover>,
     /// The job takes no further input once it has this many bytes. The limit is set after larger merges have crashed.
     pub(crate) piece_bytes: Option<u64>,
@@ -110,6 +120,7 @@ impl JobResult {
     }
 }
 
+/// A job's copy with its summaries and rollups, which no manifest names yet.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Uploaded {
     pub(crate) id: MergedId,
@@ -191,7 +202,7 @@ impl Worker {
         on_step: &dyn Fn(Step),
     ) -> Result<JobResult> {
         // Lazy reading (see `Reading`) needs less memory, but only an eager merger can tell which input caused an error
-        // or a crash. So read eagerly after either.
+        // or a crash. So read eagerly once this job has met an error, or this hour has caused a crash.
         let mut reading = if job.piece_bytes.is_some() { Reading::Eager } else { Reading::Lazy };
         let mut taken = job.inputs.len();
         let (mut done, output, _share) = loop {
@@ -301,7 +312,7 @@ impl Worker {
     ) -> Result<Bytes> {
         let key_in_table = key.strip_prefix(COPIES).map(|rest| rest.trim_start_matches('/'));
         // Reject a copy without checksums. Merging would give undetected damage valid checksums, and the copy can still
-        // be made again from its originals.
+        // be made again from its inputs.
         if key_in_table.is_some() && self.codec.check(&object)? == Integrity::NoChecksum {
             return Err(ParquetError::General("it has no checksums".to_owned()).into());
         }
@@ -312,7 +323,7 @@ impl Worker {
         Ok(rest.object)
     }
 
-    /// Stores side objects, and returns their entries for the manifest.
+    /// Stores a merged object's summaries and rollups, and returns their entries for the manifest.
     pub(crate) async fn store_sides(
         &self,
         hour: Hour,

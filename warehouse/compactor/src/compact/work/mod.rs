@@ -146,7 +146,8 @@ impl JobRunner<'_> {
             started.set(started.get() + 1);
             let done = this.run_job(worker, &jobs[at], names[at], threads.as_ref()).await;
             if let Some(offer) = offer.filter(|offer| offer.is_foreign()) {
-                // Deliver a result even after a failure, so that the planner does not wait for this job.
+                // Deliver a result even after a failure, so that the server that offered the job does not wait for this
+                // job.
                 offer.deliver(at, done.as_ref().unwrap_or(&JobResult::default())).await?;
             }
             done.map(Some)

@@ -36,6 +36,7 @@ pub(crate) struct Patience {
 /// The default wait of 30 s, which is several times as long as a job takes.
 pub(crate) const PATIENCE: Patience = Patience { polls: 120, pause: Duration::from_millis(250) };
 
+/// A handle to the files of one round's jobs, for the planner or for a helping server.
 pub(crate) struct Offer {
     storage: Storage,
     name: String,
