@@ -4,7 +4,7 @@ use crate::number::{write_time, write_value};
 use metlog_engine::{Error, ErrorKind};
 use serde::Serialize;
 
-/// Maximum size of a body. This is a little less than the server accepts from a worker.
+/// Maximum size of a body: a little less than the server accepts from the worker process that evaluates the query.
 const BYTES_MAX: usize = 60 << 20;
 
 fn write(out: &mut String, value: &impl Serialize) {

@@ -1,4 +1,7 @@
 //! Converts a query's result to a table, for the command line, the web UI and alerts.
+//!
+//! A matrix gives one row per sample, with the columns `time`, `series` and `value`. A vector gives one row per series,
+//! with a column for each label and then `value`.
 use crate::eval::{QueryResult, Series, Shape};
 use arrow::array::{ArrayRef, Float64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::datatypes::{Field, Schema};
@@ -9,8 +12,8 @@ use std::sync::Arc;
 
 const VALUE: &str = "value";
 
-/// Builds the table. The `value` column is marked with `bound`, which tells how missing samples could change the
-/// values. Warnings and infos go into the schema's metadata.
+/// Builds the table. The `value` column is marked with `bound`, which tells in which direction the values could be
+/// wrong if some samples could not be read. Warnings and infos go into the schema's metadata.
 ///
 /// # Errors
 /// If the table would exceed the limits of a query.

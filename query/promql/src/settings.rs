@@ -3,7 +3,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// The settings are global, because an evaluator is a plain function and has no state of its own.
+/// The settings of this process. They are global, because [`crate::evaluate`] is a plain function without state.
 static INSTALLED: OnceLock<Settings> = OnceLock::new();
 
 /// The settings of all queries in a process.

@@ -1,4 +1,5 @@
-//! The entry point through which a query worker evaluates PromQL requests.
+//! The entry point through which a query worker, the process that runs queries for the server, evaluates PromQL
+//! requests.
 use crate::respond::respond;
 use crate::source::Source;
 use crate::storage::Storage;
@@ -17,6 +18,7 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let config = engine.config().clone();
     let source = Source::new(engine, task.permissions, task.deadline);
     let mut response = respond(&request, &source, &config, task.deadline);
+    // The selectors chose different bucket bounds for timers, so evaluate again with the bounds of all selectors.
     if source.needs_another_evaluation() {
         drop(response);
         response = respond(&request, &source, &config, task.deadline);

@@ -85,7 +85,7 @@ fn without_rows(call: &ReturnFieldArgs) -> Vec<ArrayRef> {
     call.arg_fields.iter().map(|field| new_empty_array(field.data_type())).collect()
 }
 
-/// Collects the values of `key` for each row, in the order of the row's items.
+/// Collects the values of `key` for each row, in stored order. A row is a list of events or links, or a single map.
 fn found(rows: &dyn Array, key: &str) -> Result<ListArray> {
     let list = rows.as_list_opt::<i32>();
     let maps = match list {

@@ -16,7 +16,8 @@ pub(super) fn pattern() -> ScalarUDF {
     })
 }
 
-/// `exception_of(payload, fields)`: the type and place of a message's exception, or an empty text if it has none.
+/// `exception_of(payload, fields)`: the type of a log message's exception and the place in the code that raised it, or
+/// an empty text if the message has no exception.
 pub(super) fn exception() -> ScalarUDF {
     simple::function("exception_of", vec![Utf8, map_type()], Utf8, |arguments| {
         Ok(Arc::new(exception::of_messages(as_string_array(&arguments[0])?, &arguments[1])?))

@@ -1,7 +1,7 @@
 //! Prometheus's HTTP API, below `/prometheus`: queries, labels, metadata, and what Grafana's data source probes.
 //!
-//! For queries and lookups, the server only reads the parameters and forwards the result of a query worker. The routes
-//! for status, rules, alerts and exemplars give fixed answers.
+//! For queries and lookups, the server only reads the parameters and forwards the result of a query worker, the
+//! separate process that evaluates the request. The routes for status, rules, alerts and exemplars give fixed answers.
 mod compression;
 mod parameters;
 

@@ -1,5 +1,15 @@
 //! Evaluates aggregations across series. Most consume one series at a time, and only `quantile`, `topk` and `bottomk`
 //! hold their whole input in memory.
+//!
+//! A series is an array with one value for each *step*, a time at which the query is evaluated. Each step is aggregated
+//! on its own, and a series without a value at that step is left out:
+//!
+//! ```text
+//! step       0    1    2
+//! a          1    2    -
+//! b          5    -    -
+//! sum        6    2    -
+//! ```
 use super::Evaluator;
 use super::series::{ABSENT, Emit, Grid, is_present, present};
 use crate::error::unevaluable;

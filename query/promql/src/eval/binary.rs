@@ -1,4 +1,15 @@
 //! Evaluates binary operators that have a vector on at least one side.
+//!
+//! A series is an array with one value for each *step*, a time at which the query is evaluated. Two vectors are matched
+//! step by step, so a series can have different partners over time:
+//!
+//! ```text
+//! step                          0    1    2
+//! a{job="x"}                    6    6    6
+//! b{job="x", version="1"}       2    -    -
+//! b{job="x", version="2"}       -    3    -
+//! a / on (job) b                3    2    -
+//! ```
 use super::Evaluator;
 use super::natives::Operand;
 use super::series::{ABSENT, Emit, Grid, is_present, present, update};
@@ -23,8 +34,9 @@ fn steps_of(values: &[f64]) -> impl Iterator<Item = usize> {
 }
 
 impl Evaluator<'_> {
-    /// Applies an operation to one step of a series (`own`) and the other operand. A histogram in `own` is consumed,
-    /// but one in `other` is copied. A filtering comparison returns `kept` if it holds, and otherwise `None`.
+    /// Applies an operation to one value of a series (`own`) and the other operand. Either value can be the handle of a
+    /// native histogram: the histogram of `own` is consumed, but that of `other` is copied. A comparison without `bool`
+    /// returns `kept` if the comparison is true, and otherwise `None`.
     #[inline]
     fn apply(&self, operation: Operation, own: f64, other: f64, is_own_left: bool, kept: f64) -> Option<f64> {
         let operator = operation.operator;
@@ -64,6 +76,7 @@ impl Evaluator<'_> {
         })
     }
 
+    /// Evaluates `and`, `or` or `unless`.
     pub(super) fn set(
         &self,
         operator: SetOperator,
@@ -73,8 +86,8 @@ impl Evaluator<'_> {
         emit: Emit<'_>,
     ) -> Result<(), Error> {
         let mut seen = self.grid(timing, false);
-        // If `wanted`, keeps the steps at which the other side has a match. Otherwise keeps the steps at which it has
-        // none.
+        // Keeps the steps at which the other side has a matching series if `wanted`, and otherwise the steps without
+        // one.
         let keep = |seen: &Grid<'_, bool>, labels: &Labels, values: &mut [f64], wanted: bool| {
             let steps = seen.get(&matching.of(labels));
             update(values, |step, value| (steps.is_some_and(|steps| steps[step]) == wanted).then_some(value));

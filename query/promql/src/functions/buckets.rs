@@ -1,5 +1,8 @@
 //! Estimates quantiles and fractions from a classic histogram, assuming that observations are spread evenly within each
 //! bucket.
+//!
+//! For example, with 10 observations up to `le="1"` and all 30 up to `le="2"`, the median is the 15th observation. That
+//! is a quarter of the way through the second bucket, so the estimate is 1.25.
 use super::statistics::invalid_quantile;
 
 /// A relative difference between counts that is smaller than this is treated as a rounding error.

@@ -10,9 +10,10 @@ use metlog_model::sent::{Buckets, SCALE_MAX};
 pub(crate) struct Native {
     pub(crate) count: f64,
     pub(crate) sum: f64,
+    /// The resolution: each power of two is divided into `2^scale` buckets.
     scale: i32,
     zeros: f64,
-    /// The counts by sign (true for negative) and index, ordered as in [`Buckets`].
+    /// The count of each bucket, keyed by sign (true for negative) and index. Sorted by key, as in [`Buckets`].
     buckets: Vec<((bool, i32), f64)>,
 }
 

@@ -24,7 +24,8 @@ pub(crate) fn find(name: &str) -> Option<(Pointwise, Arguments)> {
         ),
         "clamp_max" => (|value, [max, _]| Some(at_most(value, max)), Arguments::Scalars(1)),
         "clamp_min" => (|value, [min, _]| Some(at_least(value, min)), Arguments::Scalars(1)),
-        // Divide by the reciprocal instead of multiplying by the unit: 3 / 10 is 0.3, but 3 * 0.1 is not.
+        // Divide by the reciprocal instead of multiplying by the unit. In floating point, `3.0 / 10.0` gives 0.3, but
+        // `3.0 * 0.1` gives 0.30000000000000004.
         "round" => {
             (|value, [unit, _]| Some((value * unit.recip() + 0.5).floor() / unit.recip()), Arguments::OptionalScalar)
         }

@@ -47,7 +47,7 @@ pub(crate) struct Mean {
     scaled: Sum,
 }
 
-/// A power of two, so that scaling is exact.
+/// The divisor for the scaled-down sum of a [`Mean`]. A power of two makes the scaling exact.
 const SCALE: f64 = (1_u64 << 40) as f64;
 
 impl Accumulator for Mean {

@@ -1,5 +1,5 @@
-//! Derives scan conditions from a selection's matchers, so that fewer rows are read. A condition can keep more rows
-//! than the matchers accept, but must not drop a row that they accept.
+//! Derives scan conditions from the label matchers of a PromQL selector, so that fewer rows are read. A condition can
+//! keep more rows than the matchers accept, but must not drop a row that they accept.
 //!
 //! | matcher | values to read |
 //! |---|---|
@@ -11,8 +11,8 @@ use crate::storage::Selection;
 use metlog_engine::Values;
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 
-/// A longer matcher is not used to skip rows, because each of its values would be compared with every stored name and
-/// page.
+/// The longest matcher that is used to skip rows. Each of a matcher's values is compared with every stored name and
+/// Parquet page, which would cost too much for a longer one.
 const MATCHER_BYTES_MAX: usize = 8 << 10;
 
 /// Converts an inclusive range of milliseconds to µs, clamped to the timestamps that rows can have.
@@ -29,6 +29,7 @@ pub(super) fn values(selection: &Selection<'_>, label: &str) -> Option<Vec<Value
     of_label.filter_map(accepted).min_by_key(|values| values.iter().any(|it| matches!(it, Values::StartingWith(_))))
 }
 
+/// Returns exact values and prefixes that cover everything one matcher accepts, or `None` if all values must be read.
 fn accepted(matcher: &Matcher) -> Option<Vec<Values>> {
     let pattern = Some(matcher.value.as_str()).filter(|value| value.len() <= MATCHER_BYTES_MAX)?;
     match matcher.comparison {

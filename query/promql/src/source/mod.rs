@@ -32,7 +32,7 @@ const HOUR_MILLISECONDS: i64 = 3_600_000;
 /// How far back metadata is searched. A day is enough, because a sender's metadata is stored again each hour.
 const METADATA_MILLISECONDS: i64 = 24 * HOUR_MILLISECONDS;
 
-/// The series that one request sees.
+/// The [`Storage`] of one request, which reads series with the user's permissions and collects warnings.
 pub(crate) struct Source {
     engine: Engine,
     permissions: Permissions,
@@ -41,7 +41,7 @@ pub(crate) struct Source {
     settings: Settings,
     steps: RefCell<SharedSteps>,
     warnings: RefCell<BTreeSet<String>>,
-    /// The reason for the first partial read, if there was one.
+    /// Why some data could not be read, if a scan returned only a partial result. Only the first reason is kept.
     gap: OnceCell<String>,
 }
 
@@ -92,6 +92,8 @@ impl Source {
         self.steps.borrow_mut().settle()
     }
 
+    /// Runs the scans, and passes each batch to `add` with the collection that `new` creates. `add` returns the
+    /// collection's size in bytes, which must stay within the query's memory limit.
     fn gather<G>(
         &self,
         scans: impl IntoIterator<Item = SeriesScan>,
@@ -115,6 +117,7 @@ impl Source {
         Ok(self.accept(gathered))
     }
 
+    /// Returns the result of a read. If the read was partial, records the reason in `gap`.
     fn accept<T>(&self, read: MaybePartial<T>) -> T {
         read.report(|reason| _ = self.gap.set(reason.to_owned()))
     }
@@ -136,6 +139,7 @@ impl Source {
         Samples::new(selection, wanted, &self.settings, self.engine.config().memory_bytes)
     }
 
+    /// Finds the selected series in both tables, `samples` and `metrics`.
     fn both<'s>(&self, selection: &Selection<'s>, wanted: Wanted<'s>) -> Result<(Samples<'s>, Metrics<'s>), Error> {
         let has_values = wanted == Wanted::Samples;
         let scans =
@@ -194,7 +198,7 @@ impl Source {
 }
 
 /// Widens a selection to whole hours, because the engine can answer for a whole hour from the summary that is stored
-/// with the hour's merged objects. Prometheus is just as coarse: it looks up labels in whole storage blocks.
+/// with the hour's compacted files. Prometheus is just as coarse: it looks up labels in whole storage blocks.
 fn whole_hours<'s>(selection: &Selection<'s>) -> Selection<'s> {
     let floor = |time: i64| time.saturating_sub(time.rem_euclid(HOUR_MILLISECONDS));
     Selection {

@@ -17,6 +17,7 @@ pub(super) struct Packed {
     last: Last,
 }
 
+/// The previous sample, relative to which the next one is encoded.
 #[derive(Debug, Default, Clone, Copy)]
 struct Last {
     time: i64,
@@ -86,13 +87,13 @@ impl Packed {
 }
 
 /// Sorts samples by time, and keeps one sample per time. The greatest value wins, and any value wins over a staleness
-/// marker. The result therefore does not depend on which listener or object is read first.
+/// marker. The result therefore does not depend on which listener or stored file is read first.
 pub(super) fn put_in_order(times: &mut Vec<i64>, values: &mut Vec<f64>) {
     if times.is_sorted_by(|a, b| a < b) {
         return;
     }
     let mut samples: Vec<(i64, f64)> = times.drain(..).zip(values.drain(..)).collect();
-    // The stable sort is fast here, because each object contributes a run that is already sorted.
+    // The stable sort is fast here, because each stored file contributes a run that is already sorted.
     samples.sort_by_key(|(time, _)| *time);
     samples.dedup_by(|(time, value), (kept_time, kept)| {
         if time == kept_time && !is_stale(*value) && (is_stale(*kept) || value.total_cmp(kept).is_gt()) {

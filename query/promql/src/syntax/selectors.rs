@@ -51,7 +51,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses any ranges, `offset` and `@` after an operand, and applies them to the operand.
+    /// Parses any ranges, `offset` and `@` after an operand, and applies them to the operand. `is_bracketed` means that
+    /// the operand was in parentheses, in which case only a subquery can follow directly.
     pub(super) fn modifiers(&mut self, mut operand: Expression, mut is_bracketed: bool) -> Result<Expression, Error> {
         loop {
             self.reject_experimental(&["anchored", "smoothed"])?;

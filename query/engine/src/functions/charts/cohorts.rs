@@ -73,6 +73,7 @@ struct Cohorts {
 }
 
 impl Cohorts {
+    /// Finds or adds a period, and returns its index in `periods`.
     fn place(&mut self, period: i64) -> Result<usize> {
         if let Some(place) = self.periods.iter().rposition(|known| *known == period) {
             return Ok(place);

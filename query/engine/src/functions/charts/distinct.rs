@@ -1,7 +1,7 @@
 //! `hashed_distinct(hash)`: counts distinct [hashes](super::hash).
 //!
-//! The state is one row for each group, with eight bytes for each hash, which is more compact than the state of
-//! `count(distinct …)`.
+//! The aggregate's intermediate state is one row for each group, with eight bytes for each hash, which is more compact
+//! than the state of `count(distinct …)`.
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use datafusion::common::cast::{as_binary_array, as_int64_array};

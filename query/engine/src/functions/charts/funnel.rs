@@ -1,5 +1,6 @@
 //! `funnel_steps(events, within[, before])`: how many steps of a funnel one user took in order, within the time
-//! `within` of the first step. With `before`, only attempts that began before that time count.
+//! `within` of the first step. Each event that matches the first step begins an *attempt*. With `before`, only attempts
+//! that began before that time count.
 //!
 //! An event is one number, so that `array_agg` can collect events cheaply: the time multiplied by 256, plus one bit for
 //! each step that the event matches. The lowest bit is the first step. For example, an event at time 10 that matches
@@ -45,7 +46,7 @@ fn steps_taken(events: &mut [i64], within: i64, before: i64) -> i64 {
     let mut starts = [None::<i64>; STEPS];
     for &event in &*events {
         let time = event >> STEPS;
-        // Backwards, so that one event takes an attempt only one step further.
+        // Go through the steps backwards, so that one event takes an attempt only one step further.
         for step in (0..STEPS).rev().filter(|step| event & (1 << step) != 0) {
             let start = match step {
                 0 => (time < before).then_some(time),

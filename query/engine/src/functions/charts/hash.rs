@@ -1,4 +1,5 @@
-//! `text_hash(text)`: a 64-bit hash that stands for a user, and is cheaper than text to copy, compare and group by.
+//! `text_hash(text)`: a 64-bit hash of a text. Charts use the hash in place of a user's ID, because a number is cheaper
+//! than text to copy, compare and group by.
 //!
 //! Among a million texts, the chance of any collision is 3 in 100 million.
 use crate::functions::simple;

@@ -1,11 +1,12 @@
 //! Collects the rows of a counter or histogram during a scan, and turns them into *tracks*. A track is a run of samples
 //! that can be read as one counter: see [`Track`].
 //!
-//! statsd and OTLP's delta points provide *increments*, as do the OTLP rows that earlier releases stored without
-//! totals. `windows` puts the increments on one track. For OTLP's cumulative *points*, `writers` reconstructs the
-//! totals that each sender had.
+//! An *increment* is the amount that was added during one period. statsd and OTLP's delta points provide increments, as
+//! do the OTLP rows that earlier releases stored without totals. `windows` puts the increments on one track. For OTLP's
+//! cumulative *points*, `writers` reconstructs the totals that each sender had.
 //!
-//! Functions such as `rate` use the tracks separately. Everything else sees one series, the sum of the tracks:
+//! Functions such as `rate` use the tracks separately. Everything else sees one series, the sum of the tracks. Here a
+//! track of increments, which add up to 1, 3 and 3, is summed with a track of totals:
 //!
 //! ```text
 //! time          10    20    30
@@ -27,6 +28,7 @@ pub(super) trait Amount: Clone + Default {
     fn add(&mut self, other: &Self, factor: f64);
     /// Returns the number itself, or a histogram's count. Resets are detected by a fall in this number.
     fn count(&self) -> f64;
+    /// Returns the staleness marker, the value that tells PromQL that the series has ended.
     fn stale() -> Self;
 }
 
@@ -72,6 +74,7 @@ pub(super) struct Point<T> {
     pub(super) increment: Increment<T>,
     /// Identifies the sending process: points of one stored series with the same start time share this ID.
     pub(super) writer: u64,
+    /// Says how to find the point's total, such as by adding the increment to the previous row's total.
     pub(super) link: Link,
     /// The stored total. Only meaningful if `link` is [`Link::Total`].
     pub(super) total: T,
@@ -144,7 +147,8 @@ impl<T: Amount> Counter<T> {
 }
 
 /// Sums tracks into one track of totals. Whenever any track has a sample, the result has the sum of each track's latest
-/// total. A track counts until it ends, or until its latest sample is older than the lookback.
+/// total. A track counts until it ends, or until its latest sample is [`LOOKBACK`] old. If `marks_ends`, the result
+/// gets a staleness marker where no track is left.
 fn added_up<T: Amount>(mut all: Vec<Ending<T>>, marks_ends: bool) -> Track<T> {
     for (track, _) in all.iter_mut().filter(|(track, _)| !track.starts.is_empty()) {
         let mut total = T::default();

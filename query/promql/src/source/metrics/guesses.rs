@@ -25,7 +25,8 @@ impl Stored<'_> {
         numbered.or(is_unit.then_some("unit"))
     }
 
-    /// Guesses the OTLP description of a row that has none. Returns `None` if the row seems to be from statsd.
+    /// Guesses the OTLP description (the metric's type, and the origin of each tag) of a row that has none. Returns
+    /// `None` if the row seems to be from statsd.
     pub(super) fn guess_description(&self, has_statsd_times: bool) -> Option<Description> {
         let has_statsd_tags = !self.hostname.is_empty() && self.tag("otel.scope.name").is_empty();
         if !self.resembles_otlp() || (has_statsd_times && has_statsd_tags) {
@@ -56,7 +57,8 @@ impl Stored<'_> {
     /// Guesses the divisor that converts a statsd timer's values to seconds, for a row that does not record the type.
     pub(super) fn guess_divisor(&self) -> f64 {
         match self.tag("unit") {
-            // These are not milliseconds: sizes are sent as timers too, and oslo.metrics sends seconds.
+            // These timers do not hold milliseconds: sizes are sent as timers too, and OpenStack's oslo.metrics sends
+            // seconds.
             "" if self.name.ends_with("bytes") || self.name.starts_with("oslo_") => 1.0,
             "" | "ms" | "milliseconds" => 1e3,
             "us" => 1e6,

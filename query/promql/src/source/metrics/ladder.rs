@@ -21,8 +21,8 @@ const DIGITS: [u8; 33] = [
 /// that hold values.
 const NAMED_BOUNDS_MAX: usize = 100;
 
-/// The upper bounds that all histograms of a selection share, ascending to infinity. With different bounds,
-/// `sum by (le)` would be wrong.
+/// The upper bounds that all histograms of one selector share, ascending to infinity. If the histograms had different
+/// bounds, `sum by (le)` would be wrong.
 #[derive(Debug)]
 pub(super) struct Ladder {
     bounds: Vec<f64>,
@@ -40,8 +40,8 @@ pub(super) struct Ladder {
 pub(in crate::source) struct SharedSteps {
     used: BTreeSet<usize>,
     have_differed: bool,
-    /// Set after the first evaluation, to freeze the bounds. A value that arrives between the two evaluations is
-    /// counted in the next higher bucket.
+    /// Set after the first evaluation, to freeze the bounds. If a value arrives between the two evaluations and its
+    /// bucket is not among the frozen ones, the value is counted in the next higher bucket.
     is_final: bool,
 }
 

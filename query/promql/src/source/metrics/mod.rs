@@ -9,7 +9,8 @@
 //! | summary | `_count`, `_sum`, and gauges with `quantile` |
 //! | resource | `target_info` |
 //!
-//! When a stored series is first seen, `routes` decides which series of the `output` its rows go to. Stored series that
+//! A *stored series* is the rows with the same name, kind, host and tags. When one is first seen, `routes` decides
+//! which Prometheus series its rows go to, and `output` then collects the rows under these series. Stored series that
 //! get the same labels are combined.
 mod counters;
 mod guesses;
@@ -54,7 +55,7 @@ pub(super) struct Reading<'s> {
     pub(super) has_values: bool,
     /// The time of the request, in milliseconds.
     pub(super) now: i64,
-    /// `statsd.idle_after`, in milliseconds.
+    /// How long a statsd series continues after its last value, in milliseconds: the setting `statsd.idle_after`.
     pub(super) idle_after: i64,
 }
 
@@ -73,6 +74,8 @@ impl Reading<'_> {
         self.selection.start.saturating_sub(if self.has_values { self.idle_after.max(LOOKBACK) } else { 0 })
     }
 
+    /// Returns the scan for the selection. If samples are needed, the scan starts early enough to find idle series, and
+    /// the stored total that the later rows of a cumulative series build on.
     pub(super) fn scan(&self) -> SeriesScan {
         let with_totals = || {
             let first = self.selection.start.saturating_sub(LOOKBACK);
@@ -119,11 +122,13 @@ impl<'s> Metrics<'s> {
         }
     }
 
+    /// Makes this selector use the same bucket bounds as the query's other selectors: see [`SharedSteps`].
     pub(super) fn share_steps(&mut self, shared: &mut SharedSteps) {
         self.output.ladder.iter_mut().for_each(|ladder| ladder.share(shared));
     }
 
-    /// Returns whether any buckets were computed from sketches, rather than sent with their own bounds.
+    /// Returns whether any buckets were computed from sketches (compact summaries of a timer's values), rather than
+    /// sent with their own bounds.
     pub(super) fn has_buckets(&self) -> bool {
         self.output.ladder.is_some()
     }

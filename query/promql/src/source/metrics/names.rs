@@ -21,7 +21,8 @@ pub(super) const TARGET_INFO: &str = "target_info";
 /// The attributes of a resource that become `job` and `instance`.
 pub(super) const IDENTIFYING: [&str; 3] = ["service.name", "service.namespace", "service.instance.id"];
 
-/// A matcher with more names is not used to skip rows, because compiling the pattern would cost more than it saves.
+/// The most metric names that a matcher can list and still be used to skip rows. With more names, compiling the pattern
+/// would cost more than it saves.
 const PATTERNS_MAX: usize = 16;
 /// The word that is moved or added to the end of an OTLP counter's name.
 const TOTAL: &str = "total";
@@ -85,7 +86,8 @@ impl<'a> Stored<'a> {
         Labels::new(labels)
     }
 
-    /// Returns the tags that have one of these origins, under their original keys without numbers such as `#2`.
+    /// Returns the tags that came from one of `origins`, such as the resource or the point. A repeated key is stored
+    /// with a number, as in `key#2`, and is returned without the number.
     fn attributes(&self, description: &Description, origins: &[Origin]) -> Vec<(&'a str, &'a str)> {
         let tags = self.tags.iter().zip(&description.tags).filter(|(_, source)| origins.contains(&source.origin));
         let unnumbered = |key: &'a str| key.rsplit_once('#').map_or(key, |(first, _)| first);

@@ -1,4 +1,13 @@
-//! Collects the rows of a selection under their translated series, and turns them into samples after the scan.
+//! Collects the rows that a scan of the `metrics` table returns for one selector, grouped by the Prometheus series that
+//! the rows become. After the scan, turns the rows into samples.
+//!
+//! A histogram stays in one piece during the scan, because its bounds can depend on all rows. Only afterwards is it cut
+//! into one counter for each bucket:
+//!
+//! ```text
+//! a row's buckets    2 values up to 0.1, and 3 more up to 0.5
+//! counters           le="0.1" grows by 2, le="0.5" by 5, le="+Inf" by 5
+//! ```
 use super::counters::{Amount, Counter, Increment, Point, Tracks};
 use super::ladder::Ladder;
 use super::windows::{self, Pace};
@@ -13,7 +22,7 @@ use metlog_engine::Error;
 use metlog_model::sent::Link;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long after the end of a statsd window its rows can still arrive, in ms.
+/// How long a statsd row can still arrive after the end of its *window*, the period that the row sums up. In ms.
 const CLOSING_MILLISECONDS: i64 = 2_000;
 
 /// What a series was sent as. If statsd metrics of several kinds share a name, only the first kind in this order is
@@ -38,6 +47,7 @@ pub(super) struct Listed<V> {
 }
 
 impl<V: Default> Listed<V> {
+    /// Finds or adds a series, and returns its index in `list`.
     pub(super) fn place(&mut self, labels: Labels, kind: Kind) -> usize {
         *self.places.entry((labels, kind)).or_insert_with(|| {
             self.list.push(V::default());
@@ -89,7 +99,7 @@ impl Cells {
 pub(super) enum Bounds {
     /// At the bounds that the sender declared, and at infinity.
     Declared(Vec<f64>),
-    /// At the bounds of the [`Ladder`].
+    /// At bounds chosen from the [`Ladder`], the list of candidates for histograms that declare no bounds.
     Any,
     /// For the rows of earlier releases, which did not store the bounds: at the bounds that newer rows with the same
     /// name declare, or else at the bounds of the [`Ladder`].
@@ -100,12 +110,13 @@ pub(super) enum Bounds {
 /// sender changed the bounds.
 pub(super) type Histogram = Vec<(Bounds, Counter<Cells>)>;
 
-/// A row's period in µs and, if the row is a [`Point`], the ID of the sending process and the [`Link`] that says how to
-/// find the point's total.
+/// The period that a row covers, from `since` to `end` in µs.
 #[derive(Clone, Copy)]
 pub(super) struct Stamp {
     pub(super) since: i64,
     pub(super) end: i64,
+    /// Set if the row is a [`Point`] of a cumulative series or marks a series' end: the ID of the sending process, and
+    /// the [`Link`] that says how to find the point's total.
     pub(super) point: Option<(u64, Link)>,
 }
 
@@ -213,6 +224,7 @@ impl Output {
     }
 }
 
+/// Turns collected rows into samples, and passes each series that has a sample in the selection to `visit`.
 struct Visitor<'v, 's> {
     reading: &'v Reading<'s>,
     visit: VisitSamples<'v>,
@@ -243,7 +255,8 @@ impl Visitor<'_, '_> {
         if self.is_selected(times) { (self.visit)(labels, SeriesSamples::Floats(times, values)) } else { Ok(()) }
     }
 
-    /// Builds a counter's tracks, and records any warnings. Returns `None` if no sample is in the selected range.
+    /// Builds a counter's tracks (runs of samples that can each be read as one counter), and records any warnings.
+    /// Returns `None` if no sample is in the selected range.
     fn tracks<T: Amount>(&mut self, counter: Counter<T>, pace: Pace) -> Option<Vec<Track<T>>> {
         if !self.reading.has_values {
             return Some(Vec::new());

@@ -1,8 +1,12 @@
-//! Decides which Prometheus series a stored series becomes, and adds each row to these series.
+//! Decides which Prometheus series a stored series becomes, and adds each row to these series. A *stored series* is the
+//! rows of the `metrics` table with the same name, kind, host and tags.
 //!
 //! The decision is made once per stored series, and kept as [`Routes`]. For example, a statsd timer `wait` can feed
-//! `wait_count`, `wait_sum`, `wait_bucket` and `wait{quantile="…"}`. A route is set only if the selection wants that
-//! series.
+//! `wait_count`, `wait_sum`, `wait_bucket` and `wait{quantile="…"}`. A route is set only if the *selection*, the PromQL
+//! selector that is being read, wants that series.
+//!
+//! A timer's row holds a *sketch*, which counts the values in narrow bins. Buckets and quantiles that were not stored
+//! are computed from the sketch.
 use super::ladder::Ladder;
 use super::names::{Stored, TARGET_INFO};
 use super::output::{Bounds, Cells, Kind, Stamp};
@@ -21,8 +25,8 @@ const QUANTILE: &str = "quantile";
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 /// The label with which a selector chooses among statsd metrics of the same name. The label is not shown in results.
 const TYPE: &str = "__type__";
-/// The scale at which an older row's sketch, its compact summary of the values, becomes a native histogram. This is the
-/// finest scale whose buckets are still wider than the sketch's bins.
+/// The scale at which the sketch of a [`Form::Older`] row becomes a native histogram. This is the finest scale whose
+/// buckets are still wider than the sketch's bins.
 const SKETCH_SCALE: i32 = 5;
 /// The tolerance for matching a quantile's rank, because a stored rank has only ten digits.
 const RANK_TOLERANCE: f64 = 1e-10;
@@ -34,7 +38,8 @@ enum Form {
     /// statsd, with the divisor that converts a timer's values to seconds where they are durations.
     Statsd(f64),
     Otlp(Description),
-    /// An *older row*, stored by an earlier release without an OTLP description, which is guessed to be OTLP.
+    /// Guessed to be OTLP. The series consists of *older rows*, which an earlier release stored without a description
+    /// of how they were sent.
     Older,
 }
 
@@ -68,8 +73,8 @@ struct Names<'r> {
 
 impl Names<'_> {
     /// Returns the labels of the series whose name ends in `suffix`, if the selection wants that series. Matchers on
-    /// the label `open` are ignored, because that label is added later. The former labels are used only if the selector
-    /// explicitly asks for a former name or label.
+    /// the label `open` are ignored, because the caller adds that label (`le` or `quantile`) later. The former labels
+    /// are used only if the selector explicitly asks for a former name or label.
     fn wanted(&self, suffix: &str, open: &str) -> Option<Labels> {
         let matchers = self.reading.selection.matchers;
         let part = |labels: &Labels| labels.with(NAME, &[labels.get(NAME), suffix].concat());
@@ -278,8 +283,8 @@ impl Metrics<'_> {
             // An older row without a sketch is from a summary, which has no buckets.
             Form::Older if row.sketch.is_none() && (count > 0.0 || row.quantiles().next().is_some()) => return,
             _ => {
-                // Treat the row as an increment, because the totals of an exponential histogram would move between
-                // buckets whenever its scale changes.
+                // Use only the row's increase and ignore its total, because the totals of an exponential histogram
+                // would move between buckets whenever the histogram's scale changes.
                 stamp.point = stamp.point.filter(|(_, link)| *link == Link::End);
                 // A sketch's weights are whole numbers, so rescale them to make the `+Inf` bucket equal `_count`.
                 let weight = count / self.bins.count();

@@ -44,19 +44,20 @@ pub(super) struct Columns<'b> {
     percentiles: (&'b MapArray, &'b StringArray, &'b Float64Array),
 }
 
-/// The values of a row.
+/// One row of the `metrics` table, without the name, kind, host and tags that identify its series.
 pub(super) struct Row<'b> {
     /// The start of the period that the row covers, in µs.
     pub(super) since: i64,
     /// The end of that period, in µs.
     pub(super) end: i64,
     pub(super) count: Option<f64>,
-    /// The sum, scaled up by the sample rate in the same way as `count`.
+    /// The sum of the values. Like `count`, the sum is scaled up to include the values that a sampling client left out.
     pub(super) sum: Option<f64>,
     pub(super) min: Option<f64>,
     pub(super) value: Option<f64>,
     pub(super) sketch: Option<&'b [u8]>,
-    /// The encoded OTLP description. `None` for statsd, and for older OTLP rows, which have no description.
+    /// The encoded description of an OTLP metric, such as its type and the origin of each tag. `None` for statsd, and
+    /// for the OTLP rows that earlier releases stored without a description.
     pub(super) description: Option<&'b str>,
     pub(super) sent: Sent,
     pub(super) timer_types: TimerTypes,

@@ -1,4 +1,5 @@
-//! Makes regular samples for series that have a row only for the windows in which a value arrived.
+//! Makes regular samples for series that have a row only for the windows in which a value arrived. A *window* is the
+//! period that one row sums up, such as statsd's flush interval.
 //!
 //! Prometheus would scrape such a series even while it is idle. So an idle counter gets increments of zero, and an idle
 //! gauge repeats its value, until the series expires. With windows of 10 s:
@@ -49,8 +50,8 @@ impl Pace {
     }
 }
 
-/// Converts µs to ms, rounding up. A window's end then falls within a range of whole milliseconds exactly when it does
-/// for SQL, which compares µs. For example, 1,001 µs is later than 1 ms, and so is the rounded 2 ms.
+/// Converts µs to ms, rounding up, so that PromQL and SQL agree on whether a window ends after a given millisecond. For
+/// example, SQL finds that 1,001 µs is later than 1 ms, and PromQL finds the same of the rounded 2 ms.
 pub(super) fn milliseconds(micros: i64) -> i64 {
     (micros + 999).div_euclid(1_000)
 }

@@ -93,8 +93,8 @@ impl<T: Amount> Writers<T> {
             self.list.push(Writer::default());
         }
         let Writer { samples, chain_tips, .. } = &mut self.list[index];
-        // The new sample replaces its predecessor as a tip. Tips from earlier periods are dropped too, because each
-        // chain starts again with a stored total in every `TOTALS_PERIOD`.
+        // The new sample replaces its predecessor as a tip. Tips from an earlier `TOTALS_PERIOD` are dropped too,
+        // because each chain starts again with a stored total in every such period.
         chain_tips.retain(|tip| Some(*tip) != predecessor && samples[*tip].time / TOTALS_PERIOD == end / TOTALS_PERIOD);
         chain_tips.push(samples.len());
         samples.push(Sample { since: *since, time: *end, total, is_restart: point.link == Link::Restart });
@@ -106,7 +106,8 @@ impl<T: Amount> Writers<T> {
 /// selected time range has an unknown total.
 ///
 /// `increments` holds the series' rows that have no totals. A point that precedes the first known total is added to
-/// them. The increments that lead up to that first total are then removed, and become samples of the first writer.
+/// `increments`. The increments that lead up to that first total are then removed, and become samples of the first
+/// writer.
 pub(super) fn tracks<T: Amount>(
     mut points: Vec<Point<T>>,
     increments: &mut Vec<Increment<T>>,

@@ -62,7 +62,8 @@ impl<'k> Pairs<'k> {
     }
 }
 
-/// Removes the replica label from a key. Returns the shorter key, and the label's value if the series had the label.
+/// Removes the label that tells Prometheus replicas apart from a key, if such a `label` is configured. Returns the
+/// shorter key, and the label's value if the series had the label.
 pub(super) fn split_replica(key: Box<[u8]>, label: Option<&str>) -> Result<(Box<[u8]>, Option<String>), Error> {
     let Some(label) = label else { return Ok((key, None)) };
     let Pairs { name, mut others } = Pairs::parse(&key)?;

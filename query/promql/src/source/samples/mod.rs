@@ -25,9 +25,9 @@ const SERIES_BYTES: usize = 128;
 /// A run with at least this many rows is kept as a slice of the decoded batch, if memory allows. Other runs are usually
 /// compressed into [`Packed`].
 const RUN_ROWS_MIN: usize = 32;
-/// The cache of keys that need no more work (`settled` in [`Samples`]) is cleared when it exceeds the memory limit
-/// divided by this. The cache saves parsing, because the recent rows in a listener's memory switch between the same
-/// series constantly.
+/// Limits the cache `Samples::settled`, which is cleared when it exceeds the query's memory limit divided by this
+/// number. The cache saves parsing the same key again, because the recent rows in a listener's memory constantly switch
+/// between the same series.
 const SETTLED_FRACTION: usize = 16;
 
 /// What the caller needs from the selected series.
@@ -66,6 +66,7 @@ pub(super) struct Samples<'s> {
     /// A cache of keys that need no more work, because the series was rejected or has been added to `texts`.
     settled: HashSet<Box<[u8]>>,
     settled_bytes: usize,
+    /// The label names or values found so far, for [`Wanted::Names`] and [`Wanted::Values`].
     texts: HashSet<String>,
     bytes: usize,
     bytes_max: usize,
@@ -98,8 +99,8 @@ impl Series {
     }
 }
 
-/// Counts the leading keys that equal the first key. Whole chunks are compared, which is many times faster than
-/// comparing single keys.
+/// Returns the length of the first run, given each row's index into the dictionary of the `labels` column. Whole chunks
+/// are compared, which is many times faster than comparing single indexes.
 fn run_length(keys: &[i32]) -> usize {
     let Some(first) = keys.first() else { return 0 };
     let same = [*first; RUN_ROWS_MIN];
@@ -159,7 +160,8 @@ impl<'s> Samples<'s> {
         let replica_label = self.replica_label.as_deref();
         let split = |(key, at)| keys::split_replica(key, replica_label).map(|(key, replica)| (key, replica, at));
         let mut all = self.known.into_iter().map(split).collect::<Result<Vec<_>, _>>()?;
-        // Sort the series, because sums of floats depend on the order, which must not vary with how objects are merged.
+        // Sort the series, because sums of floats depend on the order, which must not vary with how the stored files
+        // were compacted.
         all.sort_unstable();
         let mut series = Replica::default();
         for copies in all.chunk_by(|a, b| a.0 == b.0) {
