@@ -34,7 +34,8 @@ struct Extreme {
 
 impl Extreme {
     fn new(name: &'static str, alias: &str, is_largest: bool) -> Extreme {
-        // The function takes any two arguments. The exact form is there because `SHOW FUNCTIONS` needs one to list.
+        // The function takes any two arguments. The exact signature is there only because `SHOW FUNCTIONS` needs one to
+        // list the function.
         let time = DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()));
         let forms = vec![TypeSignature::Exact(vec![DataType::Utf8, time]), TypeSignature::Any(2)];
         Extreme {
@@ -90,10 +91,11 @@ impl AggregateUDFImpl for Extreme {
     }
 }
 
-/// The best row so far.
+/// The best row so far: `value` is its `x`, and `order` is its `y`.
 #[derive(Debug)]
 struct Best {
-    /// Builds byte-comparable keys for any type.
+    /// Converts a `y` of any type to a key that compares as bytes. The order is reversed for `arg_min`, so the greatest
+    /// key is always the best.
     rows: RowConverter,
     key: Option<OwnedRow>,
     order: ScalarValue,

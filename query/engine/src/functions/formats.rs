@@ -1,4 +1,6 @@
-//! Validates time formats passed to `to_char`, since another system's format would be printed verbatim, and a bad
+//! Validates the time formats that are passed to `to_char`, which takes strftime formats such as `'%Y-%m-%d'`.
+//!
+//! Without this check, a format from another database, such as `'YYYY-MM-DD'`, would be printed as it is, and a bad
 //! specifier would fail without explanation.
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{DataType, FieldRef};
@@ -38,7 +40,7 @@ impl ScalarUDFImpl for ToChar {
     }
 
     fn return_field_from_args(&self, arguments: ReturnFieldArgs) -> Result<FieldRef> {
-        // A duration's format is a name, not a pattern.
+        // The format of a duration is the name of a style, such as `'pretty'`, so there are no specifiers to check.
         let is_duration = arguments.arg_fields.first().is_some_and(|field| is_duration(field.data_type()));
         if let [_, Some(format)] = arguments.scalar_arguments
             && !is_duration
@@ -87,12 +89,12 @@ fn wrong_specifier(format: &str) -> Option<&str> {
     let mut rest = format;
     while let Some(at) = rest.find('%') {
         rest = &rest[at..];
-        // Only the first item is parsed.
+        // `rest` begins with `%`, so the first item that chrono parses is the specifier to check.
         if let Some(Item::Error) = StrftimeItems::new(rest).next() {
             let end = rest.char_indices().nth(2).map_or(rest.len(), |(end, _)| end);
             return Some(&rest[..end]);
         }
-        // `%%` is one item.
+        // Skip both characters of `%%`, or the second would be read as the start of a specifier.
         rest = &rest[if rest.starts_with("%%") { 2 } else { 1 }..];
     }
     None

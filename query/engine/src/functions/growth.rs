@@ -31,8 +31,8 @@ const MADE_BYTES_MAX: usize = 256 << 20;
 /// The default estimate of a call's output, as a multiple of the total size of its arguments.
 const FACTOR: usize = 4;
 
-/// The functions that return a part of a text, or a short value for it. A long argument says nothing about the size of
-/// their result, so the actual result is checked against the limit instead.
+/// The functions that return a part of a text, or a short value such as a digest. The size of the result cannot be
+/// estimated from the arguments, so the actual result is checked against the limit instead.
 #[rustfmt::skip]
 const SHORTENING: [&str; 13] = [
     "btrim", "left", "locate", "ltrim", "md5", "parse_url", "regexp_extract", "right", "rtrim", "sha2", "split_part",
@@ -45,8 +45,8 @@ pub(super) fn guarded(function: Arc<ScalarUDF>, growth: Growth) -> Arc<ScalarUDF
         ("arrow_cast" | "arrow_try_cast", _) => types::guarded(function),
         ("to_char", _) => formats::guarded(Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth)))),
         ("regexp_like", _) => regex::like(function),
-        // `to_timestamp`, `log` and `power` cannot grow, but need the wrapper's corrections. The wrapper hides
-        // simplifications that hold only for some numbers, such as `log(x, x)` to 1.
+        // `to_timestamp`, `log` and `power` cannot grow, but need the wrapper's corrections. For example, the wrapper
+        // turns off DataFusion's simplifications that hold only for some numbers, such as `log(x, x)` to 1.
         (name, Growth::Fixed) if !name.starts_with("to_timestamp") && !matches!(name, "log" | "power") => function,
         _ => Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth))),
     }
@@ -115,7 +115,8 @@ impl ScalarUDFImpl for Guarded {
         normalize(self.name(), &mut call.args)?;
         match self.name() {
             "array_has_all" | "array_has_any" => null_for_null_lists(&self.inner, call),
-            // For a text column, these functions declare a time in UTC, but return a time without a zone.
+            // For a text column, DataFusion's `to_timestamp` functions declare a time in UTC, but return a time without
+            // a zone.
             name if name.starts_with("to_timestamp") => {
                 let promised = call.return_field.data_type().clone();
                 self.inner.invoke_with_args(call)?.cast_to(&promised, None)
@@ -271,7 +272,7 @@ pub(super) fn check(function: &str, bytes: usize) -> Result<()> {
 }
 
 /// Guards operators and literals such as `a || b` and `[a, b]`. DataFusion plans these as functions without consulting
-/// the registry, so they would bypass the registry's guards.
+/// the registry of functions, so the calls would otherwise have no size check.
 #[derive(Debug)]
 pub(super) struct Operators {
     short: Arc<ScalarUDF>,

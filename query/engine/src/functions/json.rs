@@ -9,8 +9,8 @@ use datafusion::logical_expr::{ScalarUDF, Signature, TypeSignature, Volatility};
 use datafusion_functions_json::udfs;
 use std::sync::Arc;
 
-/// Returns all JSON functions. Each has a size guard, because one large constant string can be combined with a path in
-/// every row.
+/// Returns all JSON functions. Each is wrapped in a *guard* that limits the size of its output, because one large
+/// constant string can be combined with a different path in every row.
 pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
     let others = [
         udfs::json_get_str_udf(),

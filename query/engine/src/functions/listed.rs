@@ -5,8 +5,8 @@
 //! or because `CAST` does the same.
 use Growth::{Fixed, Pairs, Text};
 
-/// How large a call's output can be relative to its input. Only scalar functions get a guard, so all other allowed
-/// functions are listed as `Fixed`.
+/// How large a call's output can be relative to its input. Only scalar functions get a *guard*, a wrapper that limits
+/// the size of the output, so all other allowed functions are listed as `Fixed`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Growth {
     /// The function returns fixed-size values or an unchanged argument, so no guard is needed.
@@ -17,7 +17,7 @@ pub(crate) enum Growth {
     Pairs,
 }
 
-/// The outcome of reviewing a function.
+/// Whether queries may call a function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Allowed(Growth),

@@ -1,5 +1,6 @@
-//! The SQL functions that a query may use: metlog's own, and an allow-list of DataFusion's ([`listed`]). A guard bounds
-//! the output of each call that could grow ([`growth`]).
+//! The SQL functions that a query may use: metlog's own, and an allow-list of DataFusion's ([`listed`]). A function
+//! whose output can be much larger than its input is wrapped in a *guard*, which limits the size of the output
+//! ([`growth`]).
 //!
 //! **Invariant.** Only reviewed functions are available, so a DataFusion upgrade adds nothing unnoticed. A test
 //! compares the list with DataFusion's registry, in both directions.

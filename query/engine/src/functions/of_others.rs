@@ -1,4 +1,5 @@
-//! Functions from other engines that people type from memory, and their equivalents here.
+//! Advice for users who call a function that only other SQL engines have. For example, the error about `len(x)`
+//! suggests `length(text)`.
 
 /// Each foreign function's lower-case name, and the advice that ends the error message about it.
 const OF_OTHERS: &[(&str, &str)] = &[

@@ -1,5 +1,7 @@
-//! `percentile_cont` with exact interpolation. DataFusion's version truncates the weight of the upper value to six
-//! digits.
+//! `percentile_cont` with exact interpolation.
+//!
+//! A percentile usually lies between two values, and is then their weighted mean. DataFusion's version truncates the
+//! weight to six digits, so a third of the way from 0 to 3,000,000 would give 999,999.
 use arrow::array::{ArrayRef, AsArray, BooleanArray, Float64Array, RecordBatch};
 use arrow::datatypes::{DataType, FieldRef, Float64Type, Schema};
 use datafusion::common::types::{NativeType, logical_float64};
@@ -96,7 +98,7 @@ fn interpolate(values: &mut [f64], fraction: f64) -> Option<f64> {
     let (_, &mut lower, above) = values.select_nth_unstable_by(position as usize, f64::total_cmp);
     let weight = position.fract();
     Some(match above.iter().copied().min_by(f64::total_cmp) {
-        // The difference of two equal infinities is not a number.
+        // Equal values are not interpolated, because subtracting two equal infinities would give NaN.
         Some(upper) if weight > 0.0 && upper != lower => lower + (upper - lower) * weight,
         _ => lower,
     })
@@ -186,7 +188,7 @@ impl GroupsAccumulator for Groups {
         self.inner.state(emit_to)
     }
 
-    /// DataFusion's accumulator panics if it also gets the fraction.
+    /// Passes on only the values, because DataFusion's accumulator panics if it also gets the percentile argument.
     fn convert_to_state(&self, arguments: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
         self.inner.convert_to_state(&arguments[..1], filter)
     }

@@ -27,7 +27,8 @@ pub(super) fn kept(pattern: Expr) -> Expr {
     }
 }
 
-/// True for `.*`, and any pattern that matches a backslash, written as `\\` or by character code.
+/// True if DataFusion's rewrite could change the pattern's meaning (see [`kept`]): for `.*`, and for a pattern that may
+/// match a backslash, written as `\\` or by character code.
 fn is_rewritten_wrongly(pattern: &str) -> bool {
     pattern == ".*" || [r"\\", r"\x", r"\u", r"\U"].iter().any(|part| pattern.contains(part))
 }
@@ -130,7 +131,7 @@ impl ScalarUDFImpl for Extract {
         let texts = arrays[0].as_string::<i32>();
         let patterns = arrays[1].as_string::<i32>();
         let groups = arrays.get(2).map(|groups| groups.as_primitive::<Int64Type>());
-        // The pattern is nearly always the same for every row.
+        // Keep the last compiled pattern, because the pattern is nearly always the same for every row.
         let mut compiled: Option<(&str, Regex)> = None;
         let mut found = StringBuilder::with_capacity(rows, 0);
         for row in 0..rows {

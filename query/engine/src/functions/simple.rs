@@ -54,8 +54,9 @@ pub(super) fn with_check(
     ScalarUDF::new_from_impl(Simple { name, signature, returns, check, evaluate: Box::new(evaluate) })
 }
 
-/// Builds a function of one argument that leaves no trace in the name of a column. An aggregate of such a call needs no
-/// alias, which would keep DataFusion from turning a distinct aggregate into groups.
+/// Builds a function of one argument that does not show in column names: `count(DISTINCT f(x))` is named like
+/// `count(DISTINCT x)`. A rewrite can therefore insert the call without an alias to restore the name. Such an alias
+/// would keep DataFusion from turning a distinct aggregate into a `GROUP BY`.
 pub(super) fn hidden(name: &'static str, returns: DataType, evaluate: Evaluate) -> ScalarUDF {
     ScalarUDF::new_from_impl(Hidden(with_check(name, 1, returns, |_| Ok(()), evaluate)))
 }

@@ -72,7 +72,7 @@ impl ScalarUDFImpl for TimeBucket {
 /// Rows are stored in time order, so this is the usual case.
 fn shared_bucket(function: &TimeBucket, call: &ScalarFunctionArgs) -> Result<Option<ColumnarValue>> {
     let [ColumnarValue::Scalar(_), ColumnarValue::Array(times)] = call.args.as_slice() else { return Ok(None) };
-    // The times of `calendar_bucket` arrive in nanoseconds.
+    // Stored times are in µs, but a call that `calendar_bucket` was rewritten to gets nanoseconds.
     let found = ends::<TimestampMicrosecondType>(times).or_else(|| ends::<TimestampNanosecondType>(times));
     let Some(found) = found else { return Ok(None) };
     let args = vec![call.args[0].clone(), ColumnarValue::Array(found)];

@@ -1,9 +1,10 @@
 //! `trace_calls(trace_id, span_id, parent_span_id, service, kind, status)`: an aggregate that counts the calls between
-//! services, over any number of traces.
+//! services, over any number of traces. A span of `db` whose parent is a span of `web` counts as one call from `web` to
+//! `db`.
 //!
-//! An SQL join of spans with their parents would hold a row of strings for each span. Here a span takes 12 bytes, and
-//! its parent reference 12 or 20: the service as a number, and a 64-bit hash of trace and span. With ten million spans,
-//! a hash collision occurs once in about 370,000 queries.
+//! An SQL join of spans with their parents would hold a row of strings for each span. Here a span takes 12 bytes: the
+//! service as a number, and a 64-bit hash of the trace ID and span ID. The reference to the span's parent takes another
+//! 12 bytes, or 20 for a server span. With ten million spans, a hash collision occurs once in about 370,000 queries.
 //!
 //! `summary_calls(trace_id, shape, span_ids)` gives the same result from rows of `trace_summaries`.
 use arrow::array::{Array, ArrayRef, BinaryArray, Int64Array, ListArray, StringArray, StructArray};
@@ -22,8 +23,8 @@ use summaries::Summaries;
 mod calls;
 mod summaries;
 
-/// The names of the two aggregates. Each has a state as large as its input, so `plan::single_stage` runs them without a
-/// partial stage.
+/// The names of the two aggregates. Each has a state as large as its input, so `plan::single_stage` runs them in one
+/// stage, rather than computing partial states and merging these.
 pub(crate) const NAMES: [&str; 2] = ["trace_calls", "summary_calls"];
 
 pub(super) fn function() -> AggregateUDF {

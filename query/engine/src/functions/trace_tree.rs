@@ -1,4 +1,5 @@
-//! `trace_tree(span_id, parent_span_id, start_unix_nanos, duration_nanos)`: the tree of a trace and its critical path.
+//! `trace_tree(span_id, parent_span_id, start_unix_nanos, duration_nanos)`: the tree of a trace and its *critical
+//! path*, the stretches of spans that determine how long the trace takes.
 //!
 //! The result is a list with one entry per span, which `unnest` turns into rows to join with `spans` on `trace_id` and
 //! `span_id`.
@@ -51,7 +52,7 @@ fn list() -> DataType {
     DataType::List(element())
 }
 
-/// Concatenated 32-byte spans, used directly as the state.
+/// The spans seen so far, packed into [`SPAN_BYTES`] each. These bytes are also the aggregate's intermediate state.
 #[derive(Debug, Default)]
 struct Spans(Vec<u8>);
 

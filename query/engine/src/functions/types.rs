@@ -99,8 +99,8 @@ fn check_name(function: &str, name: &str) -> Result<()> {
     check_parsed(function, &parsed)
 }
 
-/// Rejects types that are not available, at any depth. `check_name` has already bounded the nesting, and so this
-/// recursion.
+/// Rejects the types that queries may not use, at any depth. The recursion is bounded, because `check_name` has already
+/// limited the nesting.
 fn check_parsed(function: &str, data_type: &DataType) -> Result<()> {
     match data_type {
         DataType::FixedSizeBinary(_) | DataType::FixedSizeList(..) => {

@@ -18,6 +18,7 @@ pub(super) fn difference(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     Ok(Arc::new(ends.iter().zip(&starts).map(|(end, start)| end?.checked_sub(start?)).collect::<Int32Array>()))
 }
 
+/// `date_add(date, days)` and `date_sub(date, days)`. `apply` adds or subtracts the days.
 pub(super) fn shift(arguments: &[ArrayRef], apply: fn(i64, i64) -> Option<i64>) -> Result<ArrayRef> {
     if !arguments[1].data_type().is_integer() && !arguments[1].data_type().is_null() {
         return exec_err!("date_add and date_sub take a number of days: for an interval, use + or -");
@@ -120,7 +121,8 @@ pub(crate) fn strftime_format(pattern: &str, purpose: Purpose) -> Result<String>
         let run;
         (run, rest) = rest.split_at(rest.find(|other| other != letter).unwrap_or(rest.len()));
         if letter == '\'' {
-            // Two quotes stand for one.
+            // In a Java pattern, two quotes in a row stand for a literal quote. A single quote starts or ends literal
+            // text.
             format.push_str(&run[..run.len() / 2]);
             is_quoted ^= run.len() % 2 == 1;
         } else if is_quoted || !letter.is_ascii_alphabetic() {

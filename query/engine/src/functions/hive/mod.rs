@@ -1,5 +1,8 @@
-//! Hive's scalar functions, for the names that have no other meaning here, and in place of DataFusion's `lpad`, `rpad`
-//! and `repeat`. As in Hive, text that cannot be parsed gives null.
+//! The scalar functions of Apache Hive's SQL, such as `datediff` and `parse_url`. As in Hive, text that cannot be
+//! parsed gives null.
+//!
+//! A Hive function is added only if its name has no other meaning in DataFusion. The exceptions are `lpad`, `rpad` and
+//! `repeat`, which replace DataFusion's versions.
 //!
 //! The crate `datafusion-spark` is not used, because it has only half of the needed functions and would add 28,000
 //! lines to every build.
@@ -82,7 +85,7 @@ pub(crate) fn join_lists(arguments: &mut [Expr], schema: &DFSchema) -> bool {
     let mut has_lists = false;
     for list in values.iter_mut().filter(|value| matches!(value.get_type(schema), Ok(DataType::List(_)))) {
         let join = growth::guarded(array_to_string_udf(), Growth::Text);
-        // An empty list adds no separator.
+        // An empty list joins to an empty text. Turn that into null, for which `concat_ws` adds no separator.
         *list = nullif(join.call(vec![std::mem::take(list), separator.clone()]), lit(""));
         has_lists = true;
     }

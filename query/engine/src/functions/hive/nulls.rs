@@ -43,7 +43,8 @@ impl ScalarUDFImpl for KeepingTypes {
             return Ok(kinds);
         }
         let pair: [&DataType; 2] = take_function_args(self.name(), arguments)?;
-        // `nvl(time, 'never')` stays a text.
+        // `coalesce` keeps the type of times and decimals, so use its rules for them. If the other argument is text, as
+        // in `nvl(time, 'never')`, the result must still be text.
         if pair.iter().any(|it| it.is_temporal() || it.is_decimal()) && !pair.iter().any(|it| it.is_string()) {
             return coalesce().coerce_types(arguments);
         }

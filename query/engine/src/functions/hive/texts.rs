@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub(super) fn split(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     let mut lists = ListBuilder::new(StringBuilder::new());
-    // The pattern is nearly always the same for every row.
+    // Keep the last compiled pattern, because the pattern is nearly always the same for every row.
     let mut compiled: Option<Regex> = None;
     for (text, pattern) in arguments[0].as_string::<i32>().iter().zip(arguments[1].as_string::<i32>()) {
         let Some((text, pattern)) = text.zip(pattern) else {

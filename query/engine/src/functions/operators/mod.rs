@@ -5,7 +5,8 @@
 //! | `fields ->> 'key'` | a lookup in a map, rather than in JSON text |
 //! | `now() - '1 hour'` | the text is an interval |
 //!
-//! The internal operator that marks a [`named_cast`] is planned here too.
+//! The internal operator that marks a [`named_cast`] is planned here too. A named cast is a cast whose column name
+//! shows the target type.
 pub(crate) mod named_cast;
 pub(crate) mod number_order;
 pub(crate) mod row_key;

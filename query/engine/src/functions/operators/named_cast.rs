@@ -11,7 +11,8 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-/// The operator that marks its left operand as a named cast. No SQL text can contain this operator.
+/// An internal operator that asks the planner to wrap its left operand, a cast, with [`from_cast`]. No SQL text can
+/// contain this operator.
 pub(crate) const OPERATOR: &str = "named cast";
 
 pub(crate) fn from_cast(cast: Expr) -> Expr {

@@ -1,4 +1,4 @@
-//! The order in which `min` and `max` take texts, so that `'9'` comes before `'10'`.
+//! The order in which `min` and `max` compare texts, so that `'9'` comes before `'10'`.
 //!
 //! The order is total: two texts compare the same way whichever other texts there are. So a maximum of maximums is the
 //! maximum. The order has four parts:
@@ -15,6 +15,15 @@
 //!
 //! To use this order, a plan turns each text into a *key*: the text with a prefix, chosen so that keys compare
 //! correctly as plain text.
+//!
+//! ```text
+//! text    part    length of first word    key
+//! 9       2       00000001                2 00000001 9 NUL 9
+//! 10      2       00000002                2 00000002 10 NUL 10
+//! ann     3                               3 ann
+//! ```
+//!
+//! In these keys, the parts are numbered from 0, and the spaces are only for legibility.
 use crate::functions::simple;
 use arrow::array::{ArrayRef, AsArray, StringArray, StringBuilder};
 use arrow::datatypes::DataType;
@@ -27,13 +36,13 @@ use std::sync::Arc;
 pub(crate) const TO_KEY: &str = "in_number_order";
 pub(crate) const FROM_KEY: &str = "from_number_order";
 
-/// The first character of a key in the order's first part.
+/// The first character of the key of a text that sorts before the digits, such as `/cart`.
 const BEFORE_DIGITS: char = '0';
 /// The first character of a negative number's key.
 const NEGATIVE: char = '1';
-/// The first character of a key in the order's third part.
+/// The first character of the key of a number that is not negative, or of any text that begins with a digit.
 const DIGITS: char = '2';
-/// The first character of a key in the order's last part.
+/// The first character of the key of a text that sorts after the digits, such as `ann`.
 const AFTER_DIGITS: char = '3';
 
 /// A word of this length or more, such as `123e45`, may be a short hash, and is not read as having an exponent.
@@ -79,8 +88,8 @@ fn keys(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     Ok(Arc::new(keys.finish()))
 }
 
-/// Writes what comes before the text in its key: the part of the order, and for the two middle parts a rank that ends
-/// with a NUL.
+/// Writes what comes before the text in its key. The first character names the part of the order. For numbers and texts
+/// that begin with a digit, a *rank* follows, which orders the texts within that part and ends with a NUL.
 fn write_prefix(key: &mut impl Write, text: &str) -> std::fmt::Result {
     let plain = in_plain_digits(text);
     if let Some(magnitude) = plain.strip_prefix('-').filter(|_| number(text).is_some()) {

@@ -16,7 +16,8 @@ pub(crate) fn function() -> ScalarUDF {
     simple::hidden("row_key", DataType::Binary, keys)
 }
 
-/// Makes `count(DISTINCT …)` of a struct count the struct's keys instead. Any other expression stays as it is.
+/// Rewrites `count(DISTINCT s)` of a struct to `count(DISTINCT row_key(s))`, which counts the binary encodings. Any
+/// other expression stays as it is.
 pub(crate) fn count_keys(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     let arguments = match &mut expr {
         Expr::AggregateFunction(call) if call.params.distinct && call.func.name() == "count" => &mut call.params.args,

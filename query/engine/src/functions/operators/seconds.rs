@@ -1,4 +1,5 @@
-//! Completes a time that leaves out its seconds, such as `2019-01-22 00:28+01`, since Arrow's parser wants them.
+//! Adds the missing seconds to a time, because Arrow's parser requires them: `2019-01-22 00:28+01` becomes
+//! `2019-01-22 00:28:00+01`.
 use crate::functions::simple;
 use arrow::array::{ArrayRef, AsArray, StringArray};
 use arrow::datatypes::DataType;

@@ -11,8 +11,8 @@ use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ScalarUDF};
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Literal};
 
-/// Common functions that never fail, in addition to the JSON functions. The empty name is that of the size check around
-/// an operand of `||`.
+/// Common functions that never fail, in addition to the JSON functions. The entry `""` is the nameless function that
+/// checks the size of each operand of `||`.
 #[rustfmt::skip]
 const TOTAL: &[&str] = &[
     "", "array_element", "array_has", "array_has_all", "array_has_any", "array_length", "array_to_string",
@@ -81,6 +81,8 @@ pub(crate) fn is_regex(operator: Operator) -> bool {
     )
 }
 
+/// True if a function call can fail for some rows. `second` is the second argument if that is a constant. A constant
+/// regular expression is valid for all rows or for none.
 fn call_can_fail(function: &ScalarUDF, second: Option<&ScalarValue>) -> bool {
     match (function.inner().downcast_ref::<Sealed>(), function.name()) {
         (Some(sealed), _) => sealed.outline.can_fail,

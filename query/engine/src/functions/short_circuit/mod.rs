@@ -28,11 +28,12 @@ use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// Copying out the undecided rows for an operand pays off if they are at most one row in this many.
+/// If at most one row in this many is still undecided, the next operand is evaluated on a copy of only these rows. With
+/// more rows, evaluating the whole batch is cheaper than copying.
 const FEW_ROWS_NTH: usize = 5;
 
-/// Splits a filter's conditions into the guards, which cannot fail, and one conjunction of the rest that has been
-/// through [`protect`]. The conjunction is meant for the rows that pass the guards.
+/// Splits a filter's conditions in two. The first result lists the guards, which cannot fail. The second joins the
+/// other conditions with a short-circuit `AND` (see [`protect`]), and is meant for the rows that pass the guards.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt expression, which would be a defect.
@@ -96,7 +97,7 @@ fn tests_truth(parent: &Expression, child: &Expression) -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Logic {
     And,
-    /// `AND` for a filter, where it does no harm to give null instead of false.
+    /// `AND` for a filter. A filter rejects null just as it rejects false, so a null operand already decides a row.
     AllTrue,
     Or,
     /// Like [`Logic::AllTrue`], but a failure makes the result true for the whole batch.

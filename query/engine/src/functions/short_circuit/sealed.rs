@@ -1,5 +1,5 @@
-//! Disguises an expression as a function call, so that DataFusion neither rewrites the expression nor chooses how to
-//! evaluate it.
+//! *Seals* an expression: disguises it as a function call, so that DataFusion neither rewrites the expression nor
+//! chooses how to evaluate it.
 //!
 //! The sealed part becomes the function's body, and the body's inputs become the arguments. For example, sealing the
 //! outermost operation of `a / b` gives a call of a function with the body `$1 / $2` and the arguments `a` and `b`.
@@ -26,18 +26,20 @@ use std::sync::Arc;
 /// Which part of an expression becomes the function's body, and how the body is evaluated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Seal {
-    /// No part. The function returns its argument, and only hides the expression from the surrounding ones.
+    /// Nothing is sealed. The function returns its argument, and only keeps DataFusion from combining the expression
+    /// with the surrounding ones.
     Hidden,
-    /// The outermost operation.
+    /// The outermost operation is sealed. DataFusion can still rewrite the operands.
     Operation,
-    /// The outermost operation, as arithmetic that fails instead of wrapping around.
+    /// Like [`Seal::Operation`], for arithmetic that must fail on overflow instead of wrapping around.
     Checked,
-    /// The whole expression, with [short circuits](super).
+    /// The whole expression is sealed. Its `AND` and `OR` [short-circuit](super): an operand's failure is ignored for
+    /// the rows that another operand decides.
     Value,
-    /// A filter's whole condition, with short circuits. The function claims to be volatile, so that the physical
-    /// optimiser does not move the condition.
+    /// Like [`Seal::Value`], for the whole condition of a filter. The function claims to be volatile, so that the
+    /// physical optimiser does not move the condition.
     Held,
-    /// The whole condition, made [`lenient`].
+    /// The whole condition is sealed and made [`lenient`]: if it fails, it is true for every row of the batch.
     Lenient,
 }
 
@@ -51,7 +53,7 @@ pub(crate) struct Sealed {
     returns: DataType,
 }
 
-/// The parts of a sealed expression that are neither types nor expressions.
+/// The name and flags of a sealed function: everything that describes the function except its types and its body.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SealedOutline {
     seal: Seal,

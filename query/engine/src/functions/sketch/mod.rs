@@ -1,8 +1,8 @@
 //! Percentiles that are correct across hours and hosts: `sketch_quantile(sketch_merge(sketch), 0.99)`.
 //!
-//! A sketch is a DDSketch, encoded as in the `sketch` column of `metrics` (the sketches-java encoding). Every quantile
-//! of a sketch is within 1 % of the true value. Sketches merge without loss, whereas a percentile of percentiles has no
-//! bound on its error.
+//! A *sketch* summarises a set of values by counting them in narrow bins. The sketches here are DDSketches, encoded as
+//! in the `sketch` column of `metrics` (the sketches-java encoding). Every quantile of a sketch is within 1 % of the
+//! true value. Sketches merge without loss, whereas a percentile of percentiles has no bound on its error.
 pub(super) mod scale;
 
 use super::documents;
@@ -60,7 +60,8 @@ impl ScalarUDFImpl for Quantile {
         Ok(DataType::Float64)
     }
 
-    /// An invalid constant is an error even if there are no rows.
+    /// Rejects a constant `q` outside 0 to 1 during planning, so that the mistake is reported even if there are no
+    /// rows.
     fn return_field_from_args(&self, arguments: ReturnFieldArgs) -> Result<FieldRef> {
         if let [_, Some(q)] = arguments.scalar_arguments
             && let Ok(ScalarValue::Float64(Some(q))) = q.cast_to(&DataType::Float64)

@@ -27,7 +27,8 @@ pub fn calendar_bucket(length: i64, at: i64, zone: Tz) -> Option<i64> {
     let round_down = |at: i64| at.checked_sub(at.checked_sub(FIRST_MONDAY)?.checked_rem_euclid(length)?);
     let ahead = offset(zone, at)?;
     let local = round_down(at.checked_add(ahead)?)?;
-    // An hour that the clocks repeat is a bucket of its own, but a day with two midnights is one day.
+    // When the clocks go back, a repeated hour is a bucket of its own. A day is one bucket even if its midnight is
+    // repeated.
     if length % DAY != 0 && offset(zone, local - ahead)? == ahead {
         return Some(local - ahead);
     }
@@ -145,9 +146,9 @@ impl ScalarUDFImpl for CalendarBucket {
         Ok(time_type())
     }
 
-    /// Brings in `time_bucket`, because rollups and indexes can answer that function but not `calendar_bucket`. If the
-    /// zone makes no difference, `time_bucket` replaces the call. Otherwise `time_bucket` first rounds each row's time
-    /// to a step that cannot change the result.
+    /// Rewrites the call to use `time_bucket`, because rollups (precomputed aggregates) and indexes can answer that
+    /// function but not `calendar_bucket`. If the zone makes no difference, `time_bucket` replaces the call. Otherwise
+    /// `time_bucket` first rounds each row's time to a step that cannot change the result.
     fn simplify(&self, arguments: Vec<Expr>, _: &SimplifyContext) -> Result<ExprSimplifyResult> {
         let [Expr::Literal(interval, _), time, Expr::Literal(zone, _)] = arguments.as_slice() else {
             return Ok(ExprSimplifyResult::Original(arguments));

@@ -3,6 +3,17 @@
 //! A span is stored as a hash of its trace and span ID, and a `u32` of its service number and flags. The hash assigns
 //! the span to one of several *parts*. A child is also stored under its parent's hash, and so in its parent's part.
 //! Each part can then be joined separately.
+//!
+//! ```text
+//! span           stored in the part of hash(1)    stored in the part of hash(2)
+//! 1 of web       spans:    hash(1), web
+//! 2 of db,       children: hash(1), db            spans: hash(2), db
+//!   child of 1
+//! ```
+//!
+//! Joining `children` with `spans` in the first part finds the call from `web` to `db`.
+//!
+//! In a *shared span*, as Zipkin's tracers send, the client and the server of one call report the same span ID.
 use super::State;
 use crate::trace::find::text;
 use arrow::array::{Array, ArrayRef, AsArray, StringArray};
@@ -56,7 +67,8 @@ pub(super) struct Span<'r> {
     pub(super) is_error: bool,
 }
 
-/// Parallel arrays of span hashes and packed services and flags, at 12 bytes per entry.
+/// A list of spans as two parallel arrays, at 12 bytes per span: `keys` has a hash, and `what` has the service number
+/// and flags.
 #[derive(Debug, Default)]
 struct Pairs {
     keys: Vec<u64>,
@@ -259,8 +271,8 @@ impl State for Spans {
             for (key, what) in part.spans.iter().filter(|(_, what)| what & SERVER != 0) {
                 if let Some(client) = table.client(key) {
                     shared.insert(key);
-                    // The Thrift tracer Milo gives both sides of a shared span the called service's name. That is no
-                    // call: the real caller is the client's parent.
+                    // Milo, a tracer for Thrift, gives both sides of a shared span the called service's name. Do not
+                    // count that as a call of the service to itself: the real caller is the client's parent.
                     if client >> FLAGS_BITS != what >> FLAGS_BITS {
                         count(client, what);
                     }

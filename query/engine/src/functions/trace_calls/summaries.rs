@@ -3,6 +3,14 @@
 //! A row has a *shape*, which is the structure of its spans without their IDs, and a list of the span IDs. A trace with
 //! a single row is counted by its shape alone, and each distinct shape is resolved only once. The rows of any other
 //! trace are joined by span ID, so a call is counted even if its two ends were stored in different rows.
+//!
+//! ```text
+//! trace    shape                          span IDs
+//! A        0: web, 1: db (child of 0)     a1, a2
+//! B        0: web, 1: db (child of 0)     b1, b2
+//! ```
+//!
+//! Here the one shape has a call from `web` to `db`, which is counted twice without a look at the IDs.
 use super::State;
 use super::calls::{Call, Calls};
 use arrow::array::ArrayRef;
@@ -16,7 +24,8 @@ const BUCKETS: usize = 256;
 /// Span IDs are kept in blocks of this many, so that growing never copies them.
 const BLOCK_IDS: usize = 32 * 1024;
 
-/// A span. `Id` is the span ID, or within a shape, an index into a row's list of IDs.
+/// A span. In a [`Shape`], `Id` is an index into a row's list of span IDs. When rows are joined, `Id` is the span ID
+/// itself.
 #[derive(Debug, Clone, Copy)]
 struct Span<Id> {
     id: Id,
@@ -192,8 +201,9 @@ fn count<Id: Ord + Copy>(spans: &mut [Span<Id>], times: u64, counted: &mut HashM
     for same in spans.chunk_by(|a, b| a.id == b.id) {
         for span in same {
             let client = same.last().filter(|last| span.flags & SERVER != 0 && last.flags & CLIENT != 0);
-            // The Thrift tracer Milo gives both sides of a shared span the called service's name. That is no call: the
-            // real caller is the client's parent.
+            // Milo, a tracer for Thrift, reports a call's client and server under one span ID, both with the called
+            // service's name. Do not count that as a call of the service to itself: the real caller is the client's
+            // parent.
             if client.is_some_and(|client| client.service == span.service) {
                 continue;
             }
