@@ -6,7 +6,7 @@ pub const NAMES: [&str; 16] = [
     "rangeOf", "avg", "total", "current",
 ];
 
-/// How values are aggregated.
+/// A way to reduce several values to one, which a request chooses by one of the [`NAMES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Aggregation {
     Average,
@@ -99,7 +99,8 @@ pub fn percentile(values: &[Option<f64>], percent: f64, is_interpolated: bool) -
     }
 }
 
-/// Returns whether at least one value is present, and `present / all` reaches Graphite's `xFilesFactor`.
+/// Returns whether at least one value is present, and `present / all` reaches Graphite's `xFilesFactor`: the fraction
+/// of values that must be present for an aggregate to be non-null.
 pub fn is_enough(present: usize, all: f64, x_files_factor: f64) -> bool {
     present > 0 && all > 0.0 && present as f64 / all >= x_files_factor
 }

@@ -81,6 +81,7 @@ fn digits<'t>(text: &'t str, what: &'static str) -> Result<(u32, &'t str), TimeE
     Ok((number, &text[end..]))
 }
 
+/// Converts the reference, which is the part of a time before the offset, to seconds since 1970 UTC.
 fn refer(reference: &str, zone: Tz, now: i64) -> Result<i64, TimeError> {
     if reference.is_empty() || reference == "now" {
         return Ok(now);

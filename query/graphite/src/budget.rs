@@ -1,6 +1,16 @@
 //! Limits the memory and work of one request, because functions can produce far more data than was fetched.
 //!
 //! Sizes are measured in points of 16 bytes. Names and tags count as the number of points that would fill their bytes.
+//!
+//! A call's result replaces its arguments. With three fetched series of the size `n`, `sumSeries(a.*)` is charged
+//! about:
+//!
+//! ```text
+//! after                 cached    held    computed
+//! fetching a.*          3n        0       0
+//! evaluating a.*        3n        3n      3n
+//! calling sumSeries     3n        n       4n
+//! ```
 use super::fetch::POINTS_MAX;
 use super::series::Series;
 use metlog_read::error::{Error, ErrorKind};
@@ -19,7 +29,7 @@ const POINT_BYTES: usize = size_of::<Option<f64>>();
 #[derive(Debug, Default)]
 pub struct Budget {
     cached: usize,
-    /// The points in the arguments of unfinished calls, and in the results of finished targets.
+    /// The points in the arguments of unfinished calls, and in the results of the request's finished expressions.
     held: usize,
     computed: usize,
 }

@@ -19,12 +19,13 @@ use std::collections::HashMap;
 
 /// The maximum number of series in one fetch, before functions are applied.
 const LEAVES_MAX: usize = 20_000;
-/// How many times the functions of one request can read other ranges, other targets or events.
+/// The maximum number of extra reads that the functions of one request can ask for: of other time ranges, other targets
+/// or events.
 const READS_MAX: usize = 64;
 /// Maximum nesting of calls, including those of targets that functions build.
 const DEPTH_MAX: usize = 64;
 
-/// The cache key of a fetch: `from`, `until`, the range length that determines the step, `keeps_empty`, and the path.
+/// The cache key of a fetch: the `from`, `until`, `step_range` and `keeps_empty` of the [`Context`], and the path.
 type Key = (i64, i64, i64, bool, String);
 
 #[derive(Default)]
@@ -35,7 +36,7 @@ struct State {
     request: RequestState,
 }
 
-/// What an expression is evaluated with.
+/// The time range, template variables and nesting depth with which an expression is evaluated.
 #[derive(Clone, Copy)]
 struct Scope<'s> {
     context: &'s Context,
@@ -48,7 +49,7 @@ struct Scope<'s> {
 pub struct Evaluator<'r> {
     pub(super) rows: &'r dyn MetricSource,
     pub(super) names: &'r Names,
-    /// See [`Span::idle_after`].
+    /// For how many seconds a series continues after its last row: see [`Span::idle_after`].
     pub(super) idle_after: i64,
     /// The request's values for template variables.
     pub(super) templates: Vec<(String, String)>,
@@ -266,8 +267,8 @@ impl<'r> Evaluator<'r> {
                         let named = call.named.iter().find(|(name, _)| name == spec.first_parameter());
                         let first = call.arguments.first().or(named.map(|(_, argument)| argument));
                         self.count_read()?;
-                        // The argument is being evaluated a second time, so `stacked` must not add it to the request's
-                        // totals again.
+                        // The function `stacked` keeps running totals for the whole request. Set these aside, because
+                        // the argument is evaluated a second time here, and must not be added to them again.
                         let stacks = std::mem::take(&mut self.state.lock().request.stacks);
                         found.extend(self.all(Scope { context: &context, ..scope }, Vec::from_iter(first)).await?);
                         self.state.lock().request.stacks = stacks;
@@ -301,7 +302,7 @@ impl<'r> Evaluator<'r> {
 }
 
 fn key(context: &Context, path: String) -> Key {
-    // `step_range` defaults to the range's own length, so both ways of saying that share a cache entry.
+    // A missing `step_range` means the range's own length. Fill that in, so that equal fetches get the same key.
     (context.from, context.until, context.step_range.unwrap_or(context.until - context.from), context.keeps_empty, path)
 }
 

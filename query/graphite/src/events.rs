@@ -1,8 +1,8 @@
 //! Serves `/events/get_data`, which returns log messages as chart annotations, and counts such messages for the
 //! function `events`.
 //!
-//! With `tags`, a message must have every tag (or any tag, with `set=union`) as a token or as its type. Without `tags`,
-//! the messages of type `event` are returned, such as DogStatsD events.
+//! With `tags`, a message must have every tag (or any tag, with `set=union`) in its `tokens` column, or as its `type`.
+//! Without `tags`, the messages of type `event` are returned, such as DogStatsD events.
 use super::request::{ApiError, Parameters, json};
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::series::Series;

@@ -1,6 +1,8 @@
-//! Fetches the points of series. One query serves all the series that are needed over one time range. The rows are
-//! turned into points, and idle periods are filled with the values that the Graphite sink sends to carbon for an idle
-//! series.
+//! Fetches the points of series. One query serves all the series that are needed over one time range.
+//!
+//! A row of the `metrics` table sums up one *window* of time, and an idle series has no rows. The rows are turned into
+//! points, and idle periods are filled with the values that metlog's Graphite sink would send to carbon, Graphite's
+//! storage daemon.
 //!
 //! For example, with 10 s windows and `idle_after` at 30 s, a series that has a single row at 20 s gets these points:
 //!
@@ -10,13 +12,13 @@
 //! | a gauge | null | 7 | 7 | 7 | null |
 //! | a timer's mean | null | 2 | null | null | null |
 //!
-//! The step is the series' own window length, or coarser for long ranges ([`Span::coarse_step`]), as in carbon's
-//! archives.
+//! The *step*, the time between points, is the series' own window length, or coarser for long ranges
+//! ([`Span::coarse_step`]), as in carbon's archives.
 //!
-//! Rows from several hosts, and windows shorter than the step, merge into one point. Counts and sums add up, bounds
-//! widen, and a mean covers all samples. A gauge takes the last value, by time and then by host. For a long range, each
-//! host's gauge values within a step are averaged first. The median, and the means and bounds within percentiles,
-//! cannot be merged exactly: see `docs/reference/graphite.md`.
+//! Rows from several hosts, and windows shorter than the step, merge into one point. Counts and sums add up, the lowest
+//! minimum and the highest maximum are kept, and a mean covers all samples. A gauge takes the last value, by time and
+//! then by host. For a long range, each host's gauge values within a step are averaged first. The median, and the means
+//! and bounds within percentiles, cannot be merged exactly: see `docs/reference/graphite.md`.
 //!
 //! Series that share a path merge in the same way, as in the Graphite sink, except that gauges add up.
 use super::names::key_of;
@@ -145,7 +147,7 @@ struct Gathered {
     /// For each row: the time in µs, the window length in seconds, and an index into `hosts`.
     at: Vec<(i64, f64, usize)>,
     hosts: Vec<String>,
-    /// The values of the plan's columns, row by row. NaN stands for null.
+    /// The values of [`Plan::columns`], row by row. NaN stands for null.
     numbers: Vec<f64>,
 }
 
@@ -185,6 +187,7 @@ pub async fn fetch(
     Ok(points)
 }
 
+/// The metric names, columns and time range that the query of one fetch reads.
 struct Plan {
     columns: Vec<String>,
     names: BTreeSet<String>,

@@ -1,4 +1,8 @@
-//! The discovery endpoints: `/metrics/find`, `/metrics/expand`, `/metrics/index.json`, `/functions` and `/version`.
+//! The routes with which a client such as Grafana discovers series and functions: `/metrics/find`, `/metrics/expand`,
+//! `/metrics/index.json`, `/functions` and `/version`.
+//!
+//! Series are browsed as a tree of dotted paths. In `stats.gauges.load`, each part is a *node*: `stats` and `gauges`
+//! are *branches*, and `load`, which has values, is a *leaf*.
 use super::names::FIND_HOURS;
 use super::request::{ApiError, Parameters, json};
 use super::tree::{PathMatch, Tree};
@@ -15,7 +19,7 @@ use std::sync::Arc;
 const FOUND_MAX: usize = 100_000;
 /// Formats of `/metrics/find`.
 const FORMATS: [&str; 4] = ["treejson", "json", "nodelist", "completer"];
-/// The graphite-web version that this emulates.
+/// The version of graphite-web whose API is implemented, as `/version` reports it.
 const VERSION: &str = "1.1.10";
 
 /// Returns the tree of the series that have values in the requested time range.
@@ -84,7 +88,8 @@ pub(super) fn found(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiEr
     })
 }
 
-/// Turns partly typed text into a pattern that matches its completions.
+/// Turns partly typed text into a pattern that matches its completions: `a.b` becomes `a.b*`. With `has_variants`, a
+/// node such as `x,y` also becomes `{x,y}`.
 fn completed(query: &str, has_variants: bool) -> String {
     let mut query = query.replace("..", "*.");
     if !query.ends_with('*') {

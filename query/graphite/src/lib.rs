@@ -1,10 +1,11 @@
 //! Graphite's HTTP API over the `metrics` table: `/render`, `/metrics/find`, `/tags`, `/functions` and whatever else
-//! Grafana's Graphite data source requests, so that dashboards built on carbon keep working.
+//! Grafana's Graphite data source requests, so that dashboards built on carbon, Graphite's storage daemon, keep
+//! working.
 //!
 //! Series have the names that the Graphite sink sends (`metlog_model::carbon`). A request for `/render` runs in a query
 //! worker (`worker`), in four steps:
 //!
-//! 1. Parse the targets (`target`).
+//! 1. Parse the *targets*, which are expressions such as `sumSeries(a.*)` (`target`).
 //! 2. Look up the paths in an index of names (`names`, `tree`, `tags`).
 //! 3. Fetch the points (`fetch`).
 //! 4. Apply the functions (`evaluate`, `functions`).
@@ -59,12 +60,12 @@ use rows::{MetricSource, OfPool};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// How names are built, and how long carbon keeps receiving idle series.
+/// The settings that make the API show the same series as a carbon server that the Graphite sink feeds.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// How names are built. This should equal the Graphite sink's setting.
+    /// How a metric's Graphite paths are built. This should equal the Graphite sink's setting.
     pub naming: Naming,
-    /// How long an idle series is still sent to carbon: the listener's `statsd.idle_after`.
+    /// How long a series continues after its last value: the listener's `statsd.idle_after`.
     pub idle_after: Duration,
 }
 

@@ -1,9 +1,9 @@
 //! An in-memory index of series and their Graphite names, so that a name search can skip the hours that an earlier
 //! search has recently read.
 //!
-//! The index records which series have values in each hour. For an hour whose objects have been merged, the query
-//! engine answers from the stored summary. Objects can arrive late, so an hour is read again once its entry expires
-//! ([`is_fresh`]):
+//! The index records which series have values in each hour. For an hour whose files have been compacted, the query
+//! engine answers from a stored summary of the series. Files can arrive late, so an hour is read again once its entry
+//! expires ([`is_fresh`]):
 //!
 //! | the hour ended | the entry expires after |
 //! |---|---|
@@ -66,13 +66,16 @@ struct SeriesIndex {
     /// For each key: the series' index in `series`, and the latest hour in which the series was found.
     places: HashMap<String, (u32, i64)>,
     hours: BTreeMap<i64, Read>,
-    /// The hours in which no name had an empty node, as `a..b` has, each with the time of that check.
+    /// The hours in which no name had an empty part between dots, as `a..b` has, each with the time of that check. See
+    /// [`Names::may_share_paths`].
     regular_hours: BTreeMap<i64, i64>,
     /// Incremented whenever a series or the content of an hour changes, which invalidates the cached `tree`.
     version: u64,
+    /// The tree that was built last, after the first hour, last hour and `version` for which it is valid.
     tree: Option<(i64, i64, u64, Arc<Tree>)>,
 }
 
+/// The series that were found in one hour, as indexes into [`SeriesIndex::series`].
 #[derive(Debug)]
 struct Read {
     series: BTreeSet<u32>,
@@ -85,12 +88,13 @@ struct Read {
 pub struct Names {
     naming: Naming,
     known: Mutex<HashMap<String, SeriesIndex>>,
-    /// A per-reader lock that serialises loading, since a dashboard's panels query concurrently.
+    /// A lock for each reader, held while hours are loaded. A dashboard's panels query at the same time, and would
+    /// otherwise all load the same hours.
     turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 /// Returns whether an hour that was read at `read_at` is still up to date. Recent hours expire sooner, because they
-/// still receive rows, and objects from other listeners may arrive late.
+/// still receive rows, and files from other listeners may arrive late.
 fn is_fresh(hour: i64, read_at: i64, now: i64) -> bool {
     let age = now - (hour + 1) * 3_600;
     let wait = match age {
@@ -107,7 +111,7 @@ impl Names {
         Names { naming, known: Mutex::default(), turns: Mutex::default() }
     }
 
-    /// How names are built.
+    /// Returns the rules by which the index builds Graphite paths.
     pub fn naming(&self) -> &Naming {
         &self.naming
     }

@@ -1,4 +1,5 @@
-//! Formats numbers in series names as Python does, which dashboards rely on.
+//! Formats and rounds numbers as Python does. graphite-web is written in Python and puts numbers into the names of
+//! series, as in `scale(a.b,1e+06)`, and dashboards rely on these exact names.
 use regex::Regex;
 use std::sync::LazyLock;
 

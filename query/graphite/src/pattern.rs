@@ -20,8 +20,11 @@ pub struct Pattern {
 #[derive(Debug, Clone, PartialEq)]
 enum Part {
     Just(char),
+    /// `?`: any one character.
     Any,
+    /// `*`: any number of characters.
     Run,
+    /// A class such as `[a-z]`: the inclusive ranges, and whether `!` negates the class.
     Class(Vec<(char, char)>, bool),
 }
 
@@ -61,7 +64,7 @@ pub fn nodes(path: &str) -> Result<Vec<Pattern>, TooManyVariants> {
     path.replace('\\', "").split('.').map(Pattern::new).collect()
 }
 
-/// Expands braces, innermost first.
+/// Expands braces, innermost first: `a{b,c}` gives the patterns `ab` and `ac`.
 fn variants(text: &str) -> Result<Vec<String>, TooManyVariants> {
     let mut open: Vec<String> = vec![text.to_owned()];
     let mut done: Vec<String> = Vec::new();

@@ -7,7 +7,7 @@ use arrow::array::timezone::Tz;
 use chrono::{TimeZone, Utc};
 use std::fmt::Write;
 
-/// Maximum targets per request.
+/// The maximum number of *targets*, the expressions to evaluate, in one request.
 const TARGETS_MAX: usize = 1_000;
 
 /// How the result is written.
@@ -81,7 +81,7 @@ impl RenderRequest {
         })
     }
 
-    /// The requested targets.
+    /// Returns the expressions in the `target` parameters, not yet parsed.
     pub(super) fn targets(&self) -> &[String] {
         &self.targets
     }
@@ -171,8 +171,8 @@ fn consolidate(series: &mut [Series], most: i64) {
         let seconds = per_point * each.step;
         let nudge = seconds + each.start.rem_euclid(each.step) - each.start.rem_euclid(seconds);
         each.start += nudge;
-        // The start has moved forward by `nudge`. Drop one value fewer than that skips, because graphite-web does so,
-        // and the results must match.
+        // The start has moved forward by `nudge / step` values, but one value fewer is dropped. graphite-web does the
+        // same, and the results must match.
         let lost = (nudge / each.step - 1).clamp(0, each.values.len() as i64) as usize;
         each.values.drain(..lost);
         each.per_point = per_point.max(1) as usize;

@@ -15,7 +15,8 @@ use tokio::time::{Instant, timeout_at};
 pub trait MetricSource: Send + Sync {
     /// Runs a query and returns all rows.
     fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>>;
-    /// Returns a key that is equal for users who may see the same rows. Such users share an index of names.
+    /// Returns a key that is equal for users who may see the same rows. Such users share one cached index of series
+    /// names.
     fn reader(&self) -> &str;
     /// Returns the memory budget that limits the size of the index of names. The default is no limit, for a process
     /// whose memory the kernel limits.
@@ -29,7 +30,7 @@ pub struct OfPool {
     pool: Arc<Pool>,
     permissions: Permissions,
     reader: String,
-    /// All queries of the request share one time limit.
+    /// When the request's time limit ends. All queries of the request share that limit.
     deadline: Instant,
 }
 

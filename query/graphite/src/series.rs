@@ -1,8 +1,9 @@
 //! A series of points at a fixed step, and normalisation of several series to a common step.
 //!
-//! As in graphite-web, consolidation is lazy. A series keeps its raw *values*, and [`Series::points`] combines every
-//! `per_point` of them into one *point*. Some functions read the raw values, and others read the points. With
-//! `per_point` at 2 and the default consolidation, which is the average:
+//! As in graphite-web, *consolidation*, which combines neighbouring values to get a longer step, is lazy. A series
+//! keeps its raw *values*, and [`Series::points`] combines every `per_point` of them into one *point*. Some functions
+//! read the raw values, and others read the points. With `per_point` at 2 and the default consolidation, which is the
+//! average:
 //!
 //! ```text
 //! values   1  2   3  4   5
@@ -10,7 +11,7 @@
 //! ```
 use std::collections::BTreeMap;
 
-/// How values are consolidated.
+/// How several neighbouring values are combined into one point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consolidation {
     Sum,

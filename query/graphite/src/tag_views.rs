@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// Default number of suggestions.
 const SUGGESTIONS: i64 = 100;
-/// The upper bound for the `limit` parameter. A larger value is lowered to this.
+/// The largest `limit` that takes effect. A request for more gets this many results at most.
 const LIST_MAX: i64 = names::SERIES_MAX as i64;
 
 fn limit(parameters: &Parameters, default: i64) -> Result<usize, ApiError> {

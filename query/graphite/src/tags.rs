@@ -1,7 +1,7 @@
 //! Finds series by tag, for `seriesByTag('name=a.b','env!=test')` and autocompletion.
 //!
 //! `name` counts as a tag, whose value is the path without its tags. A condition that matches the empty string also
-//! matches series without the tag, and at least one condition must require a value.
+//! matches series without the tag, as `env!=test` does. At least one condition must require a value.
 use super::functions::{InvalidRegex, compile};
 use super::target::{self, Expression};
 use super::tree::{Leaf, Tree};

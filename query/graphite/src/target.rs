@@ -1,4 +1,5 @@
-//! Parses Graphite targets: paths, calls, pipes, numbers and strings. The parser is recursive, with a bounded depth.
+//! Parses Graphite *targets*, the expressions of a request, such as `scale(sumSeries(a.*), 2)`. A target consists of
+//! paths, calls, pipes, numbers and strings. The parser is recursive, with a bounded depth.
 //!
 //! ```text
 //! expression = ( call / path ) *( "|" call )
@@ -68,7 +69,7 @@ impl Call {
 pub struct Mistake {
     /// Byte offset in the target.
     pub at: usize,
-    /// What was expected.
+    /// What is wrong at that place, such as "expected a closing quote".
     pub message: String,
 }
 

@@ -27,12 +27,12 @@ pub struct Identity {
     pub prefix: String,
     /// The names of a timer's percentile statistics, such as `upper_90`.
     pub percentiles: Vec<String>,
-    /// The length in seconds of the longest window in the series' latest hour.
+    /// The longest period that one row covers in the series' latest hour, in seconds.
     pub seconds: f64,
 }
 
 impl Identity {
-    /// The step in seconds, at least one.
+    /// Returns the time between the series' points, in whole seconds and at least one.
     pub fn step(&self) -> i64 {
         (self.seconds.round() as i64).max(1)
     }
@@ -94,7 +94,7 @@ struct Node {
 pub struct Tree {
     root: Node,
     naming: Naming,
-    /// Tagged series are not under `root`, because they are looked up by tag.
+    /// The series that have tags. These are not under `root`, because they are looked up by tag.
     tagged: Vec<Arc<Identity>>,
     untagged: Vec<Arc<Identity>>,
 }

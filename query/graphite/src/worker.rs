@@ -1,5 +1,5 @@
-//! Runs `/render` in a query worker, so that the usual query limits apply. This file has both the server's handler and
-//! the worker's entry point.
+//! Runs `/render` in a query worker, the process that runs queries for the server, so that the usual query limits
+//! apply. This file has both the server's handler and the worker's entry point.
 //!
 //! The server only checks the parameters, and forwards the body as the worker sends it.
 use super::Graphite;
@@ -25,11 +25,12 @@ use std::sync::Arc;
 /// The name under which a pool's workers must run [`evaluate`].
 pub const EVALUATOR: &str = "graphite";
 
-/// The worker cuts the body into pieces of this many bytes, or larger ones if there would be too many rows. Each piece
-/// travels as a row, so that the server holds only a part of the body at a time.
+/// The usual size of the pieces into which the worker cuts the response body. Each piece travels as a row of the
+/// query's result, so that the server holds only a part of the body at a time. The pieces are larger if the result
+/// would otherwise exceed the limit on rows.
 const PIECE_BYTES: usize = 1 << 10;
 
-/// This worker's index of names, which outlives a request.
+/// This worker's index of series names, which is kept between requests.
 static NAMES: Mutex<Option<Arc<Names>>> = Mutex::new(None);
 
 /// What the server sends to a worker.

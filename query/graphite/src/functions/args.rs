@@ -1,4 +1,7 @@
 //! The evaluated arguments of a call, with typed accessors for the implementations of functions.
+//!
+//! An accessor's `place` is the position of a parameter, counted from 0. For `scale(a.b, 2)`, `series(0)` returns the
+//! series of `a.b`, and `number(1)` returns 2.
 use super::super::attime;
 use super::super::number::shortest;
 use super::super::series::Series;
@@ -41,9 +44,10 @@ pub struct RequestState {
 #[derive(Debug)]
 pub struct Args {
     values: Vec<Vec<Value>>,
-    /// The first argument over the other time range that [`super::Spec::again`] asked for.
+    /// The series of the first argument, evaluated again over another time range, such as the earlier range of
+    /// `timeShift`. Set only if [`super::Spec::again`] asked for such a range.
     pub again: Option<Vec<Series>>,
-    /// The series for each read that [`super::Spec::reads`] asked for.
+    /// One list of series for each further time range, target or set of events that [`super::Spec::reads`] asked for.
     pub reads: Vec<Vec<Series>>,
     /// The request's state. The evaluator moves the state here for the call, and takes it back afterwards.
     pub request: RequestState,

@@ -1,4 +1,5 @@
-//! Functions that transform each series' values independently.
+//! Graphite functions that transform the values of each series on its own, such as `scale`, `derivative` and
+//! `keepLastValue`.
 use super::super::number::{general, round6, shortest};
 use super::super::series::{Consolidation, Series};
 use super::{Args, CallError, Context, SERIES, Spec, Type, Value, needed, optional, spec};
@@ -137,8 +138,8 @@ pub(super) fn each(
     of: impl Fn(Option<f64>) -> Option<f64>,
 ) -> Result<Vec<Series>, CallError> {
     let changed = |mut series: Series| {
-        // As in graphite-web, the consolidated points overwrite the first values, and the number of values is
-        // unchanged.
+        // A consolidated series has fewer points than values, since each point combines several values. As in
+        // graphite-web, the changed points then overwrite the first values, and the remaining values stay.
         let points = series.points();
         for (value, point) in series.values.iter_mut().zip(points) {
             *value = of(point);

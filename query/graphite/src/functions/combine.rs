@@ -1,4 +1,11 @@
-//! Functions that combine several series into one, or into one per group.
+//! Graphite functions that combine several series into one, or into one per group.
+//!
+//! Groups are chosen by tags or by *nodes*, the parts of a name between its dots, counted from 0:
+//!
+//! ```text
+//! groupByNode(*.*, 1, 'sum')    web1.hits, web2.hits    become    hits
+//!                               web1.errors             becomes   errors
+//! ```
 use super::super::aggregate::{Aggregation, are_enough, percentile};
 use super::super::number::{general, shortest};
 use super::super::series::{Series, normalize, rows};
@@ -124,7 +131,8 @@ fn all_by(context: &Context, args: &mut Args, name: &str) -> Result<Vec<Series>,
     by_factor(args.series(0), name, context.x_files_factor)
 }
 
-/// Joins the distinct expressions that the series came from, for use in the name of a result.
+/// Joins the distinct expressions that the series came from, for use in the name of a result, such as the `a.*,b.*` in
+/// `sumSeries(a.*,b.*)`.
 fn expressions(series: &[Series]) -> String {
     let mut seen = HashSet::new();
     let distinct = series.iter().map(|series| series.expression.as_str()).filter(|expression| seen.insert(*expression));
@@ -256,7 +264,8 @@ pub(super) fn divided(a: Option<f64>, b: Option<f64>) -> Option<f64> {
     (b != 0.0).then(|| a / b)
 }
 
-/// Brings two series to a common step, and combines each pair of points with `of`.
+/// Brings two series to a common time step, and combines each pair of points with `of`. `factor` becomes the result's
+/// `xFilesFactor`.
 pub(super) fn paired(
     a: &Series,
     b: &Series,

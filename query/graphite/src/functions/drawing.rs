@@ -60,7 +60,7 @@ fn marked(args: &mut Args, function: &str, arguments: &str, tag: &str) -> Vec<Se
     args.series(0).into_iter().map(|series| mark(series).tagged(function, tag)).collect()
 }
 
-/// Gives both bounds of an area the same name and tags, derived from the upper bound.
+/// Gives the two series that bound a shaded area the same name and tags, derived from the upper series.
 pub(super) fn area(function: &str, [lower, upper]: [Series; 2]) -> [Series; 2] {
     let upper = Series { name: format!("{function}({})", upper.expression), ..upper }.tagged(function, "1");
     [Series { name: upper.name.clone(), tags: upper.tags.clone(), ..lower }, upper]

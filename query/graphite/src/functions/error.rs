@@ -86,7 +86,8 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// For example, `must("percentile", "be greater than 0")` reads "the percentile must be greater than 0".
+    /// Returns the error for an argument with an unusable value. For example, `must("percentile", "be greater than 0")`
+    /// reads "the percentile must be greater than 0".
     pub(super) fn must(argument: &'static str, requirement: &'static str) -> CallError {
         CallError::InvalidArgument { argument, requirement }
     }

@@ -1,4 +1,15 @@
 //! Functions that fit a model to earlier values: Holt-Winters, exponential smoothing and linear regression.
+//!
+//! Holt-Winters predicts a value as the sum of three parts, which are updated after each point:
+//!
+//! ```text
+//! level    the smoothed value without the season          100
+//! trend    the change of the level per point               +1
+//! season   the usual offset at this time of the season    +20
+//!                                           prediction    121
+//! ```
+//!
+//! A season lasts a day by default. The model is first trained on the *bootstrap interval* before the requested range.
 use super::super::aggregate::Aggregation;
 use super::super::attime::parse_offset;
 use super::super::number::round6;
@@ -13,9 +24,9 @@ const BOOTSTRAP: Param = optional("bootstrapInterval", Type::Interval, "\"7d\"")
 const SEASONALITY: Param = optional("seasonality", Type::Interval, "\"1d\"");
 const BANDS: &[Param] = &[SERIES, optional("delta", Type::Number, "3"), BOOTSTRAP, SEASONALITY];
 
-/// How quickly level, season and deviation follow new values, as in graphite-web.
+/// The weight of a new value when Holt-Winters updates the level, season and deviation, as in graphite-web.
 const SMOOTHING: f64 = 0.1;
-/// How quickly the trend follows new values.
+/// The weight of a new value when Holt-Winters updates the trend.
 const TREND_SMOOTHING: f64 = 0.0035;
 const BOOTSTRAP_SECONDS_MAX: i64 = 366 * 86_400;
 

@@ -103,7 +103,8 @@ fn cacti_style(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     all.iter_mut().for_each(|series| series.name = format!("{:<width$} ", series.name));
     for (label, aggregation) in [("Current", Aggregation::Last), ("Max", Aggregation::Max), ("Min", Aggregation::Min)] {
         let values: Vec<Option<f64>> = all.iter().map(|series| aggregation.of(&series.values)).collect();
-        // As in graphite-web, the column is as wide as the longest truncated value, plus three spaces.
+        // As in graphite-web, the column is as wide as the longest value would be with its fraction set to zero, plus
+        // three spaces.
         let whole = |value: &Option<f64>| with_unit(value.unwrap_or_default().trunc() + 0.0, prefixes, &unit);
         let width = widest(&mut values.iter().map(whole)) + 3;
         for (series, value) in all.iter_mut().zip(values) {

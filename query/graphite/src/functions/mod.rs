@@ -1,5 +1,5 @@
 //! The registry of Graphite's functions, with one file per kind of function. `/functions` lists the registry, and
-//! targets are checked against it.
+//! *targets*, the expressions in a request, are checked against it.
 //!
 //! Functions do no I/O: each maps series and arguments to series. A function that needs points outside the requested
 //! range declares that range in [`Spec::again`], and the evaluator fetches the points. For example,
@@ -30,7 +30,7 @@ pub(super) use rename::compile;
 use super::series::Series;
 use arrow::array::timezone::Tz;
 
-/// The context available to a function besides its arguments.
+/// The time range and settings under which a function is called.
 #[derive(Debug, Clone)]
 pub struct Context {
     /// Start of the requested range, in seconds since 1970 UTC.
@@ -43,7 +43,8 @@ pub struct Context {
     pub zone: Tz,
     /// Graphite's `xFilesFactor`: the fraction of values that must be present for an aggregate to be non-null.
     pub x_files_factor: f64,
-    /// If set, the step is chosen as for a range of this length, instead of `until - from`.
+    /// If set, the step between points is chosen as for a range of this many seconds, instead of `until - from`. Longer
+    /// ranges get coarser steps.
     pub step_range: Option<i64>,
     /// Whether known series without values in the range are kept as nulls. Functions that pair series by position need
     /// this.
@@ -85,7 +86,7 @@ pub enum Type {
     Integer,
     /// An integer or a float. Unlike with `Float`, an integer stays an integer in the result's name.
     Number,
-    /// A time, in the formats of `from`.
+    /// A time, written like a request's `from` parameter: `-1h` or `noon yesterday`, for example.
     Date,
     Text,
     Boolean,
@@ -93,6 +94,7 @@ pub enum Type {
     /// A count of points, or an interval.
     IntOrInterval,
     IntOrInf,
+    /// The position of a part of a dotted name, counted from 0.
     Node,
     NodeOrTag,
     Tag,

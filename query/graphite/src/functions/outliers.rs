@@ -37,7 +37,8 @@ fn percent(args: &Args) -> Result<f64, CallError> {
     percent.ok_or_else(|| CallError::must("percentile", "be from 0 to 100"))
 }
 
-/// The values strictly between the percentiles `n` and `100 - n`. Holds `None` if there were no values.
+/// The lower and upper bound of the usual values, which lie strictly between the percentiles `n` and `100 - n`. Holds
+/// `None` if there were no values.
 struct Band(Option<(f64, f64)>);
 
 impl Band {

@@ -1,4 +1,13 @@
 //! Functions that match series with one another, by position or by name, and combine each match.
+//!
+//! Names are matched by their *nodes*, the parts between the dots, counted from 0. For example,
+//! `reduceSeries(*.*, 'divideSeries', 1, 'errors', 'hits')` groups series by what precedes node 1, and picks the two
+//! arguments by that node:
+//!
+//! ```text
+//! web1.errors, web1.hits    give    divideSeries(web1.errors, web1.hits)
+//! web2.errors, web2.hits    give    divideSeries(web2.errors, web2.hits)
+//! ```
 use super::super::fetch::POINTS_MAX;
 use super::super::series::Series;
 use super::combine::{by_factor, divided, groups, paired};

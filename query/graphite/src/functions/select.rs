@@ -1,4 +1,5 @@
-//! Functions that filter or sort series.
+//! Graphite functions that filter or sort whole series, by name or by an aggregate of the values. For example,
+//! `highestMax(a.*, 3)` keeps the three series with the highest peaks.
 use super::super::aggregate::{Aggregation, are_enough, percentile};
 use super::super::number::{general, shortest};
 use super::super::series::Series;
@@ -149,12 +150,14 @@ fn kept(series: Vec<Series>, aggregation: &str, operator: &str, n: f64) -> Resul
     Ok(series.into_iter().filter(is_kept).collect())
 }
 
+/// Keeps the first `count` series. As in a Python slice, a negative count drops that many series from the end.
 pub(super) fn first(mut series: Vec<Series>, count: i64) -> Vec<Series> {
     let length = series.len() as i64;
     series.truncate((if count < 0 { length + count } else { count }).clamp(0, length) as usize);
     series
 }
 
+/// Sorts series by the named aggregate of their points. A series whose aggregate is null counts as the lowest.
 pub(super) fn sorted(series: Vec<Series>, aggregation: &str, is_reverse: bool) -> Vec<Series> {
     let key = |series: Series| (aggregate_of(&series, aggregation).unwrap_or(f64::NEG_INFINITY), series);
     let mut keyed: Vec<(f64, Series)> = series.into_iter().map(key).collect();

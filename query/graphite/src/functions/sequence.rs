@@ -115,7 +115,8 @@ fn time_slice(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallErr
     let start = args.time(1, context)?.unwrap_or(context.from);
     let end = args.time(2, context)?.unwrap_or(context.now);
     let sliced = |mut series: Series| {
-        // graphite-web counts from the start of the range, which is up to a step before the first point.
+        // As in graphite-web, the time of a value is counted from the start of the requested range, although the
+        // series' first point can be up to a step later.
         for (nth, value) in (0..).zip(&mut series.values) {
             *value = value.filter(|_| (start..=end).contains(&(context.from + nth * series.step)));
         }

@@ -1,4 +1,14 @@
-//! Functions that need to read more than their arguments: other targets, several time ranges, or events.
+//! Graphite functions that need to read more than their arguments: other *targets* (expressions), several time ranges,
+//! or events.
+//!
+//! Each function has two parts. The last argument of `with_reads` lists what to read. The evaluator reads that, and
+//! then calls the implementation with the results in `Args::reads`, in the same order:
+//!
+//! ```text
+//! applyByNode(*.hits, 0, 'sumSeries(%.*)')
+//! series of the argument    web1.hits            web2.hits
+//! targets to read           sumSeries(web1.*)    sumSeries(web2.*)
+//! ```
 use super::super::aggregate::Aggregation;
 use super::super::attime::parse_offset;
 use super::super::number::interpolated;
@@ -153,8 +163,8 @@ fn apply_by_node(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError>
     for (prefix, found) in prefixes(args)?.into_iter().zip(std::mem::take(&mut args.reads)) {
         let template = args.text(3).filter(|template| !template.is_empty());
         let name = template.map(|template| fill(template, &prefix, GROWTH_BYTES_MAX)).transpose()?;
-        // Unlike graphite-web, keep each result's own start time. Using the input's would move the points of
-        // `summarize` and other functions.
+        // Keep each result's own start time. graphite-web uses the start of the input series instead, which moves the
+        // points of `summarize` and other functions.
         results.extend(found.into_iter().map(|series| Series {
             name: name.clone().unwrap_or(series.name),
             expression: prefix.clone(),

@@ -1,4 +1,13 @@
 //! Functions that work along the time axis: summaries per interval, moving windows and time shifts.
+//!
+//! Most of these functions need points outside the requested range. The last argument of `with_again` returns the range
+//! that is needed, and the implementation finds the series of that range in `Args::again`:
+//!
+//! ```text
+//! requested                      12:00 to 13:00
+//! movingAverage(a.b, '5min')     11:55 to 13:00
+//! timeShift(a.b, '1h')           11:00 to 12:00
+//! ```
 use super::super::aggregate::{Aggregation, is_enough};
 use super::super::attime::{TimeError, Unit, localize, parse_offset, unit_of};
 use super::super::fetch::POINTS_MAX;
@@ -309,6 +318,7 @@ fn capitalized(name: &str) -> String {
     characters.next().map_or_else(String::new, |first| first.to_uppercase().collect::<String>() + characters.as_str())
 }
 
+/// Applies the aggregation `name` over a moving window. `factor_at` is the position of the `xFilesFactor` argument.
 fn moved(_: &Context, args: &mut Args, name: &str, factor_at: usize) -> Result<Vec<Series>, CallError> {
     let Some(again) = args.again.take() else { return Ok(Vec::new()) };
     let seconds = preview(args)?;
