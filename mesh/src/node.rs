@@ -1,4 +1,5 @@
-//! The nodes of a mesh, their states, and views of all nodes. Discovery produces the views, and the plan reads them.
+//! The nodes of a mesh and their states. A *view* is the list of all known nodes at one time. [`crate::discovery`]
+//! produces the views, and the [plan](crate::plan) decides from them who probes whom.
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::SystemTime;
@@ -53,7 +54,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Whether the node is an agent of the [older system](crate), which answers nothing but gRPC.
+    /// Whether the node is an agent of the [older heartbeat service](crate), which answers nothing but gRPC.
     pub fn is_grpc_only(&self) -> bool {
         self.labels.get(PROTOCOL_LABEL).is_some_and(|protocol| protocol == PROTOCOL_GRPC)
     }

@@ -1,4 +1,5 @@
-//! The configuration of an agent: where it listens, which probes it sends, and how often.
+//! The configuration of an *agent*, the process on each node that measures the network: where the agent listens, which
+//! probes it sends, and how often.
 use crate::discovery::Identity;
 use crate::plan::{PAYLOAD_BYTES_MAX, ProbeLimits};
 use crate::probe::packet::{PAYLOAD_BYTES_MIN, TRAIN_MAX};
@@ -15,9 +16,9 @@ pub enum ProbeKind {
     Tcp,
     /// `GET /` on a fresh connection.
     Http,
-    /// The gRPC call `PingNode`, which the agents of the [older system](crate) use.
+    /// The gRPC call `PingNode`, the only probe that the agents of the [older heartbeat service](crate) answer.
     Grpc,
-    /// An echo request, if this process is allowed to send one.
+    /// An ICMP echo request, as from `ping`. Sent only if the kernel allows this process to do so.
     Icmp,
 }
 
@@ -53,9 +54,9 @@ pub struct Config {
 pub struct Probing {
     /// The time from one round of probes to the next, for each peer.
     pub interval: Duration,
-    /// The kinds of probes.
+    /// The kinds of probes that each peer gets in every interval.
     pub kinds: Vec<ProbeKind>,
-    /// The number of datagrams in a train.
+    /// The number of datagrams in a *train*, the burst that a UDP probe sends.
     pub train: u8,
     /// The size of each datagram's payload, in bytes.
     pub payload_bytes: usize,
@@ -65,8 +66,8 @@ pub struct Probing {
     pub ports: u16,
     /// The first source port; 0 picks free ones.
     pub first_port: u16,
-    /// The fraction of unremarkable probes that get their own row in `probes`. Remarkable ones, such as lost probes,
-    /// always do.
+    /// The fraction of normal probes that get their own row in the table `probes`. A probe that was lost, refused,
+    /// retransmitted or delayed by a host always gets one.
     pub share: f64,
 }
 
@@ -86,7 +87,7 @@ impl Default for Probing {
 }
 
 impl Probing {
-    /// The effective settings for this many peers, clamped to the limits.
+    /// Returns the settings to use for this many peers, clamped to the fixed limits that protect the network.
     pub(super) fn kept(&self, peers: usize) -> ProbeLimits {
         // The worst case: a train with all the follow-up queries about its lost datagrams, and about six packets for
         // each connection.

@@ -1,5 +1,5 @@
 //! The agent: discovers nodes, probes the peers that the plan assigns, answers other agents, and sends the results to a
-//! listener.
+//! metlog listener.
 //!
 //! A *round* is one probe of each configured kind to one peer. A *view* is the list of nodes that discovery has found.
 mod config;
@@ -49,15 +49,15 @@ struct Running {
     probes_lost_nodes: bool,
     started: Instant,
     view: Option<View>,
-    /// When the view was last current, on a monotonic clock.
+    /// When discovery last delivered a view, whether changed or not.
     seen: Instant,
     schedule: Schedule,
     limits: ProbeLimits,
     rounds: JoinSet<()>,
     budget: Budget,
-    /// True while the view is too old to probe by.
+    /// True while probing is paused, because discovery has not delivered a view for too long.
     is_blind: bool,
-    /// The number of rounds that were skipped for lack of room or packets.
+    /// The number of rounds that were skipped because [`ROUNDS_MAX`] were running, or the [`Budget`] was used up.
     left_out: u64,
 }
 
@@ -122,7 +122,8 @@ impl Agent {
         for socket in 0..usize::from(config.probing.ports.max(1)) {
             tasks.spawn(logged(prober.clone().listen(socket)));
         }
-        // The loop below waits on many things; discovery's wait must not restart on every iteration.
+        // Run discovery in a task of its own. The `select!` below cancels its other branches whenever a round is due,
+        // which would otherwise restart discovery's timer each time.
         let mut discovery = crate::discovery::Running::start(Box::new(Introduced::new(discovery, introduction)));
         let shared = Arc::new(Shared { config, client, prober, probes: 0.into() });
         tasks.spawn(status::report_usage(shared.clone()));

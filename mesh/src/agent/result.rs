@@ -1,12 +1,12 @@
 //! Reports the results of a *round*, the probes that are sent to one peer in one interval. Each kind of probe gets one
-//! row in `pings`, and each remarkable probe, such as a lost one, also gets a row in `probes`.
+//! row in the table `pings`, and each remarkable probe, such as a lost one, also gets a row in `probes`.
 use super::config::ProbeKind;
 use crate::probe::outcome::{Outcome, ProbeResult};
 use metlog::{Client, Pair, Ping, Probe};
 use sketches_ddsketch::{Config, DDSketch};
 use std::time::Duration;
 
-/// A round's metadata, without its probes.
+/// The values that all rows of one round share.
 #[derive(Debug, Clone, Copy)]
 pub struct Round<'a> {
     /// The source and the target. The `kind` is filled in for each row.
@@ -15,7 +15,7 @@ pub struct Round<'a> {
     pub interval_start: i64,
     /// The interval's length.
     pub interval: Duration,
-    /// The interval's sequence number.
+    /// The number of this round among the rounds from the source to this target, counted from 0.
     pub sequence: u64,
     /// Probe payload size in bytes.
     pub payload_bytes: usize,
@@ -53,7 +53,8 @@ pub fn send_black_hole(client: &Client, round: &Round<'_>, train: &[ProbeResult]
     }
 }
 
-/// Sums up the probes in a row of `pings`, with all fields except the pair and the sketch.
+/// Sums up the probes in a row of `pings`, with all fields except `pair` and `sketch` (the distribution of round-trip
+/// times), which the caller fills in.
 fn summed(round: &Round<'_>, singles: &[ProbeResult]) -> Ping<'static> {
     let count = |is: &dyn Fn(&ProbeResult) -> bool| singles.iter().filter(|single| is(single)).count() as u64;
     // A connection established after a lost SYN counts as received, and also as a loss.

@@ -1,4 +1,5 @@
-//! One round: every configured kind of probe to one peer, and the reporting of the results.
+//! Runs one *round*: sends every configured kind of probe to one peer, and reports the results. An agent runs one round
+//! for each of its peers in every interval.
 use super::config::{Config, ProbeKind};
 use super::result;
 use super::schedule::Round;
@@ -22,7 +23,7 @@ pub struct Shared {
     pub config: Config,
     pub client: Client,
     pub prober: Arc<Prober>,
-    /// Probes finished since the last usage report.
+    /// The number of probes that have finished since the agent last reported its CPU and memory usage.
     pub probes: AtomicU64,
 }
 

@@ -10,9 +10,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 /// How long to idle if there are no peers.
 const IDLE: Duration = Duration::from_secs(3_600);
 
-/// A batched schedule divides each interval into at least this many *slots*. The peers of a slot are probed together.
+/// The minimum number of *slots* per interval in a [batched](Schedule::batched) schedule. A slot is a time at which
+/// several peers are probed together.
 const SLOTS_MIN: usize = 16;
-/// A batched schedule has enough slots that each has at most about this many peers on average.
+/// The intended number of peers per slot. A batched schedule adds slots to keep the average at about this number or
+/// below.
 const SLOT_PEERS: usize = 8;
 
 /// A *round*, the probes for one peer in one interval, that is due.
@@ -22,7 +24,7 @@ pub struct Round {
     pub target: String,
     /// Start of the interval, µs since 1970 UTC.
     pub interval_start: i64,
-    /// Counts the pair's rounds since it became known.
+    /// The number of rounds to this peer that were due before this one, since the peer was added to the schedule.
     pub sequence: u64,
     /// How long after its due time the round was taken.
     pub late: Duration,
@@ -32,7 +34,7 @@ pub struct Round {
 struct Peer {
     phase: Duration,
     sequence: u64,
-    /// The interval of the most recently planned round, counted from 1970.
+    /// The number of the interval in which the most recently planned round lies. Interval 0 began in 1970.
     last: u64,
     /// When the next round is due. A heap entry with another time is stale.
     due: Instant,
@@ -49,7 +51,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// An empty schedule.
+    /// Creates a schedule without peers, for the node named `own`.
     pub fn new(own: &str) -> Schedule {
         Schedule {
             own: own.to_owned(),
@@ -60,8 +62,8 @@ impl Schedule {
         }
     }
 
-    /// Groups the peers into slots, so that one wake-up serves several peers. Each agent has its slots at different
-    /// times.
+    /// If `is_batched`, groups the peers into slots, so that one wake-up serves several peers. Each agent has its slots
+    /// at different times.
     pub fn batched(self, is_batched: bool) -> Schedule {
         Schedule { is_batched, ..self }
     }

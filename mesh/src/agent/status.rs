@@ -1,4 +1,5 @@
-//! The agent's rows of `messages`: its CPU and memory usage (`mesh.agent`), and changes of membership (`mesh.node`).
+//! The log messages that a mesh agent writes to the table `messages`: the agent's CPU and memory usage (type
+//! `mesh.agent`), and nodes that join, leave or are lost (type `mesh.node`).
 use super::round::Shared;
 use crate::node::{State, View};
 use metlog::Client;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Usage is reported once in so many intervals: every minute by default.
+/// The number of probe intervals between two reports of usage. With the default interval, that is a minute.
 const USAGE_INTERVALS: u32 = 6;
 /// A node that is discovered this soon after the agent's start was most likely there before, and is not reported.
 const STARTUP: Duration = Duration::from_secs(15);
@@ -35,7 +36,7 @@ pub async fn report_usage(shared: Arc<Shared>) {
     }
 }
 
-/// Reports each node that is now joining, leaving or lost and was not before.
+/// Logs each node whose state has changed to joining, leaving or lost between two lists of the mesh's nodes.
 pub fn report_changes(client: &Client, before: &View, after: &View, uptime: Duration) {
     for node in after.nodes.iter().filter(|node| node.state != State::Alive) {
         if before.node(&node.name).map_or(uptime >= STARTUP, |known| known.state != node.state) {

@@ -1,4 +1,6 @@
 //! Discovery through DNS: each address of a name is a node, the way a Kubernetes headless service lists its pods.
+//!
+//! Each successful lookup gives a *view*: the list of the mesh's nodes, with their states.
 use super::{Discovery, DiscoveryError, Identity, Roster, Sighting, host_and_port};
 use crate::node::View;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +27,7 @@ impl Resolve for SystemResolver {
     }
 }
 
-/// Views built from the addresses of one or more names. Other nodes are named by address, since DNS offers nothing
+/// A [`Discovery`] that resolves one or more DNS names. Other nodes are named by address, since DNS offers nothing
 /// else, but this node keeps its own name.
 pub struct Dns<R> {
     own: Sighting,

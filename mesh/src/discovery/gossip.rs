@@ -27,7 +27,7 @@ const LOOK_INTERVALS: u32 = 2;
 /// How many rounds a leaving node keeps gossiping, so that its announcement reaches the next view of every peer.
 const LEAVING_ROUNDS: u32 = LOOK_INTERVALS + 4;
 
-/// The protocol forgets a long-silent node after this time.
+/// How long the gossip protocol remembers a dead node or a deleted key.
 const FORGOTTEN: Duration = Duration::from_secs(3_600);
 
 /// Gossip settings.
@@ -45,7 +45,7 @@ pub struct Config {
     pub interval: Duration,
 }
 
-/// Views of a gossiping mesh.
+/// A [`Discovery`] that learns the mesh's nodes by gossip.
 pub struct Gossip {
     handle: ChitchatHandle,
     own: Identity,
@@ -100,7 +100,8 @@ impl Gossip {
             let mut newest: BTreeMap<String, ((bool, u64), Sighting)> = BTreeMap::new();
             for (id, state) in chitchat.node_states() {
                 let Some(sighting) = sighting(id, state) else { continue };
-                // If an earlier run announced its departure, that must not hide the crash of a later run.
+                // Each start of a node is a new generation. If an earlier generation announced its departure, that must
+                // not hide the crash of a later one.
                 let is_superseded = || {
                     chitchat
                         .node_states()

@@ -2,6 +2,8 @@
 //!
 //! Otherwise a node found through DNS would be `web-1` as a source but `10.0.0.7:5570` as a target, without zone or
 //! rack, and nothing could relate the two directions of a pair.
+//!
+//! [`Introduced`] wraps another discovery, and rewrites each of its *views*, the lists of the mesh's nodes.
 use super::{Discovery, Identity, Running, host_and_port};
 use crate::node::{Node, View};
 use futures::StreamExt;
@@ -13,16 +15,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-/// The request for a node's name. The response is an [`Introduction`] as JSON, up to the end of the connection.
+/// The request for a node's name. The response is an [`Introduction`] as JSON, after which the node closes the
+/// connection.
 pub const WHO: [u8; 4] = *b"MLI1";
 const RESPONSE_BYTES_MAX: u64 = 8_192;
 /// The longest name, zone or rack that the wire format of results can carry.
 const NAME_BYTES_MAX: usize = 255;
 /// The timeout of a request, and the pause before a retry, since the node may still be starting.
 const RETRY: Duration = Duration::from_secs(1);
-/// A node that has not answered after this time is probed under its address.
+/// How long a new node is left out of the views while its name is awaited. After that, the node is probed with its
+/// address as its name.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Addresses are reused, so an answer is renewed after this time.
+/// How long an answer is trusted before the node is asked again, since another node may have taken over the address.
 const RENEWED: Duration = Duration::from_secs(300);
 const CONCURRENT_REQUESTS: usize = 128;
 /// Asking delays a view of the mesh by at most this long, however many nodes do not answer.
@@ -65,6 +69,7 @@ impl Introduction {
     }
 }
 
+/// An address whose node is asked for its name. `due` is the time of the next request.
 struct Contact {
     first_seen: Instant,
     due: Instant,

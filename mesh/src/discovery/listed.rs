@@ -4,7 +4,7 @@ use crate::node::View;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-/// How often names in the list are resolved again, and the view is confirmed.
+/// How often the listed hosts are resolved again. Each time gives a new [`View`] of the nodes, even if nothing changed.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// One entry of the list: `host:port`, or `name=host:port`, or `name@zone/rack=host:port`.
@@ -28,7 +28,7 @@ impl Entry {
     }
 }
 
-/// Views of a fixed list; the addresses that its names resolve to may change.
+/// A [`Discovery`] with a fixed list of peers. Only the addresses that their host names resolve to can change.
 pub struct Listed {
     own: Sighting,
     entries: Vec<Entry>,

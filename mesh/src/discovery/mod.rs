@@ -1,6 +1,6 @@
 //! Discovery: which nodes are in the mesh.
 //!
-//! A [`Discovery`] yields [`View`]s of the mesh from one of these sources:
+//! A [`Discovery`] yields [`View`]s, which are lists of the nodes with their states, from one of these sources:
 //!
 //! | module | source |
 //! |---|---|
@@ -9,8 +9,10 @@
 //! | `gossip` | the nodes themselves |
 //! | `zookeeper` | a registry that is shared with the older system's agents |
 //!
-//! Each source uses `roster` to turn the nodes that are seen now into states with times. `introduced` asks nodes that
-//! are known only by address for their names.
+//! Each source uses `roster` to work out which nodes are joining, alive, leaving or lost, and since when. `introduced`
+//! asks nodes that are known only by address for their names.
+//!
+//! The *older system* is a heartbeat service whose agents can share a mesh with this crate's agents.
 pub mod dns;
 pub mod gossip;
 pub mod introduced;
@@ -57,8 +59,9 @@ pub trait Discovery: Send {
     /// Tells the others that this node is leaving. Does nothing if there is nobody to tell.
     async fn leave(&mut self) {}
 
-    /// Whether *lost* means unreachable rather than removed. If so, lost nodes are still probed, because such outages
-    /// are what the mesh is meant to find.
+    /// Whether a *lost* node, one that vanished without notice, is unreachable (as with gossip) rather than removed on
+    /// purpose (as with DNS). If so, lost nodes are still probed, because such outages are what the mesh is meant to
+    /// find.
     fn is_loss_a_fault(&self) -> bool {
         false
     }

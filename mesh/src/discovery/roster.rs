@@ -1,5 +1,16 @@
 //! Works out each node's state (joining, alive, leaving or lost) from successive lists of the nodes that are present.
 //! This module reads no clock: the caller supplies the time.
+//!
+//! ```text
+//! time    present    state of a    state of b
+//! 0 s     a          alive
+//! 10 s    a, b       alive         joining
+//! 40 s    a, b       alive         alive
+//! 50 s    b          lost          alive
+//! ```
+//!
+//! A node that announces its departure becomes leaving instead of lost. Each update returns a *view*: the list of all
+//! known nodes with their states.
 use crate::node::{Node, State, View};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -31,13 +42,13 @@ pub struct Sighting {
     pub is_leaving: bool,
 }
 
-/// All nodes that were seen, until they are forgotten.
+/// The nodes that are present, and those that left or were lost within the last hour.
 #[derive(Debug, Default)]
 pub struct Roster {
     nodes: BTreeMap<String, Node>,
     version: u64,
-    /// False until the first sightings. These do not count as joins, because the nodes of an existing mesh are not new
-    /// just because this agent has started.
+    /// False until the first call of [`Roster::look`]. The nodes of that call are alive rather than joining, because
+    /// the nodes of an existing mesh are not new just because this agent has started.
     has_looked: bool,
 }
 

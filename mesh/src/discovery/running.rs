@@ -1,10 +1,14 @@
-//! Runs a discovery in its own task, so that its work does not restart whenever the reader cancels a wait.
+//! Runs a [`Discovery`], which finds the mesh's nodes, in a task of its own.
+//!
+//! A discovery usually sleeps between two lookups. A caller that waits for it in `select!` would cancel and restart
+//! that sleep whenever another branch is ready, so the next lookup might never come.
 use super::Discovery;
 use crate::node::View;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-/// Views from a discovery in a background task. Dropping this value stops the task.
+/// A [`Discovery`] that passes on the latest results of another, which runs in a background task. Dropping this value
+/// stops the task.
 pub struct Running {
     views: watch::Receiver<Option<View>>,
     leave: Option<oneshot::Sender<()>>,

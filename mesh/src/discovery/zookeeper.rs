@@ -1,5 +1,5 @@
-//! ZooKeeper discovery, which registers like the heartbeat agents of the [older system](crate), so that old and new
-//! agents see each other.
+//! Finds the mesh's nodes in ZooKeeper. This crate's *new agents* register in the same way as the *old agents* of an
+//! [older heartbeat service](crate), called the *older system* here, so that both kinds see each other.
 //!
 //! A node is an ephemeral sequential child `_c_<32 hex>-<host:port><10 digits>` of `/<root>/<path>`, whose data is JSON
 //! with `My_address`, `My_port`, `Poll_timeout` and `Poll_interval`. New agents add keys such as `name`, which old
@@ -19,7 +19,7 @@ use std::time::{Duration, SystemTime};
 /// Initial and maximum backoff when ZooKeeper is unreachable.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
 
-/// A view is confirmed this often while the session is alive.
+/// How often the registry is listed again if nothing changes, to confirm that the list of nodes is still current.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Where the registry is, and how this node registers.
@@ -56,7 +56,8 @@ impl Default for Config {
     }
 }
 
-/// Views of a registry. A lost session is re-established, and the node registered again.
+/// A [`Discovery`] that lists the nodes registered in ZooKeeper. If the session is lost, a new one is opened, and this
+/// node registers again.
 pub struct ZooKeeper {
     own: Identity,
     config: Config,

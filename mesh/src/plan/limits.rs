@@ -14,7 +14,7 @@ pub const AGENT_PACKETS_PER_SECOND_MAX: u32 = 2_000;
 /// measured in intervals, a shorter interval counts as this long.
 pub const VIEW_CONFIRMED: Duration = Duration::from_secs(10);
 
-/// How many intervals an agent keeps probing its last view before it stops.
+/// For how many intervals an agent keeps probing the nodes of its last view, if discovery does not confirm the view.
 pub const VIEW_INTERVALS_MAX: u32 = 3;
 
 /// The settings that decide an agent's load on the network. [`ProbeLimits::kept`] clamps them to the limits.
@@ -44,8 +44,8 @@ impl ProbeLimits {
         }
     }
 
-    /// Whether an agent with a view this old must stop probing. With an interval of 10 s or less, that is so after 30
-    /// s.
+    /// Whether an agent must stop probing, because its view was last confirmed `view_age` ago. With an interval of 10 s
+    /// or less, probing stops after 30 s.
     pub fn is_blind(self, view_age: Duration) -> bool {
         view_age > self.interval.max(VIEW_CONFIRMED).saturating_mul(VIEW_INTERVALS_MAX)
     }

@@ -31,8 +31,8 @@ pub struct Walk {
 }
 
 impl Walk {
-    /// Creates a walk over `count` ports from `first`, or over fewer if the range would exceed 65,535. Each pair starts
-    /// at its own offset.
+    /// Creates a cycle over `count` ports from `first`, or over fewer if the range would exceed 65,535. Each pair
+    /// starts at its own offset.
     pub fn new(source: &str, target: &str, first: u16, count: u16) -> Walk {
         let count = count.clamp(1, (u16::MAX - first).saturating_add(1).max(1));
         let offset = (hash::of(&["port", source, target]) % u64::from(count)) as u16;

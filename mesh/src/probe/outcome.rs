@@ -1,7 +1,7 @@
 //! The outcome of a single probe of any kind.
 use std::time::Duration;
 
-/// If a host is this late, the probe measured the host rather than the network.
+/// The delay at the source or the target from which a probe is taken to have measured a busy host, not the network.
 pub const HOST_LATE_MIN: Duration = Duration::from_millis(20);
 
 /// Whether a probe got a reply.
@@ -33,7 +33,7 @@ impl Outcome {
     }
 }
 
-/// One probe, as known at the end of its interval.
+/// What is known about one probe once it has been answered or has timed out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ProbeResult {
     /// When the probe was sent, in µs since 1970 UTC.

@@ -48,13 +48,13 @@ pub struct Head {
     pub count: u8,
     /// This probe's index.
     pub number: u8,
-    /// The prober's id.
+    /// The ID of the probing process, which chooses the ID at random.
     pub prober: u64,
-    /// The train's id.
+    /// The train's random ID, by which the prober matches responses to the train.
     pub train: u64,
 }
 
-/// What the responder reports.
+/// The body of a reply or a report: which probes of the train have reached the responder, and how long they stayed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heard {
     /// A bit for each probe that the responder has received.
@@ -116,7 +116,7 @@ pub fn write_report(head: Head, heard: &Heard, bytes: &mut Vec<u8>) {
     }
 }
 
-/// Reads the header; `None` if the datagram is not ours or is too short.
+/// Reads the header; `None` if the datagram is not of this protocol, is too short, or has an invalid header.
 pub fn read_head(bytes: &[u8]) -> Option<Head> {
     let head = bytes.get(..HEADER_BYTES).filter(|head| head.starts_with(&MAGIC))?;
     let count = head[5];

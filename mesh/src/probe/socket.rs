@@ -25,7 +25,7 @@ const TURN: usize = 64;
 const ORIGIN_STAMP: u8 = 4;
 
 /// A socket with kernel timestamps. The socket wakes no task unless it is [watched](Stamped::watch), because a wake-up
-/// costs more than a datagram.
+/// costs more CPU time than handling a datagram.
 #[derive(Debug)]
 pub struct Stamped {
     socket: UdpSocket,
@@ -42,7 +42,7 @@ pub struct Watched<'a> {
 #[repr(align(8))]
 struct Control([u8; 256]);
 
-/// A socket event.
+/// What reading a socket yields: a received datagram, or the timestamp of a sent one.
 pub enum Event<'a> {
     /// A datagram, its source, and its arrival time if the kernel reports one.
     Received(&'a [u8], SocketAddr, Option<u64>),
@@ -131,7 +131,8 @@ impl Stamped {
                 with(Event::Received(&bytes[..length], from, stamp));
                 false
             }
-            // Other errors are about a datagram that was sent, such as an unreachable host.
+            // Only `EAGAIN` means that the socket is empty. Other errors, such as an unreachable host, are about a
+            // datagram that was sent.
             other => other == Err(Errno::EAGAIN),
         });
         self.stamps(with);

@@ -1,8 +1,8 @@
 //! TCP connect probes. Each probe uses a new port, is timed by the kernel, and is closed without leaving state behind.
 //!
-//! A clean handshake with a responsive node involves only the target's kernel. In any other case the prober sends a
-//! greeting, and the responder reports how often its SYN-ACK was retransmitted and how long the greeting waited to be
-//! read.
+//! If the handshake lost no packet, and the target's agent is known to be running, the probe involves only the target's
+//! kernel. In any other case the prober sends a four-byte *greeting*. The *responder*, the target's agent, then reports
+//! how often its SYN-ACK was retransmitted and how long the greeting waited to be read.
 use super::outcome::{Outcome, ProbeResult};
 use super::socket::wall_nanos;
 use super::tcp_info::{TcpInfo, tcp_info};
@@ -87,7 +87,8 @@ async fn follow(mut socket: TcpStream, started: Instant, limit: Duration, single
     if let Some(error) = socket.take_error()? {
         return Err(error);
     }
-    // The kernel decides, not the timer: a stalled agent must not report a connection as lost.
+    // `peer_addr` fails unless the socket is connected. Ask the kernel rather than trust the timeout above, so that a
+    // stalled agent does not report an established connection as lost.
     socket.peer_addr()?;
     let response = timeout(limit, greet(&mut socket)).await;
     // If the greeting timed out without being retransmitted, the target's kernel acknowledged it, but the process never
@@ -132,8 +133,8 @@ fn direction(info: TcpInfo, target: Option<u32>) -> Option<Outcome> {
 async fn greet(socket: &mut TcpStream) -> io::Result<Response> {
     socket.write_all(&GREETING).await?;
     let mut bytes = [0; RESPONSE_BYTES];
-    // The response comes in one segment, so one read is enough. Agents of earlier releases send no lateness, which then
-    // stays 0.
+    // The response comes in one segment, so one read is enough. Agents of earlier releases leave out the last field,
+    // the time that the greeting waited, which then stays 0.
     let length = socket.read(&mut bytes).await?;
     match bytes.as_chunks::<4>().0 {
         [GREETING, retransmits, late] if length >= 8 => Ok(Response {

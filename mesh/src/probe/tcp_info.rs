@@ -1,4 +1,5 @@
-//! The kernel's statistics for a TCP connection: handshake time and retransmits.
+//! The TCP socket options that probes need and that require `unsafe`: reading a connection's round-trip time and
+//! retransmissions (`TCP_INFO`), and accepting a connection only once it has data (`TCP_DEFER_ACCEPT`).
 use std::io;
 use std::mem::{MaybeUninit, size_of};
 use std::os::fd::{AsFd, AsRawFd};
@@ -53,7 +54,8 @@ pub fn tcp_info(socket: impl AsFd) -> io::Result<TcpInfo> {
     if status != 0 {
         return Err(io::Error::last_os_error());
     }
-    // While connecting, the total is not updated yet, but the timer's own count is.
+    // During the handshake, the kernel has not yet updated `tcpi_total_retrans`, but `tcpi_retransmits` already counts
+    // the repeated SYNs.
     let retransmits = info.tcpi_total_retrans.max(info.tcpi_retransmits.into());
     Ok(TcpInfo {
         rtt_micros: info.tcpi_rtt,

@@ -12,7 +12,8 @@ use super::outcome::{Outcome, ProbeResult};
 use super::packet::{Head, Heard, PacketKind};
 use std::time::{Duration, Instant};
 
-/// A round trip that exceeds the monotonic elapsed time by more than this means that a clock was set.
+/// The tolerance for detecting a jump of the wall clock. A round trip is timed by the wall clock, and is discarded if
+/// it exceeds the time on the monotonic clock by more than this.
 const STEP_MIN: Duration = Duration::from_millis(2);
 
 /// One probe in a train.
@@ -23,7 +24,7 @@ struct Sent {
     since: Instant,
     /// The kernel's timestamp of sending the probe.
     left: Option<u64>,
-    /// When the reply arrived, and the monotonic elapsed time.
+    /// When the reply arrived by the wall clock, in ns, and how long after `since` the reply was read.
     came: Option<(u64, Duration)>,
     /// How long the probe stayed at the target before the reply left.
     stay: Option<Duration>,
@@ -87,7 +88,8 @@ impl Train {
         self.probes.iter().all(|probe| probe.came.is_none())
     }
 
-    /// Disregards any report so far. An early report proves no loss, because its query may have overtaken a probe.
+    /// Disregards any report so far. An early report proves no loss, because the request for the report may have
+    /// overtaken a probe.
     pub fn expect_report(&mut self) {
         self.has_report = false;
     }

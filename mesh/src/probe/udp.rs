@@ -1,8 +1,8 @@
 //! Sends *trains*, bursts of UDP probes, and *queries*, which ask the target to report which probes have arrived. All
 //! peers share one set of sockets, and each socket has its own source port.
 //!
-//! The kernel timestamps replies, so replies can wait in the socket: a train polls for them instead of being woken by
-//! each.
+//! The kernel timestamps replies, so replies can wait in the socket: the task that sent a train polls for the replies
+//! instead of being woken by each one.
 //!
 //! Segmentation offload is not used, because a whole train would get one send timestamp, and virtual networks would
 //! forward or drop the train as one packet.
@@ -26,7 +26,7 @@ const REPORT_TRIES: usize = 4;
 /// This many queries must go unanswered on a train's own port before the path counts as a *black hole*, which drops all
 /// packets from that port while other ports get through.
 const BLACK_HOLE_TRIES: usize = 2;
-/// Shorter trains are too often lost whole by chance to suggest a black hole.
+/// The fewest probes with which a train is checked for a black hole. Shorter trains are too often lost whole by chance.
 const BLACK_HOLE_TRAIN_MIN: u8 = 5;
 /// The most queries that one train causes.
 pub const QUERIES_MAX: u32 = (1 + REPORT_TRIES + BLACK_HOLE_TRIES) as u32;
@@ -76,8 +76,9 @@ pub struct InFlight<'a> {
 #[derive(Debug)]
 struct Port {
     socket: Stamped,
-    /// The number of probes in the trains in flight.
+    /// The number of replies that the socket may have to hold: one for each probe of this port's unfinished trains.
     expected: AtomicUsize,
+    /// Wakes [`Prober::listen`] when `expected` exceeds [`UNWATCHED_REPLIES_MAX`].
     crowded: Notify,
 }
 
@@ -189,7 +190,8 @@ impl Prober {
                     && let Some(heard) = packet::read_heard(head, bytes)
                     && let Some(train) = state.running.get_mut(&head.train)
                 {
-                    // Without a timestamp the reply counts, and has no round-trip time.
+                    // A reply without a kernel timestamp still counts as received. The time 0 leaves it without a
+                    // round-trip time.
                     train.heard(head, &heard, stamp.unwrap_or(0), Instant::now());
                 }
             }
@@ -275,7 +277,8 @@ impl Unstamped {
         if at >= self.of.len() {
             return None;
         }
-        // The kernel timestamps in send order, so earlier probes will never get one.
+        // The kernel delivers timestamps in the order of sending, so the datagrams before this one will never get
+        // theirs.
         self.of.drain(..at);
         self.first = number.wrapping_add(1);
         self.of.pop_front().flatten()

@@ -1,4 +1,4 @@
-//! Answers `PingNode` over gRPC, so that the [older system](crate)'s agents can probe this node.
+//! Answers `PingNode` over gRPC, so that the agents of the [older heartbeat service](crate) can probe this node.
 use crate::probe::grpc::{PingMsg, PingMsgResp, SERVICE};
 use futures::future::BoxFuture;
 use std::convert::Infallible;

@@ -1,4 +1,5 @@
-//! The responder's TCP port, which tells protocols apart by the first four bytes of a connection.
+//! Answers the TCP connections that other nodes of the mesh make to this one. All protocols share one port, and are
+//! told apart by the first four bytes of a connection.
 //!
 //! | first bytes | response |
 //! |---|---|
@@ -48,7 +49,7 @@ pub async fn respond(listener: TcpListener, introduction: Arc<[u8]>) {
                         drop(place);
                     });
                 }
-                // Too many open files, for example; the next accept may succeed.
+                // Accepting can fail for a while, for example with too many open files, so pause and try again.
                 Err(error) => {
                     tracing::warn!("mesh: a connection was not accepted: {error}");
                     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -72,7 +73,7 @@ async fn one(mut stream: TcpStream, to_grpc: Sender<TcpStream>, introduction: &[
             let info = tcp_info(&stream)?;
             let response = [GREETING, info.retransmits.to_le_bytes(), info.idle_millis.to_le_bytes()];
             stream.write_all(response.as_flattened()).await?;
-            // The prober closes the connection.
+            // Wait for the prober to close the connection.
             let _ = stream.read(&mut first).await;
             Ok(())
         }

@@ -24,19 +24,21 @@ type Key = (IpAddr, u64, u64);
 #[derive(Debug)]
 struct Seen {
     received: u64,
-    /// When each probe was received, and when its reply left.
+    /// For each probe, when it arrived and when its reply left, in ns since 1970 UTC. An unknown time is 0.
     times: Vec<(u64, u64)>,
 }
 
-/// What a responder remembers.
+/// The recent trains that a responder remembers for its reports.
 #[derive(Debug, Default)]
 pub struct Trains {
     seen: HashMap<Key, Seen>,
     order: VecDeque<Key>,
-    /// The total length of the trains in `seen`.
+    /// The total number of probes that the trains in `seen` have announced.
     probes: usize,
-    /// The kernel's send number for the first entry in `unstamped`.
+    /// The kernel's number for the first datagram in `unstamped`. The kernel numbers sent datagrams from 0, and labels
+    /// each send timestamp with that number.
     first: u32,
+    /// The sent datagrams that await their timestamps: a reply's train and probe number, or else `None`.
     unstamped: VecDeque<Option<(Key, u8)>>,
     bytes: Vec<u8>,
 }
@@ -125,7 +127,8 @@ impl Trains {
         }
     }
 
-    /// After a failed send, the kernel's numbering restarts at 0.
+    /// Forgets the datagrams that await timestamps. Called after a failed send, which restarts the kernel's numbering
+    /// at 0.
     fn forget_stamps(&mut self) {
         self.unstamped.clear();
         self.first = 0;

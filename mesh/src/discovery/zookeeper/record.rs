@@ -1,5 +1,5 @@
 //! Encodes and decodes the data with which a node registers in ZooKeeper. The format is shared with the agents of the
-//! [older system](crate).
+//! [older system](crate), a heartbeat service that can be part of the same mesh.
 use super::Config;
 use crate::discovery::{Identity, Sighting};
 use crate::node::{PROTOCOL_GRPC, PROTOCOL_LABEL};

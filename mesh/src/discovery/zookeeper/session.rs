@@ -33,7 +33,7 @@ impl Session {
     /// wait.
     pub(super) async fn changed(&mut self, longest: Duration) -> Result<(), Error> {
         if let Some(watcher) = self.watcher.take() {
-            // If this is cancelled, the watcher is dropped; the next listing sets a new one.
+            // A timeout or cancellation drops the watcher. That is harmless, because the next listing sets a new one.
             _ = timeout(longest, watcher.changed()).await;
         }
         Ok(())
@@ -72,7 +72,8 @@ impl Session {
 }
 
 /// Creates this node's registration, and its parent `folder` if needed, and returns the registration's path. The name
-/// has the format of go-zookeeper's `CreateProtectedEphemeralSequential`, which the [older system](crate)'s agents use.
+/// has the format of go-zookeeper's `CreateProtectedEphemeralSequential`, which the agents of the [older heartbeat
+/// service](crate) use.
 async fn register(client: &Client, folder: &str, record: &Record, data: &[u8]) -> Result<String, Error> {
     let open = Acls::anyone_all();
     client.mkdir(folder, &CreateMode::Persistent.with_acls(open)).await?;
