@@ -1,5 +1,6 @@
 //! Patterns for the *nodes* of a path, which are the parts between its dots. The wildcards are `*`, `?`, `[a-z]`,
 //! `[!a]` and `{a,b}`, none of which matches a dot.
+use std::collections::BTreeSet;
 
 /// Maximum number of patterns that braces may expand to.
 const VARIANTS_MAX: usize = 1_000;
@@ -66,23 +67,26 @@ pub fn nodes(path: &str) -> Result<Vec<Pattern>, TooManyVariants> {
 
 /// Expands braces, innermost first: `a{b,c}` gives the patterns `ab` and `ac`.
 fn variants(text: &str) -> Result<Vec<String>, TooManyVariants> {
-    let mut open: Vec<String> = vec![text.to_owned()];
-    let mut done: Vec<String> = Vec::new();
-    while let Some(text) = open.pop() {
-        let braces = text.find('}').and_then(|close| Some((text[..close].rfind('{')?, close)));
-        let Some((begin, end)) = braces else {
-            if !done.contains(&text) {
-                done.push(text);
+    let mut open = BTreeSet::from([text.to_owned()]);
+    let mut done = BTreeSet::new();
+    // Each round expands one pair of braces in every pattern. Equal patterns merge at once, or `{a,a}` would double
+    // the work without reaching the limit.
+    while !open.is_empty() {
+        for text in std::mem::take(&mut open) {
+            let braces = text.find('}').and_then(|close| Some((text[..close].rfind('{')?, close)));
+            let Some((begin, end)) = braces else {
+                done.insert(text);
+                continue;
+            };
+            for part in text[begin + 1..end].split(',') {
+                open.insert([&text[..begin], part, &text[end + 1..]].concat());
+                if open.len() + done.len() > VARIANTS_MAX {
+                    return Err(TooManyVariants);
+                }
             }
-            continue;
-        };
-        let made = text[begin + 1..end].split(',').map(|part| [&text[..begin], part, &text[end + 1..]].concat());
-        open.extend(made);
-        if open.len() + done.len() > VARIANTS_MAX {
-            return Err(TooManyVariants);
         }
     }
-    Ok(done)
+    Ok(Vec::from_iter(done))
 }
 
 fn parts(text: &str) -> Vec<Part> {
@@ -202,5 +206,6 @@ mod tests {
         let pattern = Pattern::new(&"*a".repeat(200)).unwrap();
         assert!(!pattern.matches(&"a".repeat(10_000).replace("aaaa", "aaab").replace('a', "b")));
         assert!(Pattern::new(&"{a,b}".repeat(30)).is_err());
+        assert!(Pattern::new(&"{a,a}".repeat(60)).unwrap().matches(&"a".repeat(60)));
     }
 }

@@ -14,7 +14,7 @@ pub(super) const GROWTH_BYTES_MAX: usize = 1_024;
 
 pub(super) const ALL: &[Spec] = &[
     spec("alias", "Alias", "Renames the series.", &[SERIES, needed("newName", Type::Text)], |_, a| {
-        let name = a.text(1).unwrap_or_default().to_owned();
+        let name = a.shown(1, "");
         Ok(a.series(0).into_iter().map(|series| Series { name: name.clone(), ..series }).collect())
     }),
     spec(

@@ -309,8 +309,13 @@ pub(super) fn preview(args: &Args) -> Result<i64, CallError> {
 }
 
 fn before(context: &Context, args: &Args) -> Result<Option<Context>, CallError> {
-    let from = context.from - preview(args)?;
-    Ok((!args.seen(0).is_empty()).then(|| Context { from, ..context.clone() }))
+    let seconds = preview(args)?;
+    let wider = match args.value(1) {
+        // A number of points was converted to seconds by the present step, which must therefore stay.
+        Some(Value::Integer(_)) => context.with_history(seconds),
+        _ => Context { from: context.from - seconds, ..context.clone() },
+    };
+    Ok((!args.seen(0).is_empty()).then_some(wider))
 }
 
 fn capitalized(name: &str) -> String {
@@ -366,10 +371,11 @@ fn time_shift(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let shift = shift(args);
     let does_reset = args.value(2).is_none() || args.is_true(2);
     let shifted = args.again.take().unwrap_or_default();
-    let Some(original) = args.seen(0).first() else { return Ok(Vec::new()) };
-    let start = original.start;
-    let end = original.end;
+    let offset = parse_offset(&shift)?;
+    // A series without values in the requested range is not fetched, as during an outage.
+    let original = args.seen(0).first().map(|series| (series.start, series.end));
     let moved = |series: Series| {
+        let (start, end) = original.unwrap_or((series.start - offset, series.end - offset));
         let name = format!("timeShift({}, \"{shift}\")", series.name);
         let end = if does_reset { end } else { series.end - series.start + start };
         Series { name, start, end, ..series }.tagged("timeShift", shift.clone())

@@ -118,6 +118,27 @@ async fn treats_nulls_and_missing_series_as_gaps() {
     // The series starts after the requested range.
     let found = render(&fixture, "timeStack(@web.c.cpu,'+890s',0,2)", 10).await.unwrap();
     assert_eq!(found[0]["datapoints"], json!([[5.0, HOUR + 10]]));
+    let found = render(&fixture, "timeShift(@web.c.cpu,'+890s')", 10).await.unwrap();
+    assert_eq!(found[0]["datapoints"], json!([[5.0, HOUR + 10]]));
+}
+
+#[tokio::test]
+async fn takes_a_number_as_an_alias() {
+    let found = render(&fixture(&vectors()), "alias(@web.a.cpu,500)", 10).await.unwrap();
+    assert_eq!(found[0]["target"], "500");
+}
+
+#[tokio::test]
+async fn a_window_of_points_keeps_the_step_of_the_requested_range() {
+    let fixture = fixture(&vectors());
+    // Any longer range has a coarser step.
+    let from = (HOUR + 600 - 2 * 86_400).to_string();
+    let until = (HOUR + 600).to_string();
+    let targets = [("target", "stats.gauges.web.a.cpu"), ("target", "movingAverage(stats.gauges.web.a.cpu,1)")];
+    let parameters = [&targets[..], &[("from", &from), ("until", &until), ("format", "json")]].concat();
+    let found = fixture.render(&parameters, HOUR + 1_800).await.unwrap();
+    assert!(values(&found[0]).iter().any(Option::is_some));
+    assert!(found[0]["datapoints"] == found[1]["datapoints"]);
 }
 
 #[tokio::test]
