@@ -209,6 +209,15 @@ def test_rules_are_charged_only_for_what_they_copy(agent_binary, rules, is_store
         assert_within_promise(agent, rules)
 
 
+@pytest.mark.parametrize(("action", "count"), [('where = "name=ping"\ndrop = true', 850), ('set = { a = "b" }', 425)])
+def test_rules_for_spans_take_no_more_than_their_charge(agent_binary, action, count):
+    shape = SHAPES["spans of a nested resource"]
+    with small_agent(agent_binary, f'[[rules]]\ntable = "spans"\n{action}\n') as agent:
+        assert offer(agent, TRACES, shape.body(count + 100), count + 100)
+        assert offer(agent, TRACES, shape.body(count), count) is None
+        assert_within_promise(agent, "the spans")
+
+
 def test_copies_of_constant_fields_are_charged(agent_binary):
     constants = "[listener.fields]\n" + "".join(f'k{at} = "{"v" * 100}"\n' for at in range(20))
     spans = (b'{%s,"localEndpoint":{"serviceName":"s%d"}}' % (ZIPKIN_JSON_IDS, at) for at in range(30_000))

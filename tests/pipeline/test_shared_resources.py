@@ -1,4 +1,4 @@
-"""Points and spans share their large resources in memory. Each row still has its own resource, wherever it is read."""
+"""Points and spans share their large resources in memory. Each row still has its own resource, hot or stored."""
 
 import random
 import struct

@@ -122,8 +122,8 @@ async fn offer(
         }
         // Either this host cannot decode some records either, or the gateway is too old or too small. Only the former,
         // which a local recount shows, justifies sending the segment without some of its messages.
-        let is_undecoded = |kind: &Kind| matches!(kind, Kind::Undecodable | Kind::TooLarge);
-        if refused.kinds.iter().any(is_undecoded) && !attempts.is_recounted {
+        let is_undecoded = refused.kinds.iter().any(|kind| matches!(kind, Kind::Undecodable | Kind::TooLarge));
+        if is_undecoded && !attempts.is_recounted {
             attempts.is_recounted = true;
             attempts.messages = blocking(outbox, move |outbox| outbox.recount(number)).await?;
             if attempts.messages != messages {
@@ -132,7 +132,7 @@ async fn offer(
         }
         // A gateway that can decode a record which this host leaves out may agree with neither of the host's counts.
         let is_partial = messages != outbox.expected(number);
-        if refused.kinds.iter().all(|kind| *kind == Kind::Unstorable || (is_partial && is_undecoded(kind))) {
+        if refused.kinds.iter().all(|kind| *kind == Kind::Unstorable || (is_partial && *kind == Kind::Undecodable)) {
             let error = SinkError::set_aside(refused);
             record_attempt(states, NAME, &Err(error.clone()));
             return Ok(Offered::Unstorable(error));

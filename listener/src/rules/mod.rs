@@ -197,6 +197,11 @@ impl Rules {
         })
     }
 
+    /// True if some rule for spans does more than drop them.
+    pub(crate) fn may_change_spans(&self) -> bool {
+        self.span_rules.iter().any(|(rule, _)| !rule.drops)
+    }
+
     pub(crate) fn has_span_rules(&self) -> bool {
         !self.span_rules.is_empty()
     }

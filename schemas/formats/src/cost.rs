@@ -83,8 +83,13 @@ impl Cost {
 /// Estimates the cost of decoding the datagrams of one journal record. `code` is the record's code.
 pub fn estimate<'d>(code: u8, datagrams: impl Iterator<Item = &'d [u8]> + Clone, terms: &Terms<'_>) -> Cost {
     let weigh_all = |is_exact| {
-        let mut scale =
-            Scale { is_exact, constants: terms.constants, copied_keys: terms.copied_keys, ..Scale::default() };
+        let mut scale = Scale {
+            is_exact,
+            constants: terms.constants,
+            copied_keys: terms.copied_keys,
+            revision: terms.revision,
+            ..Scale::default()
+        };
         datagrams.clone().for_each(|datagram| crate::weigh(code, datagram, &mut scale));
         scale
     };
@@ -103,6 +108,7 @@ pub struct Scale<'a> {
     pub(crate) is_exact: bool,
     pub(crate) constants: &'a [(&'a str, &'a str)],
     pub(crate) copied_keys: &'a [&'a str],
+    pub(crate) revision: Revision,
     /// Scratch space for a format that weighs a message by decoding it.
     pub(crate) rows: MessageRows,
 }

@@ -21,6 +21,7 @@ use axum::routing::post;
 use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
+use metlog_model::streams::{COPIES_BYTES_MAX, pieces, shared_bytes};
 use metlog_model::table::Table;
 use metlog_read::peers::{Portion, SENDERS, Selector};
 use metlog_read::{ColdSegment, Decoder, HotRows, decode_cold};
@@ -238,7 +239,7 @@ impl Chosen {
 /// Returns the requested portion of the selected rows of these batches. The rows are computed as the stream is read.
 fn select(selector: Arc<Selector>, portion: Portion, batches: Vec<RecordBatch>) -> Batches {
     // A filter gives each row a copy of the fields that rows share, which can be far larger than the batch.
-    let batches = match batches.iter().map(metlog_model::streams::pieces).collect::<Result<Vec<_>, _>>() {
+    let batches = match batches.iter().map(pieces).collect::<Result<Vec<_>, _>>() {
         Ok(pieces) => pieces.concat(),
         Err(error) => return stream::once(ready(Err(error))).boxed(),
     };
@@ -257,12 +258,15 @@ fn select(selector: Arc<Selector>, portion: Portion, batches: Vec<RecordBatch>) 
 fn select_chosen(selector: Arc<Selector>, batches: Vec<Chosen>) -> Batches {
     let mut groups = Vec::<Vec<Chosen>>::new();
     let mut rows = 0;
+    let mut copied_bytes = 0;
     for chosen in batches {
         rows += chosen.batch.num_rows();
+        copied_bytes += shared_bytes(&chosen.batch);
         match groups.last_mut() {
-            Some(group) if rows <= BATCH_ROWS_MIN => group.push(chosen),
+            Some(group) if rows <= BATCH_ROWS_MIN && copied_bytes <= COPIES_BYTES_MAX => group.push(chosen),
             _ => {
                 rows = chosen.batch.num_rows();
+                copied_bytes = shared_bytes(&chosen.batch);
                 groups.push(vec![chosen]);
             }
         }
@@ -282,4 +286,30 @@ fn holding<S: Stream, T>(stream: S, value: T) -> impl Stream<Item = S::Item> {
     stream.inspect(move |_| {
         let _held = &value;
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_model::rows::MessageRows;
+    use metlog_model::table::RowBuilder;
+    use metlog_read::Permissions;
+    use metlog_read::peers::Selection;
+
+    #[tokio::test]
+    async fn rows_that_share_much_text_are_sent_a_few_at_a_time() {
+        let label = "x".repeat(100_000);
+        let mut rows = MessageRows::default();
+        let stream = rows.stream([("label", label.as_str())].into_iter());
+        for _ in 0..100 {
+            let mut row = rows.begin();
+            row.share(stream);
+            row.commit(1);
+        }
+        let selection = Selection { table: "messages".into(), columns: vec!["fields".into()], ..Selection::default() };
+        let selector = Arc::new(Selector::new(selection, Permissions::everything()));
+        let sent = select(selector, Portion::All, vec![rows.finish_compact().unwrap()]);
+        let sizes: Vec<usize> = sent.map_ok(|batch| batch.num_rows()).try_collect().await.unwrap();
+        assert_eq!(sizes, [25; 4]);
+    }
 }

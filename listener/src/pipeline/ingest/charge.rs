@@ -35,7 +35,10 @@ impl Ingest {
             _ => !checks.rules.is_empty(),
         };
         let copies_for_sinks = usize::from(self.has_copy_sink.load(Ordering::Relaxed));
-        let copies = if is_copied_by_rules { COPIES_FOR_RULES } else { copies_for_sinks };
+        // A span that rules change is journaled with its own resource. The other spans of OTLP keep sharing theirs.
+        let copies_for_rules =
+            if code == Signal::Traces.code() && !checks.rules.may_change_spans() { 1 } else { COPIES_FOR_RULES };
+        let copies = if is_copied_by_rules { copies_for_rules } else { copies_for_sinks };
         let copied_keys = checks.rules.copied_keys();
         let terms = Terms { constants: &constants, copies, copied_keys: &copied_keys, ..Terms::new(bytes_max) };
         let cost = estimate(code, datagrams, &terms);

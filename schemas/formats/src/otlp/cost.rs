@@ -17,12 +17,14 @@ use super::fields::{
 };
 use super::nested::{flatten, flattened_bytes_max};
 use super::proto::{Cursor, Value};
-use super::value::{KEY_TAG, STRING_TAG, VALUE_TAG};
+use super::value::{KEY_TAG, STRING_TAG, VALUE_TAG, attribute};
 use super::{DEPTH_MAX, Signal, is_metric_data};
+use crate::Revision;
 use crate::cost::{
     ATTRIBUTE_BYTES, EVENT_BYTES, LINK_BYTES, MESSAGE_BYTES, POINT_BYTES, SPAN_BYTES, Scale, Terms, count_bytes,
     estimate,
 };
+use metlog_model::span::Value as AttributeValue;
 use metlog_model::table::metrics::COPIED_RESOURCE_BYTES_MAX;
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -265,7 +267,15 @@ impl<'a> Common<'a> {
         let (key, nested) = split_pair(pair);
         let Some(any) = nested else {
             match (signal, key) {
-                (Signal::Logs, b"service.name") | (Signal::Logs | Signal::Metrics, b"host.name") => {
+                (Signal::Logs, b"service.name" | b"host.name") => {
+                    self.repeated += pair.len();
+                    return self.add_field(signal, key, 0);
+                }
+                // Any later `host.name` is an ordinary tag, as is one that is no string.
+                (Signal::Metrics, b"host.name")
+                    if self.repeated == 0
+                        && matches!(attribute(pair), Ok((_, AttributeValue::Str(name))) if !name.is_empty()) =>
+                {
                     self.repeated += pair.len();
                     return self.add_field(signal, key, 0);
                 }
@@ -421,7 +431,9 @@ fn add_metric(
     // The decoder remembers each metric that it rejects, even one without points.
     scale.cost.own += MESSAGE_BYTES;
     // The resource's size is an upper bound, so only its excess over a copied resource is sure to be shared.
-    let shared = resource.bytes.saturating_sub(COPIED_RESOURCE_BYTES_MAX + resource.parts * ATTRIBUTE_BYTES);
+    let excess = resource.bytes.saturating_sub(COPIED_RESOURCE_BYTES_MAX + resource.parts * ATTRIBUTE_BYTES);
+    // The rows of earlier revisions do not record which tags are the resource's, and so share none.
+    let shared = if scale.revision >= Revision::Third { excess } else { 0 };
     for (kind, data) in fields(metric).filter(|(number, _)| is_metric_data(*number)) {
         let attributes_field = match kind {
             metric_field::HISTOGRAM => histogram_field::ATTRIBUTES,

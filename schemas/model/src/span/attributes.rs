@@ -230,7 +230,7 @@ impl Attributes {
         self.ends.resize(rows.end, 0);
         self.nested_ends.resize(rows.end, 0);
         self.types.repeat(&other.types, times);
-        streams.share_all(&other.keys, &other.values, rows);
+        streams.share_all((0..other.keys.len()).map(|at| (other.keys.get(at), other.values.get(at))), rows);
         nested.push(&other.nested, times);
     }
 

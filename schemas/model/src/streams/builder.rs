@@ -18,7 +18,7 @@ use crate::packed::{Packed, map, take_values};
 use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, MapArray, StructArray, UInt32Array};
 use arrow::datatypes::Field;
 use arrow::error::ArrowError;
-use metlog_wire::short::equal;
+use metlog_wire::short::{equal, utf8};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -170,17 +170,17 @@ impl StreamColumn {
         true
     }
 
-    /// Attaches the stream with these keys and values to a range of rows, such as the spans of one resource. The keys
-    /// must be unique, and the rows must have no fields of their own.
-    pub fn share_all(&mut self, keys: &Packed, values: &Packed, rows: Range<usize>) {
-        if keys.ends.is_empty() {
+    /// Attaches the stream with these keys and values to a range of rows, such as the spans of one resource. No key
+    /// may occur twice in a row.
+    pub fn share_all<'f>(&mut self, fields: impl Iterator<Item = (&'f [u8], &'f [u8])> + Clone, rows: Range<usize>) {
+        if fields.clone().next().is_none() {
             return;
         }
-        let field = |at: usize| (keys.text(at).unwrap_or_default(), values.text(at).unwrap_or_default());
-        // Some formats repeat the resource in every span, and comparing is quicker than hashing.
+        let text = |bytes| utf8(bytes).unwrap_or_default();
+        // Neighbouring rows mostly have the same resource, and comparing is quicker than hashing.
         let index = match self.row_streams.last().copied() {
-            Some(previous) if self.has_fields(previous, keys, values) => previous,
-            _ => self.find_or_add((0..keys.len()).map(field)).index,
+            Some(previous) if self.has_fields(previous, fields.clone()) => previous,
+            _ => self.find_or_add(fields.map(|(key, value)| (text(key), text(value)))).index,
         };
         self.row_streams.resize(rows.start, NO_STREAM);
         self.row_streams.resize(rows.end, index);
@@ -194,12 +194,12 @@ impl StreamColumn {
     }
 
     /// True if the stream with this index has exactly these keys and values, in the same order.
-    fn has_fields(&self, index: u32, keys: &Packed, values: &Packed) -> bool {
-        let entries = self.stream(index).entries.clone();
-        let is_same = |(at, entry): (usize, usize)| {
-            equal(keys.get(at), self.keys.get(entry)) && equal(values.get(at), self.values.get(entry))
+    fn has_fields<'f>(&self, index: u32, mut fields: impl Iterator<Item = (&'f [u8], &'f [u8])>) -> bool {
+        let mut entries = self.stream(index).entries.clone();
+        let is_next = |(key, value)| {
+            entries.next().is_some_and(|entry| equal(key, self.keys.get(entry)) && equal(value, self.values.get(entry)))
         };
-        entries.len() == keys.len() && entries.enumerate().all(is_same)
+        fields.all(is_next) && entries.is_empty()
     }
 
     /// A stream's keys and values, and whether each is a constant.

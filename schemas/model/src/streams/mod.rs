@@ -41,6 +41,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// How much a reader should let [`expand`] add at a time, as measured by [`shared_bytes`].
+pub const COPIES_BYTES_MAX: usize = 4 << 20;
+
 /// A view of a map column that works for both compact and expanded batches.
 #[derive(Debug, Clone, Copy)]
 pub struct FieldsColumn<'a> {
@@ -134,7 +137,6 @@ pub fn shared_bytes(batch: &RecordBatch) -> usize {
 /// # Errors
 /// Only if Arrow refuses the columns, which would be a bug.
 pub fn pieces(batch: &RecordBatch) -> Result<Vec<RecordBatch>, ArrowError> {
-    const COPIES_BYTES_MAX: usize = 4 << 20;
     let rows = batch.num_rows();
     if rows < 2 || shared_bytes(batch) <= COPIES_BYTES_MAX {
         return Ok(vec![batch.clone()]);
@@ -157,10 +159,11 @@ fn shared_column_bytes(column: &dyn Array) -> usize {
     shared.of_rows.iter().map(|stream| bytes[*stream as usize]).sum()
 }
 
-/// Builds a batch with the names of `schema` and the types of `columns`, which may be compact.
+/// Builds a batch with `schema`, except for the types of those `columns` that have become compact or were expanded.
 pub(crate) fn batch_with_types(mut schema: SchemaRef, columns: Vec<ArrayRef>) -> Result<RecordBatch, ArrowError> {
+    let is_compact = |data_type: &DataType| matches!(data_type, DataType::Struct(_) | DataType::Dictionary(..));
     for (at, column) in columns.iter().enumerate() {
-        if column.data_type() != schema.field(at).data_type() {
+        if is_compact(column.data_type()) != is_compact(schema.field(at).data_type()) {
             let mut fields = schema.fields().to_vec();
             fields[at] = Arc::new(schema.field(at).clone().with_data_type(column.data_type().clone()));
             schema = Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()));

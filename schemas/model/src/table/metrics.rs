@@ -329,18 +329,17 @@ impl MetricRows {
     /// Appends the `stored` tags of the last row: the `sent_tags`, which come from `sources`, and the constants.
     fn push_tags(&mut self, sent_tags: &[(String, String)], stored: &[(String, String)], sources: &[TagSource]) {
         let of_resource = sent_tags.iter().zip(sources).filter(|(_, source)| source.origin == Origin::Resource);
-        let resource = of_resource.map(|((key, value), _)| (key.as_str(), value.as_str()));
+        let resource = of_resource.map(|((key, value), _)| (key.as_bytes(), value.as_bytes()));
         let resource_bytes: usize = resource.clone().map(|(key, value)| key.len() + value.len()).sum();
-        let mut is_shared = false;
-        if resource_bytes > COPIED_RESOURCE_BYTES_MAX {
-            let stream = self.resources.find_or_add(resource.clone());
-            // A row's keys are unique, so its own keys need no comparison with the stream's.
-            is_shared = self.resources.share(stream, self.timestamp.len() - 1, std::iter::empty());
+        let is_shared = resource_bytes > COPIED_RESOURCE_BYTES_MAX;
+        if is_shared {
+            let rows = self.timestamp.len();
+            self.resources.share_all(resource.clone(), rows - 1..rows);
         }
         let mut resource = resource.peekable();
         for (key, value) in stored {
             self.text_bytes += key.len() + value.len();
-            if !is_shared || resource.next_if(|(shared_key, _)| shared_key == key).is_none() {
+            if !is_shared || resource.next_if(|(shared_key, _)| *shared_key == key.as_bytes()).is_none() {
                 self.tags.keys().append_value(key);
                 self.tags.values().append_value(value);
             }

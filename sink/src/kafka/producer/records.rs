@@ -15,7 +15,7 @@ use arrow::error::ArrowError;
 use arrow::ipc::writer::StreamWriter;
 use arrow::json::writer::{EncoderOptions, make_encoder};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use metlog_model::streams::{expand, shared_bytes};
+use metlog_model::streams::{COPIES_BYTES_MAX, expand, shared_bytes};
 use metlog_model::time::rfc3339;
 use serde_json::Value;
 use std::collections::VecDeque;
@@ -84,7 +84,6 @@ impl<'a> Records<'a> {
     /// Takes up to [`ROWS_MAX`] of the remaining rows, and gives each a copy of the fields that rows share. Takes fewer
     /// rows if the copies would be large.
     fn take_expanded(&mut self) -> Result<Vec<RecordBatch>, ArrowError> {
-        const COPIES_BYTES_MAX: usize = 4 << 20;
         let mut count_max = ROWS_MAX;
         loop {
             let taken = take_front(&mut self.rows, count_max);
