@@ -29,6 +29,8 @@ LABEL org.opencontainers.image.title="metlog" org.opencontainers.image.licenses=
 COPY --from=source --chown=65532:65532 /data /var/lib/metlog
 USER 65532:65532
 WORKDIR /var/lib/metlog
+# Defaults for the keys that a mounted configuration file leaves out.
+ENV METLOG_DATA=/var/lib/metlog METLOG_BIND=0.0.0.0 METLOG_LISTENER_NAME=metlog METLOG_UNIX_MODE=0666
 VOLUME /var/lib/metlog
 EXPOSE 5580 5565/udp 8125/udp 4317 4318 6831/udp 6832/udp 14250 14268 9411 5778
 

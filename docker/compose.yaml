@@ -79,6 +79,7 @@ services:
 
   store:
     image: docker.io/chrislusf/seaweedfs:4.18
+    restart: unless-stopped
     command: [mini, -dir=/data]
     environment: *store
     volumes: [warehouse:/data]
@@ -87,6 +88,7 @@ services:
   # carbon and graphite-web. The image's own statsd is not used.
   graphite:
     image: docker.io/graphiteapp/graphite-statsd:1.1.10-5
+    restart: unless-stopped
     # The image's carbon creates 50 files a minute, and discards the points of further new paths. A timer has 14 paths.
     entrypoint:
       - sh
@@ -128,6 +130,7 @@ services:
   grafana:
     profiles: [grafana]
     image: docker.io/grafana/grafana:12.2.0
+    restart: unless-stopped
     environment:
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Editor
@@ -140,12 +143,14 @@ services:
   node-exporter:
     profiles: [prometheus, grafana]
     image: docker.io/prom/node-exporter:v1.9.1
+    restart: unless-stopped
     read_only: true
     cap_drop: [ALL]
 
   prometheus:
     profiles: [prometheus, grafana]
     image: docker.io/prom/prometheus:v3.5.0
+    restart: unless-stopped
     command: [--agent, --config.file=/etc/prometheus/prometheus.yml, --storage.agent.path=/prometheus]
     volumes: [./demo/prometheus.yml:/etc/prometheus/prometheus.yml:ro]
     depends_on:
@@ -183,11 +188,13 @@ services:
   zookeeper:
     profiles: [mesh]
     image: docker.io/library/zookeeper:3.8
+    restart: unless-stopped
 
   # The listener writes to Kafka with METLOG_LISTENER_FILE=listener-kafka.toml.
   kafka:
     profiles: [kafka]
     image: docker.io/apache/kafka:4.4.0
+    restart: unless-stopped
     environment:
       KAFKA_NODE_ID: 1
       KAFKA_PROCESS_ROLES: broker,controller

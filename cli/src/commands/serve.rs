@@ -37,6 +37,7 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
         let _servers = server::serve(server, &config, None, Some(pool), warehouse, &reloader)?;
         reloader.start();
         metlog_listener::unused_sockets().iter().for_each(|warning| tracing::warn!("{warning}"));
+        metlog_daemon::startup::ready::notify();
         let url = config.sinks.parquet.place();
         let scheme = if config.access.tls.is_some() { "https" } else { "http" };
         let lines = addresses.iter().map(|address| {

@@ -52,6 +52,13 @@ impl SeriesState {
 }
 
 impl State {
+    /// Gives the open window this host name, unless the window already has values, which keep their host.
+    pub(crate) fn rename_empty_window(&mut self, hostname: &Arc<str>) {
+        if self.open.values == 0 && self.data.is_empty() {
+            self.open.hostname = Arc::clone(hostname);
+        }
+    }
+
     /// The number of values in the state's open window.
     pub fn open_values(&self) -> u64 {
         self.open.values

@@ -171,10 +171,11 @@ struct StartState {
 }
 
 impl StartState {
-    /// Resumes from `state` with the current configuration. The open window keeps its original settings.
+    /// Resumes from `state` with the current configuration. An open window with values keeps its original settings.
     fn new(config: &Config, options: &Options, mut state: StateAt, totals: Totals, now: i64) -> StartState {
         state.aggregate.gauges.repeats = options.repeats_gauges;
         let context = Context::new(config);
+        state.aggregate.rename_empty_window(&context.hostname);
         let (aggregator, closer) =
             Aggregator::new(context.windows.clone(), context.hostname.clone(), state.aggregate, now);
         StartState {

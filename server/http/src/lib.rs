@@ -24,6 +24,6 @@ mod warehouse;
 pub use bind_error::BindError;
 pub use fleet::PeerPort;
 pub use hot::hot_rows;
-pub use monitoring::Process;
+pub use monitoring::{Process, Warnings};
 pub use ports::{Config, HTTP_KEY, Ports};
 pub use routes::router;

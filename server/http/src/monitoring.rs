@@ -36,6 +36,9 @@ pub trait Process: Send + Sync + 'static {
     }
 }
 
+/// Returns the warnings for `/health` that need the configuration, given the warehouse's status.
+pub type Warnings = Arc<dyn Fn(&WarehouseStatus) -> Vec<String> + Send + Sync>;
+
 /// The components of this process that the routes report on.
 #[derive(Clone)]
 struct Monitored {
@@ -59,10 +62,12 @@ pub fn routes(listener: Option<Listener>, process: Arc<dyn Process>) -> Router {
 async fn health(
     permissions: Option<Extension<Permissions>>,
     reloading: Reloading,
+    warnings: Option<Extension<Warnings>>,
     State(monitored): State<Monitored>,
 ) -> Response {
     let hides_details = permissions.is_none_or(|permissions| permissions.is_restricted());
     let (warehouse, merging) = monitored.process.warehouse();
+    let warnings = warnings.map(|Extension(warnings)| warnings(&warehouse)).unwrap_or_default();
     let failure = warehouse.error.map(|error| format!("compaction failed: {error}"));
     let without_listener = || Health { ok: true, problems: Vec::new(), warnings: Vec::new() };
     let mut health = monitored.listener.as_ref().map_or_else(without_listener, Listener::health);
@@ -80,6 +85,7 @@ async fn health(
     health
         .warnings
         .extend(monitored.process.warning().into_iter().chain(merging.loss_warning()).chain(failure).chain(warning));
+    health.warnings.extend(warnings);
     let status = if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     if hides_details {
         health.problems.clear();

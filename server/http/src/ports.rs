@@ -1,6 +1,7 @@
 //! Binds the addresses that expose data, with TLS and authentication if configured.
 use crate::access::{Access, AccessConfig, LoginPage, protect};
 use crate::bind_error::BindError;
+use crate::monitoring::Warnings;
 use crate::reload::Reload;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::StatusCode;
@@ -54,6 +55,7 @@ pub struct Ports {
     tls: Option<Tls>,
     access: Arc<Access>,
     reload: Option<Arc<dyn Reload>>,
+    warnings: Option<Warnings>,
     account_check: Option<AccountCheck>,
     completion: Option<Completion>,
     config: Config,
@@ -71,7 +73,17 @@ impl Ports {
         let http = bind(HTTP_KEY, &config.listen).await?;
         let flight = bind(FLIGHT_KEY, &config.flight).await?;
         let access = Access::new(&config.access, &config.hostname, login_page);
-        let ports = Ports { http, flight, tls, access, reload: None, account_check: None, completion: None, config };
+        let ports = Ports {
+            http,
+            flight,
+            tls,
+            access,
+            reload: None,
+            warnings: None,
+            account_check: None,
+            completion: None,
+            config,
+        };
         ports.warn_of_plain_text();
         Ok(ports)
     }
@@ -79,6 +91,11 @@ impl Ports {
     /// Enables `/api/reload` for admins, and makes `/health` report the state of reloads and of the certificates.
     pub fn reload_with(&mut self, process: Arc<dyn Reload>) {
         self.reload = Some(process);
+    }
+
+    /// Adds warnings to `/health`.
+    pub fn warn_with(&mut self, warnings: Warnings) {
+        self.warnings = Some(warnings);
     }
 
     /// Serves only clients that pass `check`, which gets the client's and the server's address, and may block.
@@ -123,6 +140,7 @@ impl Ports {
     pub fn serve(self, http: &Router, flight: Option<&Router>) -> JoinSet<()> {
         let Ports { tls, access, reload, account_check, completion, config: Config { budget, .. }, .. } = self;
         let http = reload.into_iter().fold(http.clone(), |routes, process| routes.layer(Extension(process)));
+        let http = self.warnings.into_iter().fold(http, |routes, warnings| routes.layer(Extension(warnings)));
         let http = &completion.into_iter().fold(http, |routes, it| routes.layer(from_fn_with_state(it, hold_query)));
         let guarded = |routes: &Router, address| {
             let routes = protect(&access, routes.clone(), address, tls.is_some());

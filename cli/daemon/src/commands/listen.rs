@@ -11,7 +11,7 @@ use crate::startup::mesh::Mesh;
 use crate::startup::port_owner::{Protocol, not_bound};
 use crate::startup::reload::{self, Reloader};
 use crate::startup::signals::Signals;
-use crate::startup::{allocator, fleet, sinks};
+use crate::startup::{allocator, fleet, ready, sinks};
 use metlog_fleet::Fleet;
 use metlog_formats::Transport;
 use metlog_listener::config::scale::is_small;
@@ -102,6 +102,7 @@ pub fn run<Bound>(
             let mut serving = serve(bound, started).await?;
             reloader.start();
             let mesh = if config.mesh.is_there { Some(start_mesh(&config, &listener).await?) } else { None };
+            ready::notify();
             // Stdout may be closed; that is no reason to exit.
             let _ = print(&start_text(&config, &listener.addresses(), &serving));
             let limit = config.intake.stop_timeout;

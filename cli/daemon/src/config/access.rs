@@ -10,8 +10,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use toml::de::DeValue;
 
+/// The warning for a query port that does not follow `METLOG_BIND`.
+pub const ON_LOOPBACK: &str = "query.listen: only on loopback, because readers need not log in. To reach it from \
+    outside, add [[access.users]] or [[access.tokens]], or set `insecure = true` in [access], and restart. To keep it \
+    on loopback without this warning, set query.listen";
+
 /// Reads `[access]`, including the users, tokens and groups.
-pub fn read(root: &mut Section<'_>) -> (AccessConfig, Groups) {
+pub fn read(root: &mut Section<'_>, is_insecure_by_default: bool) -> (AccessConfig, Groups) {
     let mut section = root.section("access");
     let trusted_proxies = section.read("trusted_proxies", networks).unwrap_or_default();
     let users = users(&mut section, !trusted_proxies.is_empty());
@@ -21,7 +26,7 @@ pub fn read(root: &mut Section<'_>) -> (AccessConfig, Groups) {
     let config = AccessConfig {
         users,
         tokens,
-        insecure: section.read("insecure", values::boolean).unwrap_or(false),
+        insecure: section.read("insecure", values::boolean).unwrap_or(is_insecure_by_default),
         trusted_proxies,
         user_header: section.read("user_header", header).unwrap_or_else(|| "x-forwarded-user".to_owned()),
         hosts: section.read("hosts", values::texts).unwrap_or_default(),
@@ -41,9 +46,14 @@ pub fn read(root: &mut Section<'_>) -> (AccessConfig, Groups) {
     (config, groups)
 }
 
+/// Whether queries may be served beyond loopback.
+pub fn allows_remote(access: &AccessConfig, groups: &Groups) -> bool {
+    access.is_required() || !groups.is_empty() || access.insecure
+}
+
 /// Reports an error if a query address is reachable beyond loopback without authentication, unless `insecure` is set.
 pub fn check(document: &Document<'_>, access: &AccessConfig, groups: &Groups, query: &QueryConfig) {
-    if access.is_required() || !groups.is_empty() || access.insecure {
+    if allows_remote(access, groups) {
         return;
     }
     let open = |address: &&SocketAddr| !address.ip().to_canonical().is_loopback();

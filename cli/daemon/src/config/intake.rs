@@ -44,11 +44,15 @@ fn host_zone() -> String {
     name.unwrap_or_else(|| chrono::Local::now().format("%:z").to_string())
 }
 
-/// Parses octal file permissions. The value must be a string, since TOML would read 660 as a decimal number.
+/// Reads file permissions. The value must be a string, since TOML would read 660 as a decimal number.
 fn mode(value: &DeValue<'_>) -> Result<u32, ValueError> {
-    let digits = value.as_str().filter(|text| text.len() >= 3 && !text.starts_with('+'));
-    let mode = digits.and_then(|digits| u32::from_str_radix(digits, 8).ok()).filter(|mode| *mode <= 0o777);
+    let mode = value.as_str().and_then(parse_mode);
     mode.ok_or(ValueError::Malformed { expected: "a string of octal permissions, such as \"0660\"" })
+}
+
+/// Parses octal file permissions, such as `0660`.
+pub fn parse_mode(text: &str) -> Option<u32> {
+    u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777 && text.len() >= 3 && !text.starts_with('+'))
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 //! The `[listener]`, `[journal]`, `[statsd]` and `[privacy]` sections: their keys, defaults, bounds and constraints.
+use super::defaults::Defaults;
 use super::document::{Document, InvalidSetting, Section, ValueError};
 use super::sinks::ParquetConfig;
 use super::{Context, values};
@@ -14,7 +15,7 @@ use metlog_model::object_path::{LISTENER_BYTES_MAX, is_listener_name};
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 use metlog_model::wire::v1::{SigningKey, secret};
 use metlog_runtime::budget::{Budget, Use};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -32,10 +33,12 @@ pub fn read(
     data: PathBuf,
     parquet: &ParquetConfig,
     context: &Context,
+    defaults: &Defaults,
 ) -> (Config, Options) {
     let mut section = root.section("listener");
     let hostname = section.read("hostname", values::text).unwrap_or_else(|| context.hostname.clone());
-    let name = section.read("name", listener_name).unwrap_or_else(|| fit(&hostname));
+    let name = section.read("name", listener_name).or_else(|| defaults.listener_name(&hostname, &data));
+    let name = name.unwrap_or_else(|| fit(&hostname));
     let budget = super::limits::read(root, context.program);
     let Statsd { windows: statsd_windows, gauge_deltas, repeats_gauges } = statsd(document, root, &budget);
     let receive_buffer = scaled(&budget, 8 * MIB as usize);
@@ -43,11 +46,11 @@ pub fn read(
         name,
         hostname,
         data,
-        sockets: sockets(&mut section, &context.addresses),
+        sockets: sockets(&mut section, &context.addresses, defaults.bind),
         http: section.read("http", values::addresses).unwrap_or_default(),
         tls: tls(&mut section),
         submit: super::submit::read(&mut section),
-        servers: servers(&mut section, &context.addresses),
+        servers: servers(&mut section, &context.addresses, defaults.bind),
         sampling: super::sampling::read(root, &context.folder),
         workers: section.read("workers", values::integer(1..=64)).unwrap_or(1) as usize,
         receive_buffer: section
@@ -71,24 +74,15 @@ pub fn read(
     }
     let mut options = super::intake::read(&mut section);
     options.scrape = super::scrape::read(&mut section, &config.name);
-    options.stop_timeout = stop_timeout(&mut section, context);
+    options.stop_timeout =
+        section.read("stop_timeout", values::duration(Duration::ZERO..=DAY)).or(defaults.stop_timeout);
+    // A file that names a group means to admit only that group, so the variable must not open the sockets to all.
+    if options.unix.group.is_none() {
+        options.unix.mode = options.unix.mode.or(defaults.unix_mode);
+    }
     options.repeats_gauges = repeats_gauges;
     section.finish();
     (config, options)
-}
-
-/// Reads `stop_timeout`, which defaults to `METLOG_STOP_TIMEOUT`. The variable is meant for a service manager, which
-/// knows its own grace period but does not control the configuration file.
-fn stop_timeout(section: &mut Section<'_>, context: &Context) -> Option<Duration> {
-    section.read("stop_timeout", values::duration(Duration::ZERO..=DAY)).or_else(|| {
-        let mut variables = context.environment.iter().flatten();
-        let (name, text) = variables.find(|(name, text)| name == "METLOG_STOP_TIMEOUT" && !text.is_empty())?;
-        let found = values::parse_duration(text);
-        if found.is_none() {
-            section.problem("stop_timeout", format!("{name} must be a duration such as 45s, not {text:?}"));
-        }
-        found
-    })
 }
 
 /// Reads `[listener.tls]`: the certificate for the TCP addresses, and the addresses that stay unencrypted.
@@ -114,15 +108,15 @@ fn tcp_keys(value: &toml::de::DeValue<'_>) -> Result<Vec<String>, ValueError> {
 }
 
 /// Reads the addresses of the sockets that `metlog_formats` defines, such as `statsd`. Omits those that are off.
-fn sockets(section: &mut Section<'_>, flags: &AddressOptions) -> Vec<Listen> {
+fn sockets(section: &mut Section<'_>, flags: &AddressOptions, default_ip: IpAddr) -> Vec<Listen> {
     let mut listens = Vec::new();
     for socket in metlog_formats::sockets() {
         let mut is_default = false;
         let at = match socket.transport {
             Transport::UnixDatagram | Transport::UnixLines => section.read(socket.key, values::path).map(At::Path),
             Transport::Udp | Transport::TcpLines => {
-                let on_loopback = |port| vec![SocketAddr::from((Ipv4Addr::LOCALHOST, port + flags.listen_offset))];
-                let default = || socket.default_port.map(on_loopback);
+                let with_ip = |port| vec![SocketAddr::from((default_ip, port + flags.listen_offset))];
+                let default = || socket.default_port.map(with_ip);
                 // The value in the file is validated even if a flag overrides it.
                 let typed = section.read(socket.key, values::addresses);
                 let chosen = flags.of(socket.key).map(<[SocketAddr]>::to_vec).or(typed);
@@ -137,13 +131,13 @@ fn sockets(section: &mut Section<'_>, flags: &AddressOptions) -> Vec<Listen> {
 }
 
 /// Reads the addresses of the input servers in `SERVERS`, such as `otlp_http`. Omits those that are off.
-fn servers(section: &mut Section<'_>, flags: &AddressOptions) -> Vec<Serve> {
+fn servers(section: &mut Section<'_>, flags: &AddressOptions, default_ip: IpAddr) -> Vec<Serve> {
     let mut serves = Vec::new();
     for server in SERVERS {
         let typed = section.read(server.key, values::addresses);
         let is_default = typed.is_none();
-        let on_loopback = || vec![SocketAddr::from((Ipv4Addr::LOCALHOST, server.default_port + flags.listen_offset))];
-        let addresses = typed.unwrap_or_else(on_loopback);
+        let default = || vec![SocketAddr::from((default_ip, server.default_port + flags.listen_offset))];
+        let addresses = typed.unwrap_or_else(default);
         serves.extend((!addresses.is_empty()).then_some(Serve { key: server.key, addresses, is_default }));
     }
     serves

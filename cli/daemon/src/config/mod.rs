@@ -5,6 +5,7 @@
 //! and defaults. `docker/metlog.toml` documents every key, and a test keeps that file in sync with the code.
 mod access;
 mod alert;
+mod defaults;
 mod document;
 mod expand;
 mod files;
@@ -40,10 +41,11 @@ pub use warehouse::{CompactorHost, WarehouseConfig};
 pub use web::WebConfig;
 
 use crate::arguments::AddressOptions;
+use defaults::Defaults;
 use document::Document;
 use metlog_formats::Transport;
 use metlog_listener::config::{At, Listen};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -76,6 +78,8 @@ pub struct Config {
     pub services: metlog_read::service::Rules,
     /// The keys and features of the configuration that this process does not act on, and leaves to a server elsewhere.
     unused: Vec<&'static str>,
+    /// Warnings about the defaults that environment variables have given.
+    pub default_warnings: Vec<String>,
     /// The file, if there is one.
     pub source: Option<Source>,
     /// The file's keys and values, from which a reload tells what has changed.
@@ -149,7 +153,9 @@ impl Config {
 
     /// Logs the settings that need a server somewhere else, or do less than they suggest.
     pub fn warn_of_unused(&self) {
-        for warning in self.warnings().into_iter().chain(forward::open_inputs(self)) {
+        for warning in
+            self.warnings().into_iter().chain(forward::open_inputs(self)).chain(self.default_warnings.clone())
+        {
             tracing::warn!("{warning}");
         }
         if !self.unused.is_empty() {
@@ -176,6 +182,8 @@ pub struct Context {
     pub folder: PathBuf,
     /// The environment variables, from which the store takes options. With `None`, the store is not checked.
     pub environment: Option<Vec<(String, String)>>,
+    /// The environment variables, from which keys that the file leaves out take their defaults.
+    pub defaults: Vec<(String, String)>,
 }
 
 impl Context {
@@ -194,6 +202,7 @@ impl Context {
             addresses: AddressOptions::default(),
             folder,
             environment: None,
+            defaults: Vec::new(),
         })
     }
 }
@@ -239,7 +248,8 @@ pub fn load_for(
 ) -> Result<Config, LoadError> {
     let context = Context::of_this_process(data)?;
     let environment = Some(variables().collect());
-    read_file(file, &Context { program, environment, addresses: addresses.clone(), ..context })
+    let defaults = variables().collect();
+    read_file(file, &Context { program, environment, defaults, addresses: addresses.clone(), ..context })
 }
 
 /// Loads the configuration only to look up a value. The store's options are not checked, because the environment
@@ -248,7 +258,7 @@ pub fn load_for(
 /// # Errors
 /// All problems in the file at once.
 pub fn look_into(file: Option<&Path>) -> Result<Config, LoadError> {
-    read_file(file, &Context::of_this_process(None)?)
+    read_file(file, &Context { defaults: variables().collect(), ..Context::of_this_process(None)? })
 }
 
 /// Reads the file, or the defaults if there is none. Installs the file's `[[services]]` rules for the whole process.
@@ -275,13 +285,15 @@ pub fn from_text(file: &str, text: &str, context: &Context) -> Result<Config, Co
 
 fn read(document: &Document<'_>, context: &Context) -> Config {
     let mut root = document.root();
+    let defaults = Defaults::new(document, &context.defaults);
+    let mut default_warnings = Vec::new();
     let typed = root.read("data", values::path);
-    let data = context.data.clone().or(typed).unwrap_or_else(|| PathBuf::from("data"));
+    let data = context.data.clone().or(typed).unwrap_or_else(|| defaults.data(&context.folder, &mut default_warnings));
     let data = context.folder.join(data);
     let mut sink = root.section("sink");
     let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
     sink.finish();
-    let (mut listener, mut intake) = listener::read(document, &mut root, data, &sinks.parquet, context);
+    let (mut listener, mut intake) = listener::read(document, &mut root, data, &sinks.parquet, context, &defaults);
     // With `acknowledge = "stored"`, a request that has counters waits until their statsd window (one flush interval)
     // is stored, so default to short windows. Graphite is the exception: carbon needs windows as long as its own steps.
     if intake.acknowledges_stored && !document.sets("statsd.flush_interval") && !document.sets("sink.graphite.address")
@@ -290,7 +302,14 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     }
     intake.rules.rules = rules::read(&mut root);
     let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level);
-    let query = query::read(&mut root, &context.addresses);
+    let (access, groups) = access::read(&mut root, defaults.insecure);
+    // `METLOG_BIND` alone must not show the data to anyone who reaches the port.
+    let may_bind = access::allows_remote(&access, &groups) || defaults.bind.is_loopback();
+    let query_ip = if may_bind { defaults.bind } else { Ipv4Addr::LOCALHOST.into() };
+    let query = query::read(&mut root, &context.addresses, query_ip);
+    if !may_bind && !document.sets("query.listen") && context.addresses.http.is_none() {
+        default_warnings.push(access::ON_LOOPBACK.to_owned());
+    }
     let web = web::read(&mut root, &context.folder);
     let mesh = mesh::read(&mut root, &context.hostname, context.addresses.listen_offset);
     let fleet = fleet::read(&mut root);
@@ -299,7 +318,6 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
         document.conflict(&["query.distributed"], message);
     }
     check_addresses(document, &listener, &query, &mesh, fleet.as_ref());
-    let (access, groups) = access::read(&mut root);
     access::check(document, &access, &groups, &query);
     let alert = alert::read(&mut root, alert::own_url(&query.listen, &context.hostname, access.tls.is_some()));
     let services = services::read(&mut root);
@@ -320,6 +338,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
         mesh,
         services,
         unused,
+        default_warnings,
         source: None,
         settings,
     }

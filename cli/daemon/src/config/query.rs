@@ -2,7 +2,7 @@
 use super::document::{Section, ValueError};
 use super::values;
 use crate::arguments::AddressOptions;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 use toml::de::DeValue;
@@ -61,14 +61,14 @@ fn replica_label(value: &DeValue<'_>) -> Result<String, ValueError> {
 }
 
 /// Reads `[query]`. The `--http` flag overrides `listen`.
-pub fn read(root: &mut Section<'_>, flags: &AddressOptions) -> QueryConfig {
+pub fn read(root: &mut Section<'_>, flags: &AddressOptions, default_ip: IpAddr) -> QueryConfig {
     let mut section = root.section("query");
-    let on_loopback = || vec![SocketAddr::from((Ipv4Addr::LOCALHOST, PORT_QUERY + flags.listen_offset))];
+    let default = || vec![SocketAddr::from((default_ip, PORT_QUERY + flags.listen_offset))];
     let typed = section.read("listen", some_addresses);
     let time_bounds = Duration::from_millis(100)..=Duration::from_secs(86_400);
     let wait_bounds = Duration::from_millis(100)..=Duration::from_secs(3_600);
     let config = QueryConfig {
-        listen: flags.http.map(|address| vec![address]).or(typed).unwrap_or_else(on_loopback),
+        listen: flags.http.map(|address| vec![address]).or(typed).unwrap_or_else(default),
         flight: section.read("flight", values::addresses).unwrap_or_default(),
         memory_bytes: section.read("memory", values::size(16 * MIB..=1024 * 1024 * MIB)).map(|bytes| bytes as usize),
         spill_bytes: section.read("spill_max", values::size(0..=1 << 50)).unwrap_or(64 * 1024 * MIB),

@@ -14,6 +14,7 @@ pub fn context() -> Context {
         addresses,
         folder: "/srv".into(),
         environment: Some(Vec::new()),
+        defaults: Vec::new(),
     }
 }
 

@@ -2,12 +2,14 @@
 use crate::config::{Discovery, MeshConfig};
 use crate::failure::Failure;
 use crate::startup::mesh_kafka::Publisher;
+use crate::startup::port_owner::{Protocol, not_bound};
 use metlog::{Client, Config as ClientConfig};
 use metlog_mesh::agent::{Agent, Config};
 use metlog_mesh::discovery::{self, DiscoveryError, Identity};
 use metlog_model::wire::v1::SigningKey;
 use metlog_runtime::boxed;
 use metlog_sink::kafka;
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -63,8 +65,10 @@ impl Mesh {
         };
         let agent =
             Agent::bind(Config { own: own.clone(), listen: config.listen, probing: config.probing.clone() }).await;
-        let agent =
-            agent.map_err(|error| failed(&format!("mesh.listen: cannot listen on {}", config.listen), &error))?;
+        let agent = agent.map_err(|error| match error.kind() {
+            ErrorKind::PermissionDenied => not_bound("mesh.listen", "", Protocol::Tcp, config.listen, &error),
+            _ => failed(&format!("mesh.listen: cannot listen on {}", config.listen), &error),
+        })?;
         own.address = advertised(config, agent.address().port()).map_err(|error| failed("mesh.advertise", &error))?;
         let discovery = discovery(config, &own).await.map_err(|error| failed("mesh.peers", &error))?;
         let (stop, stopped) = oneshot::channel::<()>();

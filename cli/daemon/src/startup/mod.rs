@@ -1,5 +1,6 @@
 //! Sets up the process, and builds a listener's components from the configuration.
 pub mod allocator;
+mod disk;
 pub mod fleet;
 pub mod footprint;
 pub mod heaps;
@@ -7,6 +8,7 @@ pub mod mesh;
 mod mesh_kafka;
 pub mod port_owner;
 pub mod ports;
+pub mod ready;
 pub mod reload;
 pub mod signals;
 pub mod sinks;

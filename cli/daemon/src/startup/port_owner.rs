@@ -15,6 +15,9 @@ pub enum Protocol {
 /// The state of a listening socket in /proc/net/tcp.
 const TCP_LISTEN: &str = "0A";
 
+/// By default, Linux lets only privileged programs listen on lower ports.
+const UNPRIVILEGED_PORT_MIN: u16 = 1024;
+
 /// How many times the socket tables are searched for a client. A table that changes during the read can omit a line.
 const READ_ATTEMPTS: usize = 3;
 
@@ -33,9 +36,18 @@ pub fn account_of_client(client: SocketAddr, server: SocketAddr) -> Option<u32> 
 }
 
 /// Builds the error for an address that cannot be bound. If the address is in use, the message names the process that
-/// holds it, and advises changing the configuration's `key` or the command line's `flag`.
+/// holds it, and advises changing the configuration's `key` or the command line's `flag`. If the port is denied, the
+/// message says how to allow it.
 pub fn not_bound(key: &str, flag: &str, protocol: Protocol, address: SocketAddr, error: &std::io::Error) -> Failure {
     let refused = format!("{key}: cannot listen on {address}");
+    if error.kind() == std::io::ErrorKind::PermissionDenied && address.port() < UNPRIVILEGED_PORT_MIN {
+        return Failure::failed(format!(
+            "{refused}: permission denied for a port below {UNPRIVILEGED_PORT_MIN}. Under systemd, add \
+             AmbientCapabilities=CAP_NET_BIND_SERVICE and CapabilityBoundingSet=CAP_NET_BIND_SERVICE to the service with \
+             `systemctl edit`. Otherwise choose a higher port in `{key}`, which a container can publish as port {}",
+            address.port()
+        ));
+    }
     if error.kind() != std::io::ErrorKind::AddrInUse {
         return Failure::failed(format!("{refused}: {error}"));
     }

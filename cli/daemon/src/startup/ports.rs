@@ -1,4 +1,5 @@
 //! Connects the HTTP and Flight SQL addresses to the configuration and to reloads, and explains failures to bind.
+use super::disk;
 use super::port_owner::{Protocol, not_bound};
 use super::reload::{self, Reloader};
 use crate::config::Config;
@@ -19,7 +20,7 @@ pub fn config(config: &Config) -> metlog_http::Config {
 }
 
 /// Applies the configured groups to the bound ports, and makes reloads update the access rules and the certificate.
-/// Must be called before the ports are served.
+/// Also gives `/health` the warnings about defaults and the disk. Must be called before the ports are served.
 pub fn follow(ports: &mut Ports, config: &Config, reloader: &Arc<Reloader>) {
     let access = Arc::clone(ports.access());
     access.replace(&config.access, &config.groups);
@@ -30,6 +31,13 @@ pub fn follow(ports: &mut Ports, config: &Config, reloader: &Arc<Reloader>) {
         Ok(change.has("access").then(|| Box::new(move || access.replace(&config, &groups)) as _))
     });
     reload::certificate(reloader, "access.tls", ports.tls(), |config| config.access.tls.clone());
+    let default_warnings = config.default_warnings.clone();
+    let disk = disk::follow(&config.sinks.parquet);
+    ports.warn_with(Arc::new(move |warehouse| {
+        let warehouse_bytes = warehouse.tables.values().map(|table| table.bytes).sum();
+        let disk_warning = disk.borrow().as_ref().and_then(|disk| disk.warning(warehouse_bytes));
+        default_warnings.iter().cloned().chain(disk_warning).collect()
+    }));
     if config.source.is_some() {
         ports.reload_with(Arc::clone(reloader) as Arc<dyn Reload>);
     }

@@ -8,6 +8,7 @@ use crate::output::logs;
 use crate::startup::footprint;
 use crate::startup::mesh::Mesh;
 use crate::startup::signals::Signals;
+use metlog_daemon::startup::ready;
 use metlog_model::wire::limits::PORT_METLOG;
 
 /// Runs the agent until a signal stops it.
@@ -38,6 +39,7 @@ pub fn run(options: &MeshOptions) -> Result<(), Failure> {
         let agent = Mesh::start(&mesh, &to, config.listener.keys.first(), &config.sinks.kafka).await?;
         let address = agent.address;
         logs::say(&format!("mesh: {} responds at {address}, results go to {to}", mesh.name));
+        ready::notify();
         footprint::release_startup_pages();
         signals.next().await;
         agent.stop().await;

@@ -65,6 +65,13 @@ pub struct Owner {
 }
 
 impl Owner {
+    /// Whether the data directory `data` has settled on `name`, with or without its ID appended.
+    pub fn has_name(data: &Path, name: &str) -> bool {
+        let Ok(Some(found)) = Record::read(data) else { return false };
+        let name = visible_to_hive(name);
+        found.record.name == name || found.record.name == unique_name(&name, &found.record.id)
+    }
+
     /// Decides (*settles*) the name of the data directory `data`, whose listener is configured as `name`. The caller
     /// must hold the directory's lock. `last_segment` is the newest segment in the journal, which may have been written
     /// by a release that recorded no owner.

@@ -159,7 +159,11 @@ impl Reloader {
                 source.file.display()
             )));
         }
-        let changed = running.settings.differences(&config.settings);
+        let mut changed = running.settings.differences(&config.settings);
+        // The default address depends on `[access]`, so the address can change although its key has not.
+        if config.query.listen != self.started.query.listen {
+            changed.insert("query.listen".to_owned());
+        }
         let is_live = |key: &String| live::is_live(key, &changed, &self.started, &config);
         let (applied, needs_restart) = changed.iter().cloned().partition(is_live);
         let store = &self.started.sinks.parquet;

@@ -1,0 +1,105 @@
+//! The defaults that an image or a service manager gives in environment variables. Users replace the configuration
+//! file, so a default that stood only in the packaged file would be lost.
+//!
+//! A flag overrides the file, and the file overrides a variable. With `METLOG_BIND=0.0.0.0`, a file that has only
+//! `listener.statsd = "127.0.0.1:9125"` moves statsd there, and leaves OTLP on `0.0.0.0:4318`.
+use super::document::Document;
+use super::{intake, values};
+use metlog_model::object_path::is_listener_name;
+use metlog_sink::parquet::Owner;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+/// The data directory, relative to the working directory, if nothing names another.
+const DATA: &str = "data";
+/// Docker and Podman name a container's host after this many hexadecimal digits of the container's ID.
+const CONTAINER_ID_DIGITS: usize = 12;
+
+/// The values of the variables. An empty variable counts as unset.
+pub struct Defaults {
+    data: Option<PathBuf>,
+    name: Option<String>,
+    /// The IP address of the ports that are open by default.
+    pub bind: IpAddr,
+    /// The default of `access.insecure`.
+    pub insecure: bool,
+    /// The default of `listener.unix_mode`.
+    pub unix_mode: Option<u32>,
+    /// The default of `listener.stop_timeout`.
+    pub stop_timeout: Option<Duration>,
+}
+
+impl Defaults {
+    /// Parses the variables, and records each invalid one as a problem of `document`.
+    pub fn new(document: &Document<'_>, variables: &[(String, String)]) -> Defaults {
+        let variables = Variables { document, variables };
+        let name = |text: &str| is_listener_name(text).then(|| text.to_owned());
+        let bind = variables.parse("METLOG_BIND", "an IP address such as 0.0.0.0", |text| text.parse().ok());
+        Defaults {
+            data: variables.parse("METLOG_DATA", "a path", |text| Some(text.into())),
+            name: variables.parse("METLOG_LISTENER_NAME", "letters, digits, `_` and `.`", name),
+            bind: bind.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
+            insecure: variables.parse("METLOG_INSECURE", "true or false", |text| text.parse().ok()).unwrap_or(false),
+            unix_mode: variables.parse("METLOG_UNIX_MODE", "octal permissions such as 0660", intake::parse_mode),
+            stop_timeout: variables.parse("METLOG_STOP_TIMEOUT", "a duration such as 45s", values::parse_duration),
+        }
+    }
+
+    /// Returns the default data directory, and adds a warning for each other candidate that holds a journal.
+    ///
+    /// Releases without `METLOG_DATA` used `./data`, which in the image and the units lies within that variable's
+    /// directory. Such an installation must keep its rows, so the directory whose journal changed last is chosen.
+    pub fn data(&self, working_directory: &Path, warnings: &mut Vec<String>) -> PathBuf {
+        let relative = working_directory.join(DATA);
+        let Some(named) = &self.data else { return relative };
+        let named = working_directory.join(named);
+        let mut candidates = vec![named.clone()];
+        // This directory counts without a journal too: `metlog serve` has none, and a new volume may be mounted there.
+        candidates.extend(Some(named.join(DATA)).filter(|nested| nested.is_dir()));
+        if last_used(&relative).is_some() && !candidates.contains(&relative) {
+            candidates.push(relative);
+        }
+        // Of equal candidates, `max_by_key` returns the last.
+        let chosen = candidates.iter().max_by_key(|directory| last_used(directory)).unwrap_or(&named);
+        for other in candidates.iter().filter(|other| *other != chosen && last_used(other).is_some()) {
+            warnings.push(format!(
+                "data: using {}, which was used last. {} is a data directory too, and the rows in it are not shown. \
+                 Set `data` to choose one",
+                chosen.display(),
+                other.display()
+            ));
+        }
+        chosen.clone()
+    }
+
+    /// Returns the default of `listener.name`, or `None` if the listener is named after its host.
+    ///
+    /// The variable replaces a container's ID, which changes with every container. A real host name is replaced only
+    /// if `data` already has the variable's name, because a gateway's token is valid for one name only.
+    pub fn listener_name(&self, hostname: &str, data: &Path) -> Option<String> {
+        let is_id = hostname.len() == CONTAINER_ID_DIGITS && hostname.bytes().all(|byte| byte.is_ascii_hexdigit());
+        self.name.clone().filter(|name| is_id || Owner::has_name(data, name))
+    }
+}
+
+/// When a listener last added or removed a file of the directory's journal, which each start does.
+fn last_used(data: &Path) -> Option<SystemTime> {
+    data.join("journal").metadata().ok()?.modified().ok()
+}
+
+struct Variables<'v, 't> {
+    document: &'v Document<'t>,
+    variables: &'v [(String, String)],
+}
+
+impl Variables<'_, '_> {
+    fn parse<T>(&self, name: &str, expected: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+        let (_, text) = self.variables.iter().find(|(found, text)| found == name && !text.is_empty())?;
+        let value = parse(text);
+        if value.is_none() {
+            self.document.problem(String::new(), 0, format!("the variable {name} must be {expected}, not {text:?}"));
+        }
+        value
+    }
+}
