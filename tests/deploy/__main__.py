@@ -10,11 +10,12 @@ if os.geteuid() != 0:
 
 from archives import archives
 from chart import chart
+from chart_values import settings, values
 from cluster import cluster
 from compose import compose, pipeline
 from image import image, lint
 from metlog_process import run
 from packages import deb, wheel
 
-CHECKS = {check.__name__: check for check in (lint, chart, image, archives, wheel, deb, pipeline, compose, cluster)}
+CHECKS = {check.__name__: check for check in (lint, chart, values, settings, image, archives, wheel, deb, pipeline, compose, cluster)}
 run([CHECKS[name] for name in sys.argv[3:] or CHECKS], sys.argv[1])

@@ -36,7 +36,7 @@ def by_name(manifest):
 def environment(objects, container, node, address):
     """What the kubelet would give a container. Secrets that are not part of the chart count as empty."""
     fields = {"spec.nodeName": node, "status.podIP": address}
-    variables = {each["name"]: fields[each["valueFrom"]["fieldRef"]["fieldPath"]] for each in container["env"]}
+    variables = {each["name"]: each["value"] if "value" in each else fields[each["valueFrom"]["fieldRef"]["fieldPath"]] for each in container["env"]}
     for source in container.get("envFrom", []):
         secret = objects.get(("Secret", source["secretRef"]["name"]), {"data": {}})
         variables.update({name: base64.b64decode(value).decode() for name, value in secret["data"].items()})

@@ -50,7 +50,7 @@ class Cluster:
         [container], security, account = spec["containers"], spec["securityContext"], spec["serviceAccountName"]
         services = [name for (kind, name), each in objects.items() if kind == "Service" and each["spec"]["selector"].items() <= labels.items()]
         pod = self.network.add(f"{container['name']}-{node}", *services)
-        mounts = self.credentials(account) if objects["ServiceAccount", account]["automountServiceAccountToken"] else {}
+        mounts = self.credentials(account) if spec["automountServiceAccountToken"] else {}
         volumes, paths = {}, {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
         for volume in spec["volumes"]:
             if "configMap" in volume:

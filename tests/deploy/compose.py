@@ -131,6 +131,8 @@ def pipeline(binary):
     """Without a profile."""
     services = resolve()
     assert sorted(services) == ["graphite", "listener", "login", "store"]
+    policies = {name: service.get("restart") for name, service in resolve("--profile=*").items()}
+    assert set(policies.values()) == {"unless-stopped"}, f"some services stay down after a reboot: {policies}"
     plain, with_kafka = (tomllib.loads((DOCKER / f"demo/listener{it}.toml").read_text()) for it in ("", "-kafka"))
     del with_kafka["sink"]["kafka"]
     assert plain == with_kafka, "the listener's two files differ in more than Kafka"

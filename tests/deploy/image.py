@@ -52,7 +52,8 @@ def image(binary):
     built = build(binary)
     assert not built.config["User"].startswith("0")
     with Network() as network:
-        container = network.add("metlog").start(built, volumes={path: volume(built, path) for path in built.config["Volumes"]})
+        volumes = {path: volume(built, path) for path in built.config["Volumes"]}
+        container = network.add("metlog").start(built, volumes=volumes)
         wait_healthy(container, built)
         assert b"<html" in get(f"http://{container.address}:5580/")
         for port in (port for port in built.config["ExposedPorts"] if port.endswith("tcp")):
@@ -62,6 +63,13 @@ def image(binary):
         container.stop("KILL")
         wait_healthy(container.restart(), built)
         assert column(container.exec, "select payload from messages") == ["hello"]
+        assert container.stop() == 0
+        own = {"/etc/metlog": folder({"metlog.toml": 'warehouse.retention.messages = "30d"'})}
+        container = network.add("recreated").start(built, environment={"METLOG_INSECURE": "true"}, mounts=own, volumes=volumes)
+        wait_healthy(container, built)
+        assert b"<html" in get(f"http://{container.address}:5580/")
+        sh(binary, "send", "--to", f"{container.address}:5565", "later")
+        eventually("a user's file keeps the ports and the data", lambda: column(container.exec, "select payload from messages order by 1") == ["hello", "later"])
         assert container.stop() == 0
         small = build(binary, "--target=agent")
         assert [file.name for file in (small.root / "usr/bin").iterdir()] == ["metlog-agent"]

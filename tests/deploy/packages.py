@@ -1,5 +1,5 @@
 """Installs and runs the wheel with pipx, and the Debian packages on a fresh Debian that boots systemd."""
-import contextlib, json, os, subprocess, sys
+import contextlib, json, os, re, subprocess, sys
 from pathlib import Path
 
 from containers import Network
@@ -55,6 +55,7 @@ def deb(_):
         eventually("the machine has booted", lambda: inside("systemctl", "is-active", "multi-user.target"))
         inside("apt-get", "install", "-y", "/metlog.deb")
         listener_unit(inside)
+        own_file(inside, root)
         mesh_unit(inside, root)
         complete = ". /usr/share/bash-completion/completions/metlog; COMP_WORDS=(metlog hea) COMP_CWORD=1; _metlog metlog hea metlog"
         assert inside("bash", "-c", complete + "; echo $COMPREPLY") == "health\n"
@@ -89,6 +90,30 @@ def listener_unit(inside):
     inside("systemctl", "stop", "metlog")
     eventually("the sockets stop with the service", lambda: "ActiveState=inactive" in sockets())
     inside("systemctl", "start", "metlog")
+
+
+def own_file(inside, root):
+    """`systemctl restart` reports how the start went, and a user's file keeps the data, reads /home and can have port 514."""
+    config = root / "etc/metlog/metlog.toml"
+    packaged = config.read_text()
+
+    def restarts(text):
+        config.write_text(text)
+        # `reset-failed` also resets systemd's limit on the rate of starts.
+        return inside("sh", "-c", "systemctl reset-failed; systemctl restart metlog; echo $?") == "0\n"
+
+    assert not restarts('warehouse.retension.messages = "30d"')
+    (root / "home/app.log").write_text("from home\n")
+    own = '[listener]\nsyslog = "127.0.0.1:514"\nfiles = [{ paths = ["/home/app.log"] }]\n'
+    assert not restarts(own)
+    advice = eventually("the log has advice", lambda: re.findall(r"\w+=CAP_\w+", inside("journalctl", "-u", "metlog")))
+    (root / "etc/systemd/system/metlog.service.d").mkdir()
+    (root / "etc/systemd/system/metlog.service.d/override.conf").write_text("\n".join(["[Service]", *advice]))
+    inside("systemctl", "daemon-reload")
+    assert restarts(own)
+    inside("bash", "-c", "echo -n '<14>switch: link up' > /dev/udp/127.0.0.1/514")
+    eventually("all rows are in SQL", lambda: column(inside, "select payload from messages order by 1") == ["from home", "hello", "link up"])
+    assert restarts(packaged)
 
 
 def mesh_unit(inside, root):

@@ -108,6 +108,7 @@
 {{- if .Values.kafka.brokers }}{{ $_ := set $config "sink" (dict "kafka" (deepCopy .Values.kafka)) }}{{ end -}}
 {{- if not (or (include "metlog.runsUp" .) (include "metlog.forwards" .)) }}{{ $_ := set $config "warehouse" (dict "compactor" "serve") }}{{ end -}}
 {{- $config = mergeOverwrite $config (deepCopy .Values.listener.config) -}}
+{{- include "metlog.fitJournal" (dict "root" . "config" $config) -}}
 {{- if .Values.listener.containerLogs -}}
   {{- if ne .Values.listener.kind "DaemonSet" }}{{ fail "listener.containerLogs needs listener.kind=DaemonSet" }}{{ end -}}
   {{- /* The listener's own log is left out: what it says about reading must not become more to read. */ -}}

@@ -1,13 +1,21 @@
 {{- /* The service account, configuration and secrets of each component. */ -}}
 {{- range $name, $values := dict "listener" .Values.listener "agent" (include "metlog.prober.values" . | fromJson) }}
-{{- $component := dict "root" $ "name" $name }}
+{{- $component := dict "root" $ "name" $name "values" $values }}
 {{- if $values.enabled }}
+{{- $account := $values.serviceAccount | default dict }}
+{{- $annotations := merge dict ($account.annotations | default dict) ($values.serviceAccountAnnotations | default dict) }}
+{{- if ne (toJson $account.create) "false" }}
 ---
 apiVersion: v1
 kind: ServiceAccount
-{{ include "metlog.metadata" $component }}
-  annotations: {{ toJson $values.serviceAccountAnnotations }}
-automountServiceAccountToken: {{ not (empty (or $values.zoneLabel $values.rackLabel (and $values.containerLogs $values.podMetadata))) }}
+{{ include "metlog.metadata" (dict "root" $ "name" $name "objectName" $account.name) }}
+  annotations: {{ toJson $annotations }}
+automountServiceAccountToken: {{ include "metlog.needsToken" $component }}
+{{- else if not $account.name }}
+{{- fail "serviceAccount.create=false needs serviceAccount.name" }}
+{{- else if $annotations }}
+{{- fail "with serviceAccount.create=false, the chart cannot annotate the account: do that where you create it" }}
+{{- end }}
 ---
 {{ include "metlog.configMap" $component }}
 {{- with $values.secrets }}

@@ -1,10 +1,16 @@
 {{- /* The listener's workload, Service, volume, disruption budget, and right to watch pods. */ -}}
 {{- if .Values.listener.enabled }}
-{{- $component := dict "root" $ "name" "listener" }}
 {{- $values := .Values.listener }}
 {{- $volume := $values.persistence }}
 {{- $perNode := eq $values.kind "DaemonSet" }}
 {{- $runsAgent := eq (include "metlog.program" .) "metlog-agent" }}
+{{- $component := dict "root" $ "name" "listener" "values" $values "perNode" $perNode "isAgent" $runsAgent }}
+{{- $strategy := $values.updateStrategy | default dict }}
+{{- if and (not $perNode) $strategy (ne (toJson $strategy) `{"type":"Recreate"}`) }}
+{{- fail "a Deployment's listener.updateStrategy must be Recreate, because a journal belongs to one process" }}
+{{- else if and $volume.enabled (($strategy.rollingUpdate).maxSurge | toString | trimSuffix "%" | atoi) }}
+{{- fail "listener.updateStrategy cannot have a maxSurge, because a node's journal belongs to one process" }}
+{{- end }}
 apiVersion: apps/v1
 kind: {{ $values.kind }}
 {{ include "metlog.metadata" $component }}
@@ -13,6 +19,11 @@ spec:
   # A journal belongs to one process.
   replicas: 1
   strategy: {type: Recreate}
+  {{- else if $strategy }}
+  updateStrategy: {{ toJson $strategy }}
+  {{- end }}
+  {{- with $values.minReadySeconds }}
+  minReadySeconds: {{ int . }}
   {{- end }}
   selector:
     matchLabels: {{- include "metlog.selector" $component | nindent 6 }}
@@ -32,7 +43,11 @@ spec:
       initContainers:
         - name: chown
           image: {{ quote $volume.chownImage }}
-          command: [chown, "65532:65532", /data]
+          {{- $user := dict "runAsUser" 65532 "runAsGroup" 65532 }}
+          {{- range list $values.podSecurityContext $values.securityContext }}
+          {{- range $key, $id := . }}{{ if not (kindIs "invalid" $id) }}{{ $_ := set $user $key $id }}{{ end }}{{ end }}
+          {{- end }}
+          command: [chown, "{{ int $user.runAsUser }}:{{ int $user.runAsGroup }}", /data]
           securityContext:
             runAsNonRoot: false
             runAsUser: 0
@@ -54,16 +69,7 @@ spec:
           args: [{{ ternary "listen" "up" (empty (include "metlog.runsUp" .)) }}, --config, /etc/metlog/metlog.toml]
           {{- include "metlog.probes" (dict "root" $ "name" "listener" "program" (include "metlog.program" .)) | nindent 10 }}
 ---
-apiVersion: v1
-kind: Service
-{{ include "metlog.metadata" $component }}
-  annotations: {{ toJson $values.service.annotations }}
-spec:
-  type: {{ $values.service.type }}
-  {{- if $perNode }}
-  internalTrafficPolicy: Local
-  {{- end }}
-  selector: {{- include "metlog.selector" $component | nindent 4 }}
+{{ include "metlog.service" (dict "root" $ "name" "listener" "values" $values "defaults" (ternary (dict "internalTrafficPolicy" "Local") dict $perNode)) }}
   ports:
     {{- $ports := include "metlog.queryPorts" (include "metlog.listener.config" . | fromJson) | fromJsonArray }}
     {{- /* Without SQL, a listener has only its status and live tail to serve. */}}
@@ -72,7 +78,7 @@ spec:
     {{- end }}
     {{- range $key, $port := omit ($values.ports | default dict) "flight" "jaeger_query" }}
     {{- with $port }}
-    - {name: {{ replace "_" "-" $key }}, port: {{ .port }}, protocol: {{ .protocol }}}
+    - {{ merge (dict "port" (int .port)) . (dict "name" (replace "_" "-" $key)) | toJson }}
     {{- end }}
     {{- end }}
 {{- if and $values.containerLogs $values.podMetadata }}
@@ -99,7 +105,11 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 {{ include "metlog.metadata" $component }}
 spec:
-  maxUnavailable: {{ $values.podDisruptionBudget.maxUnavailable }}
+  {{- $budget := omit $values.podDisruptionBudget "enabled" }}
+  {{- if not (kindIs "invalid" $budget.minAvailable) }}{{ $budget = omit $budget "maxUnavailable" }}{{ end }}
+  {{- range $key, $value := $budget }}
+  {{ $key }}: {{ $value }}
+  {{- end }}
   selector:
     matchLabels: {{- include "metlog.selector" $component | nindent 6 }}
 {{- end }}

@@ -1,11 +1,17 @@
 {{- /* The probers, the headless Service through which they find their first peers, and their right to read node labels. */ -}}
 {{- $values := include "metlog.prober.values" . | fromJson }}
 {{- if $values.enabled }}
-{{- $component := dict "root" $ "name" "agent" "values" $values }}
+{{- $component := dict "root" $ "name" "agent" "values" $values "perNode" true }}
 apiVersion: apps/v1
 kind: DaemonSet
 {{ include "metlog.metadata" $component }}
 spec:
+  {{- with $values.updateStrategy }}
+  updateStrategy: {{ toJson . }}
+  {{- end }}
+  {{- with $values.minReadySeconds }}
+  minReadySeconds: {{ int . }}
+  {{- end }}
   selector:
     matchLabels: {{- include "metlog.selector" $component | nindent 6 }}
   template:

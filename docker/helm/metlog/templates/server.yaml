@@ -1,8 +1,12 @@
 {{- /* `metlog serve`, which queries and merges what listeners without SQL have stored. */ -}}
 {{- if include "metlog.hasServer" . }}
-{{- $shared := pick .Values.listener "secrets" "existingSecret" "podAnnotations" "extraVolumes" "extraVolumeMounts" }}
-{{- $values := merge $shared .Values.server }}
-{{- $component := dict "root" $ "name" "server" "values" $values "owner" (dict "root" $ "name" "listener") }}
+{{- $listener := .Values.listener }}
+{{- $shared := pick $listener "secrets" "existingSecret" "podAnnotations" "podLabels" "podSecurityContext" "securityContext" "dnsConfig" }}
+{{- $values := mergeOverwrite (deepCopy $shared) (deepCopy .Values.server) }}
+{{- range list "env" "envFrom" "hostAliases" "extraVolumes" "extraVolumeMounts" }}
+{{- $_ := set $values . (concat (get $listener . | default list) (get $values . | default list)) }}
+{{- end }}
+{{- $component := dict "root" $ "name" "server" "values" $values "owner" (dict "root" $ "name" "listener" "values" $listener) }}
 {{- $replicas := $values.replicas | default 1 | int }}
 {{ include "metlog.configMap" $component }}
 ---
@@ -11,20 +15,26 @@ kind: Deployment
 {{ include "metlog.metadata" $component }}
 spec:
   replicas: {{ $replicas }}
+  {{- with $values.updateStrategy }}
+  strategy: {{ toJson . }}
+  {{- end }}
+  {{- with $values.minReadySeconds }}
+  minReadySeconds: {{ int . }}
+  {{- end }}
   selector:
     matchLabels: {{- include "metlog.selector" $component | nindent 6 }}
   template:
     {{- include "metlog.pod" $component | nindent 4 }}
         - {name: data, emptyDir: {}}
-      # The account's role is for the listeners.
-      automountServiceAccountToken: false
       tolerations: {{ toJson $values.tolerations }}
       topologySpreadConstraints:
+        {{- with $values.topologySpreadConstraints }}{{ toYaml . | nindent 8 }}{{ else }}
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{- include "metlog.selector" $component | nindent 14 }}
+        {{- end }}
       containers:
         {{- include "metlog.container" $component | nindent 8 }}
             - {name: data, mountPath: /var/lib/metlog}
@@ -43,15 +53,13 @@ spec:
 {{- $ports := include "metlog.queryPorts" (include "metlog.server.config" . | fromJson) | fromJsonArray }}
 {{- if $ports }}
 ---
-apiVersion: v1
-kind: Service
-{{ include "metlog.metadata" $component }}
-spec:
-  selector: {{- include "metlog.selector" $component | nindent 4 }}
+{{ include "metlog.service" $component }}
   ports:
     {{- range $ports }}
     - {name: {{ .name }}, port: {{ int .port }}, protocol: TCP}
     {{- end }}
+{{- else if $values.service }}
+{{- fail "server.service: the servers have no Service until config.access has users, tokens, groups or insecure" }}
 {{- end }}
 {{- else if (.Values.server | default dict).distributed }}
 {{- fail "server.distributed needs the chart's servers: listener.kind=DaemonSet, listener.program=metlog-agent and no gateways" }}
