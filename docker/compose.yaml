@@ -2,7 +2,7 @@
 #
 #     docker compose -f docker/compose.yaml up --build
 #
-# That compiles metlog, for about two hours of CPU time. docs/reference/deploying.md says how to use a binary instead, and lists
+# That compiles metlog, which takes long. docs/reference/deploying.md says how to use a binary instead, and lists
 # the profiles. The web UI is at http://127.0.0.1:5580, and Graphite at http://127.0.0.1:8080.
 name: metlog
 
