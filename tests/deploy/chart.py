@@ -36,7 +36,14 @@ def by_name(manifest):
 def environment(objects, container, node, address):
     """What the kubelet would give a container. Secrets that are not part of the chart count as empty."""
     fields = {"spec.nodeName": node, "status.podIP": address}
-    variables = {each["name"]: each["value"] if "value" in each else fields[each["valueFrom"]["fieldRef"]["fieldPath"]] for each in container["env"]}
+    variables = {}
+    for each in container["env"]:
+        if "value" in each:
+            variables[each["name"]] = each["value"]
+        elif secret := each["valueFrom"].get("secretKeyRef"):
+            variables[each["name"]] = base64.b64decode(objects["Secret", secret["name"]]["data"][secret["key"]]).decode()
+        else:
+            variables[each["name"]] = fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
     for source in container.get("envFrom", []):
         secret = objects.get(("Secret", source["secretRef"]["name"]), {"data": {}})
         variables.update({name: base64.b64decode(value).decode() for name, value in secret["data"].items()})

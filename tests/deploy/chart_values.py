@@ -7,7 +7,7 @@ import shutil
 import subprocess
 import tomllib
 
-from chart import CHART, by_name
+from chart import CHART, by_name, environment
 from host import folder, sh
 
 SCHEMA = json.loads((CHART[0] / "values.schema.json").read_text())
@@ -206,6 +206,27 @@ def check_service():
     assert {key: spec[key] for key in service} == service
 
 
+def check_query_token():
+    def holders(*layers):
+        """The components that have the generated token, or one in their configuration."""
+        fleet = {"token": "0123456789abcdef", "networks": ["10.244.0.0/16"]}
+        objects = render(AGENTS, {"listener": {"config": {"fleet": fleet}}, "server": {"distributed": True}}, *layers)
+        found = {}
+        for component in ("listener", "agent", "server"):
+            config = tomllib.loads(objects["ConfigMap", f"metlog-{component}"]["data"]["metlog.toml"])
+            variables = environment(objects, pod(objects, component)["containers"][0], "node-1", "127.0.0.1")
+            found[component] = (config.get("query", {}).get("token"), variables.get("METLOG_QUERY_TOKEN"))
+        return {component: pair for component, pair in found.items() if pair != (None, None)}
+
+    first = holders()
+    [(component, (reference, token))] = first.items()
+    assert (component, reference, len(token)) == ("server", "${env:METLOG_QUERY_TOKEN}", 43) and holders() != first
+    own = {"config": {"query": {"token": "${env:OWN}"}}}
+    assert holders({"server": own}) == {"server": ("${env:OWN}", None)}
+    assert holders({"server": {"config": {"query": {"token": ""}}}}) == {}
+    assert all("only servers" in refusal(AGENTS, {component: own}) for component in ("listener", "prober"))
+
+
 def settings(binary):
     check_nodes()
     check_requests()
@@ -213,4 +234,5 @@ def settings(binary):
     check_accounts()
     check_pods()
     check_service()
+    check_query_token()
     return "nodes, requests, sizes, accounts, security contexts, variables and the Service are as the values say"

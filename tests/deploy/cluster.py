@@ -83,6 +83,14 @@ def check_pod_security(api, templates):
         api.call("/api/v1/namespaces/restricted/pods", {**template, **metadata})
 
 
+def check_token_outlasts_upgrades(api):
+    tokens = set()
+    for replicas in (2, 3):
+        api.helm("upgrade", "variants", *CHART, f"--values={CHART[0]}/ci/distributed-values.yaml", f"--set=server.replicas={replicas}")
+        tokens.add(json.loads(api.call("/api/v1/namespaces/default/secrets/variants-metlog-query-token"))["data"]["token"])
+    assert len(tokens) == 1, "an upgrade replaces query.token"
+
+
 def cluster(binary):
     image = build(binary)
     with Network() as network:
@@ -91,6 +99,7 @@ def cluster(binary):
             api.call("/api/v1/nodes", {"metadata": {"name": node, "labels": {"topology.kubernetes.io/zone": zone, "rack": f"r{node[-1]}"}}})
         for values in VARIANTS:
             api.helm("upgrade", "--install", "variants", *CHART, "--reset-values", *values)
+        check_token_outlasts_upgrades(api)
         api.helm("install", "metlog", *CHART, "--set=agent.rackLabel=rack,agent.config.mesh.interval=1s")
         objects = by_name(api.helm("get", "manifest", "metlog"))
         templates = [objects[key]["spec"]["template"] for key in (("Deployment", "metlog-listener"), ("DaemonSet", "metlog-agent"))]

@@ -125,6 +125,7 @@ server:
   replicas: 2
   # true: the replicas share each large query, and call each other on TCP port 5581, unless fleet.listen has another.
   # Needs listener.config.fleet with `token`, and the pods' network in `networks`. See docs/guides/distributed-queries.md.
+  # The chart generates query.token in a Secret that only the servers get, unless the `config` below has that key; "" for none.
   distributed: false
   # Added to the listeners' configuration.
   config: {}

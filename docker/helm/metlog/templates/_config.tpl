@@ -126,6 +126,12 @@
 {{- include "metlog.withQuery" (dict "root" . "config" (include "metlog.sharedConfig" . | fromJson)) -}}
 {{- end -}}
 
+{{/* Not empty if the servers share queries, and the values leave their `query.token` to the chart. */}}
+{{- define "metlog.generatesToken" -}}
+{{- $own := .Values.server.config.query | default dict -}}
+{{- if and (or .Values.server.distributed $own.distributed (.Values.listener.config.query).distributed) (not (hasKey $own "token")) }}true{{ end -}}
+{{- end -}}
+
 {{- define "metlog.server.config" -}}
 {{- $config := mergeOverwrite (include "metlog.sharedConfig" . | fromJson) (deepCopy .Values.server.config) -}}
 {{- if .Values.server.distributed -}}
@@ -133,6 +139,11 @@
     {{- fail "server.distributed needs listener.config.fleet.token and listener.config.fleet.networks" -}}
   {{- end -}}
   {{- $config = mergeOverwrite (dict "query" (dict "distributed" true) "fleet" (dict "listen" "0.0.0.0:5581")) $config -}}
+{{- end -}}
+{{- if include "metlog.generatesToken" . -}}
+  {{- $_ := set $config.query "token" "${env:METLOG_QUERY_TOKEN}" -}}
+{{- else if and $config.query (not $config.query.token) -}}
+  {{- $_ := unset $config.query "token" -}}
 {{- end -}}
 {{- include "metlog.withQuery" (dict "root" . "config" $config) -}}
 {{- end -}}

@@ -2,6 +2,9 @@
 {{- range $name, $values := dict "listener" .Values.listener "agent" (include "metlog.prober.values" . | fromJson) }}
 {{- $component := dict "root" $ "name" $name "values" $values }}
 {{- if $values.enabled }}
+{{- if (($values.config).query).token }}
+{{- fail "query.token lets its holder read every logger, so only servers may have it: move it to server.config" }}
+{{- end }}
 {{- $account := $values.serviceAccount | default dict }}
 {{- $annotations := merge dict ($account.annotations | default dict) ($values.serviceAccountAnnotations | default dict) }}
 {{- if ne (toJson $account.create) "false" }}

@@ -8,6 +8,18 @@
 {{- end }}
 {{- $component := dict "root" $ "name" "server" "values" $values "owner" (dict "root" $ "name" "listener" "values" $listener) }}
 {{- $replicas := $values.replicas | default 1 | int }}
+{{- if include "metlog.generatesToken" . }}
+{{- $secret := printf "%s-query-token" (include "metlog.name" .) }}
+{{- $variable := dict "name" "METLOG_QUERY_TOKEN" "valueFrom" (dict "secretKeyRef" (dict "name" $secret "key" "token")) }}
+{{- $_ := set $values "env" (prepend $values.env $variable) }}
+apiVersion: v1
+kind: Secret
+{{ include "metlog.metadata" (dict "root" $ "name" "server" "objectName" $secret) }}
+data:
+  {{- /* An upgrade keeps the token, since servers with different ones share no queries. */}}
+  token: {{ ((lookup "v1" "Secret" .Release.Namespace $secret).data).token | default (randAlphaNum 43 | b64enc) | quote }}
+---
+{{- end }}
 {{ include "metlog.configMap" $component }}
 ---
 apiVersion: apps/v1
