@@ -90,7 +90,7 @@ def walk(node, path=()):
 
 
 def effect(base, unchanged, path, node):
-    """What the chart does with a value: applies, refuses or ignores it, or names it in the notes as having no effect."""
+    """What the chart does with a value: applies, refuses or ignores it, or names it in the notes as unused."""
     kind = node.get("type")
     for value in node.get("enum") or BY_KEY.get(path[-1]) or BY_TYPE[kind if isinstance(kind, str) else kind[0]]:
         try:

@@ -222,7 +222,7 @@ def test_a_container_keeps_its_listener_name(host, has_run, hostname, name):
 
 
 def test_a_new_host_name_applies_to_a_window_without_values(host):
-    settings = 'statsd.flush_interval = "1h"\nlistener.hostname = '
+    settings = 'statsd = { flush_interval = "1h", idle_after = "1h" }\nlistener.hostname = '
     host.start("server", settings + '"first"')
     host.start("server", settings + '"second"')
     host.send("logins:1|c", 8125)

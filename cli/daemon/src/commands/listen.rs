@@ -176,7 +176,7 @@ fn not_started(config: &Config, error: &StartError) -> Failure {
             return not_bound(&format!("listener.{}", serve.key), "", Protocol::Tcp, *address, bind);
         }
     }
-    let http = config.listener.http.iter().find(|address| text.starts_with(&format!("TCP {address}: ")));
+    let http = config.listener.http.iter().find(|address| text.starts_with(&format!("HTTP {address}: ")));
     http.map_or_else(in_full, |address| not_bound("listener.http", "", Protocol::Tcp, *address, bind))
 }
 
