@@ -84,8 +84,8 @@ pub use live::{Live, LiveEvent, LiveRows};
 pub use metlog_model::hot::{ColdSegment, HotRows};
 pub use pipeline::Rejected;
 pub use recovery::{
-    Redelivered, Redelivered as Offered, last_segment, lock as lock_data, redeliver, redeliver as offer_again,
-    redeliver_all,
+    Redelivered, Redelivered as Offered, last_segment, last_used, lock as lock_data, redeliver,
+    redeliver as offer_again, redeliver_all,
 };
 pub use scheduling::yield_to_intake;
 pub use status::{Health, JournalRow, SinkRow, metric};

@@ -28,6 +28,7 @@ BY_TYPE = {
     "array": [[{"name": "a"}]],
 }
 BY_KEY = {"digest": ["sha256:" + "a" * 64], "brokers": [["a"]], "servers": [["a"]], "size": ["7Gi"]}
+BY_KEY |= dict.fromkeys(["podSecurityContext", "securityContext"], [{"runAsUser": 7}])
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
@@ -108,9 +109,9 @@ def values(_):
     assert not any("WARNING" in unchanged for _, unchanged in bases)
     effects = {}
     for path, node in walk(SCHEMA):
-        if "properties" in node:
+        if "properties" in node or "propertyNames" in node:
             assert "misspelt" in refusal(nested((*path, "misspelt"), "a")), path
-        else:
+        if "properties" not in node:
             effects[".".join(path)] = {effect(*base, path, node) for base in bases}
     # The first kind of release has no servers to turn off.
     effects["server.enabled"].remove("ignored")
@@ -206,6 +207,19 @@ def check_service():
     assert {key: spec[key] for key in service} == service
 
 
+def check_ports():
+    ports = {
+        "syslog": {"port": 514, "targetPort": 5514, "protocol": "UDP"},
+        "flight": {"port": 5583, "nodePort": 30001, "protocol": "TCP"},
+        "zipkin": None,
+    }
+    objects = render({"listener": {"ports": ports, "config": {"access": {"insecure": True}}}})
+    served = {port.pop("name"): port for port in objects["Service", "metlog-listener"]["spec"]["ports"]}
+    assert {name: served.get(name) for name in ports} == ports
+    bound = re.findall(r'"0\.0\.0\.0:(\d+)"', objects["ConfigMap", "metlog-listener"]["data"]["metlog.toml"])
+    assert {port.get("targetPort", port["port"]) for port in served.values()} == set(map(int, bound))
+
+
 def check_query_token():
     def holders(*layers):
         """The components that have the generated token, or one in their configuration."""
@@ -234,5 +248,6 @@ def settings(binary):
     check_accounts()
     check_pods()
     check_service()
+    check_ports()
     check_query_token()
     return "nodes, requests, sizes, accounts, security contexts, variables and the Service are as the values say"

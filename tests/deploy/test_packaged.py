@@ -14,10 +14,10 @@ import subprocess
 import tomllib
 from pathlib import Path
 
-import clock
 import pyarrow.parquet
 import pytest
 import requests
+from clock import variables as clock_variables
 from manual_reader import ADDRESS, ROOT, default_ports, reserve_offset
 from metlog_process import until
 from s3_server import CREDENTIALS
@@ -80,7 +80,7 @@ class Host:
         command = [subcommand if word == "up" else self.moved(word) for word in command]
         if "mesh" not in command:
             command.append(f"--listen-offset={self.offset}")
-        environment = {name: self.moved(value) for name, value in defaults.items()} | clock.variables() | CREDENTIALS
+        environment = {name: self.moved(value) for name, value in defaults.items()} | clock_variables() | CREDENTIALS
         environment["NOTIFY_SOCKET"] = f"@metlog-test-manager-{self.offset}"
         # Without `journalctl`, no test reads this machine's journal.
         environment["PATH"] = os.environ["PATH"] if wrapper else str(self.root)
@@ -205,9 +205,24 @@ def test_an_upgrade_keeps_the_data_directory_that_was_in_use(host, package, hist
     for data in history:
         host.start(package, 'data = "/var/lib/metlog"' if data == "." else RETENTION, METLOG_DATA="")
         host.journal(f"written-in-{data}", data=data)
+    # A copy of the volume may have any times.
+    os.utime(host.volume / history[0] / "journal")
     host.start(package, RETENTION)
     assert host.payloads() == [f"written-in-{history[-1]}"]
     assert ("is a data directory too" in host.run("status")) == (len(history) > 1)
+
+
+def test_a_relative_path_that_hides_the_volumes_rows_is_named(host):
+    host.start("agent", IMAGE_FILE)
+    host.start("agent", 'data = "data"')
+    assert f"{host.volume} is a data directory too" in host.run("status")
+    host.start("agent", 'data = "/var/lib/metlog/data"')
+    assert "is a data directory too" not in host.run("status")
+
+
+def test_recover_creates_no_data_directory(binary, tmp_path):
+    said = subprocess.check_output([binary, "recover"], cwd=tmp_path, stderr=subprocess.STDOUT, text=True)
+    assert f"{tmp_path}/data does not exist" in said and not any(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize(
@@ -221,17 +236,20 @@ def test_a_container_keeps_its_listener_name(host, has_run, hostname, name):
     assert json.loads((host.volume / "owner.json").read_text())["name"] == name
 
 
-def test_a_new_host_name_applies_to_a_window_without_values(host):
+def test_a_new_host_name_applies_to_a_window_without_values(host, clock):
     settings = 'statsd = { flush_interval = "1h", idle_after = "1h" }\nlistener.hostname = '
     host.start("server", settings + '"first"')
     host.start("server", settings + '"second"')
     host.send("logins:1|c", 8125)
-    hosts = "select hostname from metrics where name = 'logins'"
-    assert until("the count is in SQL", lambda: host.column(hosts)) == ["second"]
+    until("the count has arrived", lambda: json.loads(host.run("status", "--json"))["ledger"]["received"])
     # The journal has the count once it has a later message.
     host.journal("later")
     host.start("server", settings + '"third"')
-    assert host.column(hosts) == ["second"]
+    host.kill()
+    clock.set(clock.now() + 3600)
+    host.start("server", settings + '"third"')
+    hosts = "select hostname from metrics where name = 'logins'"
+    assert until("the count is in SQL", lambda: host.column(hosts)) == ["second"]
 
 
 @pytest.mark.parametrize("name", ["METLOG_BIND", "METLOG_INSECURE", "METLOG_UNIX_MODE", "METLOG_LISTENER_NAME"])

@@ -44,7 +44,7 @@ listener:
   env: []
   envFrom: []
   # Intake ports, by their key in [listener]. Set one to null to remove it from the Service.
-  # Each also takes the name, nodePort, targetPort and appProtocol of a Service's port.
+  # Each also takes the name, nodePort and appProtocol of a Service's port. With a targetPort, the pod listens there instead.
   # Two more keys are for queries, and in a Service once config.access allows that:
   #   flight: {port: 5583, protocol: TCP}          Flight SQL, for Grafana's logs
   #   jaeger_query: {port: 16686, protocol: TCP}   the web UI's port again, where Jaeger has it

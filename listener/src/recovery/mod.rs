@@ -79,6 +79,13 @@ pub struct Recovered {
     pub reserve: Reserve,
 }
 
+/// When the newest readable segment of a data folder began, in µs since 1970 UTC. Every start begins a segment.
+pub fn last_used(data: &Path) -> Option<i64> {
+    let folder = data.join("journal");
+    let head = |number| replay::head(&journal::path(&folder, number)).ok()?;
+    journal::segments(&folder).ok()?.iter().rev().find_map(|(number, _)| Some(head(*number)?.begun_at))
+}
+
 /// The number of the newest segment in a locked data folder; `None` if no listener has run there.
 ///
 /// # Errors

@@ -9,6 +9,8 @@ use crate::startup::sinks;
 use metlog_listener::{Redelivered, redeliver_all};
 use tokio::runtime::Runtime;
 
+const NOTHING: &str = "nothing is set aside, so there is nothing to recover\n";
+
 /// Offers the files in `set_aside` to the sinks, and prints the outcome for each file.
 ///
 /// # Errors
@@ -17,6 +19,12 @@ use tokio::runtime::Runtime;
 pub fn run(program: Program, options: &ConfigOptions) -> Result<(), Failure> {
     let mut config =
         config::load_for(program, options.config.as_deref(), options.data.as_deref(), &AddressOptions::default())?;
+    // A shell lacks the service's `METLOG_DATA`, so this may be the wrong directory. Create nothing there.
+    if !config.listener.data.exists() {
+        let data = config.listener.data.display();
+        tracing::warn!("the data directory {data} does not exist; `--data` names another");
+        return print(NOTHING);
+    }
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let warehouse = sinks::open_warehouse_if_any(&config)?;
     let configured_name = config.listener.name.clone();
@@ -25,7 +33,7 @@ pub fn run(program: Program, options: &ConfigOptions) -> Result<(), Failure> {
     let offered = runtime.block_on(redeliver_all(&config.listener, &configured_name, &mut *store, &mut others));
     let offered = offered.map_err(Failure::failed)?;
     if offered.is_empty() {
-        return print("nothing is set aside, so there is nothing to recover\n");
+        return print(NOTHING);
     }
     let left = offered.iter().filter(|offered| offered.left.is_some()).count();
     print(&offered.iter().map(line).collect::<String>())?;

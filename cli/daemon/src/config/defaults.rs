@@ -5,11 +5,12 @@
 //! `listener.statsd = "127.0.0.1:9125"` moves statsd there, and leaves OTLP on `0.0.0.0:4318`.
 use super::document::Document;
 use super::{intake, values};
+use metlog_listener::last_used;
 use metlog_model::object_path::is_listener_name;
 use metlog_sink::parquet::Owner;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 /// The data directory, relative to the working directory, if nothing names another.
 const DATA: &str = "data";
@@ -46,26 +47,30 @@ impl Defaults {
         }
     }
 
-    /// Returns the default data directory, and adds a warning for each other candidate that holds a journal.
+    /// Returns the data directory, given the file's `data`. Adds a warning for each other directory that has data and
+    /// may be meant, unless the file has an absolute path.
     ///
     /// Releases without `METLOG_DATA` used `./data`, which in the image and the units lies within that variable's
-    /// directory. Such an installation must keep its rows, so the directory whose journal changed last is chosen.
-    pub fn data(&self, working_directory: &Path, warnings: &mut Vec<String>) -> PathBuf {
+    /// directory. Such an installation must keep its rows, so the default is the directory that was used last.
+    pub fn data(&self, typed: Option<PathBuf>, working_directory: &Path, warnings: &mut Vec<String>) -> PathBuf {
         let relative = working_directory.join(DATA);
-        let Some(named) = &self.data else { return relative };
+        let is_absolute = typed.as_ref().is_some_and(|typed| typed.is_absolute());
+        let typed = typed.map(|typed| working_directory.join(typed));
+        let Some(named) = self.data.as_ref().filter(|_| !is_absolute) else { return typed.unwrap_or(relative) };
         let named = working_directory.join(named);
         let mut candidates = vec![named.clone()];
         // This directory counts without a journal too: `metlog serve` has none, and a new volume may be mounted there.
         candidates.extend(Some(named.join(DATA)).filter(|nested| nested.is_dir()));
-        if last_used(&relative).is_some() && !candidates.contains(&relative) {
+        if has_data(&relative) && !candidates.contains(&relative) {
             candidates.push(relative);
         }
         // Of equal candidates, `max_by_key` returns the last.
-        let chosen = candidates.iter().max_by_key(|directory| last_used(directory)).unwrap_or(&named);
-        for other in candidates.iter().filter(|other| *other != chosen && last_used(other).is_some()) {
+        let latest = candidates.iter().max_by_key(|directory| (last_used(directory), has_data(directory)));
+        let chosen = typed.as_ref().or(latest).unwrap_or(&named);
+        for other in candidates.iter().filter(|other| *other != chosen && has_data(other)) {
             warnings.push(format!(
-                "data: using {}, which was used last. {} is a data directory too, and the rows in it are not shown. \
-                 Set `data` to choose one",
+                "data: using {}, but {} is a data directory too, whose rows may not be shown. To choose one, set `data` \
+                 to its absolute path",
                 chosen.display(),
                 other.display()
             ));
@@ -83,9 +88,8 @@ impl Defaults {
     }
 }
 
-/// When a listener last added or removed a file of the directory's journal, which each start does.
-fn last_used(data: &Path) -> Option<SystemTime> {
-    data.join("journal").metadata().ok()?.modified().ok()
+fn has_data(directory: &Path) -> bool {
+    ["journal", "warehouse"].iter().any(|name| directory.join(name).is_dir())
 }
 
 struct Variables<'v, 't> {

@@ -288,7 +288,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let defaults = Defaults::new(document, &context.defaults);
     let mut default_warnings = Vec::new();
     let typed = root.read("data", values::path);
-    let data = context.data.clone().or(typed).unwrap_or_else(|| defaults.data(&context.folder, &mut default_warnings));
+    let data = context.data.clone().unwrap_or_else(|| defaults.data(typed, &context.folder, &mut default_warnings));
     let data = context.folder.join(data);
     let mut sink = root.section("sink");
     let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
@@ -307,7 +307,9 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let may_bind = access::allows_remote(&access, &groups) || defaults.bind.is_loopback();
     let query_ip = if may_bind { defaults.bind } else { Ipv4Addr::LOCALHOST.into() };
     let query = query::read(&mut root, &context.addresses, query_ip);
-    if !may_bind && !document.sets("query.listen") && context.addresses.http.is_none() {
+    let is_default = !document.sets("query.listen") && context.addresses.http.is_none();
+    // The agent has no web UI or SQL that anyone would miss.
+    if !may_bind && is_default && context.program == Program::Metlog {
         default_warnings.push(access::ON_LOOPBACK.to_owned());
     }
     let web = web::read(&mut root, &context.folder);

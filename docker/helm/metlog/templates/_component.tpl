@@ -78,6 +78,16 @@ spec:
   selector: {{- include "metlog.selector" . | nindent 4 }}
 {{- end -}}
 
+{{/* A Service's port for queries, with what `listener.ports` says about it. Takes "root", and a "port" of metlog.queryPorts. */}}
+{{- define "metlog.queryPort" -}}
+{{- $more := dict -}}
+{{- range pick (.root.Values.listener.ports | default dict) "flight" "jaeger_query" -}}
+  {{- if and . (eq (int .port) (int $.port.port)) }}{{ $more = . }}{{ end -}}
+{{- end -}}
+- {name: {{ $more.name | default .port.name }}, port: {{ int .port.port }}, protocol: TCP
+{{- range $key, $value := pick $more "nodePort" "appProtocol" }}, {{ $key }}: {{ toJson $value }}{{ end }}}
+{{- end -}}
+
 {{/* A ClusterRole for the component's service account, which also takes "resource" and "verbs". */}}
 {{- define "metlog.clusterRole" -}}
 {{- $labels := .root.Values.commonLabels | default dict | toJson -}}

@@ -102,7 +102,7 @@
   {{- end -}}
 {{- end -}}
 {{- range $key, $port := omit (.Values.listener.ports | default dict) "flight" "jaeger_query" -}}
-  {{- with $port }}{{ $_ := set $listener $key (printf "0.0.0.0:%d" (int .port)) }}{{ end -}}
+  {{- with $port }}{{ $_ := set $listener $key (printf "0.0.0.0:%d" (.targetPort | default .port | int)) }}{{ end -}}
 {{- end -}}
 {{- $config := dict "data" "/var/lib/metlog" "listener" $listener -}}
 {{- if .Values.kafka.brokers }}{{ $_ := set $config "sink" (dict "kafka" (deepCopy .Values.kafka)) }}{{ end -}}

@@ -1,5 +1,5 @@
 {{/* Finds the values that other values leave without effect, such as a storage class for a DaemonSet. The notes name them.
-They are not refused, because one values file often serves releases of several kinds. */}}
+They are not refused, because values files that have them must keep working. */}}
 
 {{/* A line for each of the "keys" of "values" that differs from its default. Also takes their "path", and "why". */}}
 {{- define "metlog.unusedKeys" -}}
@@ -39,7 +39,7 @@ They are not refused, because one values file often serves releases of several k
     (list (not $listener.containerLogs) "listener." $listener (list "podMetadata") "needs listener.containerLogs")
     (list (not ($config.access).tls) "listener.config.access." $listener.config.access (list "tls") "queries are served only on loopback")) -}}
   {{- range $key, $port := pick $ports "flight" "jaeger_query" -}}
-    {{- $rules = append $rules (list true (printf "listener.ports.%s." $key) (omit ($port | default dict) "port") list "a port for queries takes only its number") -}}
+    {{- $rules = append $rules (list true (printf "listener.ports.%s." $key) $port (list "protocol" "targetPort") "queries are served over TCP, at the port itself") -}}
   {{- end -}}
 {{- end -}}
 {{- range $rules -}}

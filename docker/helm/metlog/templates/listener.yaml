@@ -74,7 +74,7 @@ spec:
     {{- $ports := include "metlog.queryPorts" (include "metlog.listener.config" . | fromJson) | fromJsonArray }}
     {{- /* Without SQL, a listener has only its status and live tail to serve. */}}
     {{- range ternary (slice $ports 0 (min 1 (len $ports))) $ports (empty (include "metlog.runsUp" .)) }}
-    - {name: {{ .name }}, port: {{ int .port }}, protocol: TCP}
+    {{ include "metlog.queryPort" (dict "root" $ "port" .) }}
     {{- end }}
     {{- range $key, $port := omit ($values.ports | default dict) "flight" "jaeger_query" }}
     {{- with $port }}

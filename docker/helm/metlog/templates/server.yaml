@@ -68,11 +68,16 @@ spec:
 {{ include "metlog.service" $component }}
   ports:
     {{- range $ports }}
-    - {name: {{ .name }}, port: {{ int .port }}, protocol: TCP}
+    {{ include "metlog.queryPort" (dict "root" $ "port" .) }}
     {{- end }}
 {{- else if $values.service }}
 {{- fail "server.service: the servers have no Service until config.access has users, tokens, groups or insecure" }}
 {{- end }}
 {{- else if (.Values.server | default dict).distributed }}
 {{- fail "server.distributed needs the chart's servers: listener.kind=DaemonSet, listener.program=metlog-agent and no gateways" }}
+{{- else if (.Values.server).enabled }}
+{{- /* The notes name the keys that are left out here: see _unused.tpl. */}}
+{{- range $key, $value := omit .Values.server "enabled" "replicas" "config" "resources" "nodeSelector" "affinity" "tolerations" "priorityClassName" }}
+{{- if $value }}{{ fail (printf "server.%s: this release has no servers, which need a DaemonSet of metlog-agent" $key) }}{{ end }}
+{{- end }}
 {{- end }}
