@@ -79,6 +79,13 @@ pub struct Recovered {
     pub reserve: Reserve,
 }
 
+/// When the newest readable segment of a data folder began, in µs since 1970 UTC. Every start begins a segment.
+pub fn last_used(data: &Path) -> Option<i64> {
+    let folder = data.join("journal");
+    let head = |number| replay::head(&journal::path(&folder, number)).ok()?;
+    journal::segments(&folder).ok()?.iter().rev().find_map(|(number, _)| Some(head(*number)?.begun_at))
+}
+
 /// The number of the newest segment in a locked data folder; `None` if no listener has run there.
 ///
 /// # Errors
@@ -171,10 +178,11 @@ struct StartState {
 }
 
 impl StartState {
-    /// Resumes from `state` with the current configuration. The open window keeps its original settings.
+    /// Resumes from `state` with the current configuration. An open window with values keeps its original settings.
     fn new(config: &Config, options: &Options, mut state: StateAt, totals: Totals, now: i64) -> StartState {
         state.aggregate.gauges.repeats = options.repeats_gauges;
         let context = Context::new(config);
+        state.aggregate.rename_empty_window(&context.hostname);
         let (aggregator, closer) =
             Aggregator::new(context.windows.clone(), context.hostname.clone(), state.aggregate, now);
         StartState {

@@ -102,12 +102,13 @@
   {{- end -}}
 {{- end -}}
 {{- range $key, $port := omit (.Values.listener.ports | default dict) "flight" "jaeger_query" -}}
-  {{- with $port }}{{ $_ := set $listener $key (printf "0.0.0.0:%d" (int .port)) }}{{ end -}}
+  {{- with $port }}{{ $_ := set $listener $key (printf "0.0.0.0:%d" (.targetPort | default .port | int)) }}{{ end -}}
 {{- end -}}
 {{- $config := dict "data" "/var/lib/metlog" "listener" $listener -}}
 {{- if .Values.kafka.brokers }}{{ $_ := set $config "sink" (dict "kafka" (deepCopy .Values.kafka)) }}{{ end -}}
 {{- if not (or (include "metlog.runsUp" .) (include "metlog.forwards" .)) }}{{ $_ := set $config "warehouse" (dict "compactor" "serve") }}{{ end -}}
 {{- $config = mergeOverwrite $config (deepCopy .Values.listener.config) -}}
+{{- include "metlog.fitJournal" (dict "root" . "config" $config) -}}
 {{- if .Values.listener.containerLogs -}}
   {{- if ne .Values.listener.kind "DaemonSet" }}{{ fail "listener.containerLogs needs listener.kind=DaemonSet" }}{{ end -}}
   {{- /* The listener's own log is left out: what it says about reading must not become more to read. */ -}}
@@ -125,6 +126,12 @@
 {{- include "metlog.withQuery" (dict "root" . "config" (include "metlog.sharedConfig" . | fromJson)) -}}
 {{- end -}}
 
+{{/* Not empty if the servers share queries, and the values leave their `query.token` to the chart. */}}
+{{- define "metlog.generatesToken" -}}
+{{- $own := .Values.server.config.query | default dict -}}
+{{- if and (or .Values.server.distributed $own.distributed (.Values.listener.config.query).distributed) (not (hasKey $own "token")) }}true{{ end -}}
+{{- end -}}
+
 {{- define "metlog.server.config" -}}
 {{- $config := mergeOverwrite (include "metlog.sharedConfig" . | fromJson) (deepCopy .Values.server.config) -}}
 {{- if .Values.server.distributed -}}
@@ -132,6 +139,11 @@
     {{- fail "server.distributed needs listener.config.fleet.token and listener.config.fleet.networks" -}}
   {{- end -}}
   {{- $config = mergeOverwrite (dict "query" (dict "distributed" true) "fleet" (dict "listen" "0.0.0.0:5581")) $config -}}
+{{- end -}}
+{{- if include "metlog.generatesToken" . -}}
+  {{- $_ := set $config.query "token" "${env:METLOG_QUERY_TOKEN}" -}}
+{{- else if and $config.query (not $config.query.token) -}}
+  {{- $_ := unset $config.query "token" -}}
 {{- end -}}
 {{- include "metlog.withQuery" (dict "root" . "config" $config) -}}
 {{- end -}}
