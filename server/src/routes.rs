@@ -8,7 +8,7 @@ use metlog_engine::Pool;
 use metlog_engine::api::partial::allow_on_request;
 use metlog_engine::api::responses::within_budget;
 use metlog_fleet::Fleet;
-use metlog_http::{Process, error, iceberg, openapi, ready};
+use metlog_http::{Gate, Process, error, iceberg, openapi, ready};
 use metlog_listener::Listener;
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
@@ -17,13 +17,15 @@ use metlog_store::Store;
 use metlog_web::{Site, Watch};
 use std::sync::Arc;
 
-/// Builds the router. The status routes need a listener, and the query routes need a pool in `site`.
+/// Builds the router. The status routes need a listener, and the query routes need a pool in `site`. The routes
+/// that run queries are behind `gate`, and the others keep answering during a stop.
 pub fn router(
     listener: Option<&Listener>,
     fleet: Option<Fleet>,
     warehouse: Option<Store>,
     site: Site,
     graphite: metlog_graphite::Config,
+    gate: &Gate,
 ) -> Router {
     // On a host that cannot run queries, the live tail shows only local messages, and none from the other listeners.
     let peers = fleet.clone().filter(|_| site.pool.is_some());
@@ -32,20 +34,22 @@ pub fn router(
     let mut api = metlog_http::router(listener, fleet, peers, process);
     api = api.merge(openapi::routes(openapi_document)).merge(alerts::routes(site.alerts.clone()));
     if let Some(warehouse) = warehouse {
-        api = api.merge(ready::routes(warehouse.clone(), listener.cloned())).merge(iceberg::routes(warehouse));
+        api = api.merge(ready::routes(warehouse.clone(), gate.clone())).merge(iceberg::routes(warehouse));
     }
     if let Some(pool) = &site.pool {
-        api = api
-            .merge(metlog_traces::router(Arc::clone(pool)))
-            .merge(metlog_graphite::router(Arc::clone(pool), graphite));
-        api = api.merge(crate::incidents::routes(Arc::clone(pool), site.alerts.clone()));
-        api = api.merge(crate::servers::routes(Arc::clone(pool)));
-        api = api.merge(metlog_promql::router(Arc::clone(pool)));
+        let queries = metlog_traces::router(Arc::clone(pool))
+            .merge(metlog_graphite::router(Arc::clone(pool), graphite))
+            .merge(crate::incidents::routes(Arc::clone(pool), site.alerts.clone()))
+            .merge(metlog_promql::router(Arc::clone(pool)));
+        api = api.merge(gate.guard(queries)).merge(crate::servers::routes(Arc::clone(pool)));
         api = api.layer(axum::middleware::from_fn(allow_on_request));
     }
     let api = api.fallback(not_found).layer(axum::middleware::map_response(metlog_web::headers::of_api));
     let results = site.pool.as_ref().map(|pool| pool.results().clone()).unwrap_or_default();
-    api.merge(metlog_web::router(site)).layer(axum::middleware::from_fn_with_state(results, within_budget))
+    let has_sql = site.pool.is_some();
+    let pages = metlog_web::router(site);
+    let pages = if has_sql { gate.guard(pages) } else { pages };
+    api.merge(pages).layer(axum::middleware::from_fn_with_state(results, within_budget))
 }
 
 struct Monitored {

@@ -7,7 +7,7 @@ use metlog_engine::api::partial::allow_on_request;
 use metlog_engine::{Permissions, Pool};
 use metlog_fleet::Fleet;
 use metlog_http::access::{LoginForm, protect};
-use metlog_http::{BindError, Config, Ports};
+use metlog_http::{BindError, Config, Gate, Ports};
 use metlog_listener::Listener;
 use metlog_runtime::boxed;
 use metlog_store::Store;
@@ -23,6 +23,7 @@ pub struct Server {
     ports: Ports,
     fleet: Option<Fleet>,
     warehouse: Option<Store>,
+    gate: Gate,
 }
 
 impl Server {
@@ -32,7 +33,12 @@ impl Server {
     /// If an address is in use, or the certificate is unusable.
     #[boxed]
     pub async fn bind(config: Config) -> Result<Server, BindError> {
-        Ok(Server { ports: Ports::bind(config, login_page).await?, fleet: None, warehouse: None })
+        Ok(Server {
+            ports: Ports::bind(config, login_page).await?,
+            fleet: None,
+            warehouse: None,
+            gate: Gate::default(),
+        })
     }
 
     /// Adds the other listeners of the warehouse to the status and the live tail.
@@ -48,6 +54,11 @@ impl Server {
     /// Returns the bound ports, with the authentication and certificate that protect them.
     pub fn ports(&mut self) -> &mut Ports {
         &mut self.ports
+    }
+
+    /// Returns the gate with which a stop refuses new queries, and waits for those under way.
+    pub fn gate(&self) -> Gate {
+        self.gate.clone()
     }
 
     /// Returns the bound HTTP addresses, of which there is at least one.
@@ -69,7 +80,7 @@ impl Server {
         let Some(address) = open.or(bound.first()) else { return };
         let access = Arc::clone(self.ports.access());
         let routes = metlog_traces::zipkin::router(Arc::clone(pool)).layer(from_fn(allow_on_request));
-        let routes = protect(&access, routes, *address, false);
+        let routes = protect(&access, self.gate.guard(routes), *address, false);
         if open.is_none() {
             return listener.serve_zipkin_reads(routes);
         }
@@ -104,12 +115,13 @@ impl Server {
         if let Some(warehouse) = &self.warehouse {
             self.ports.access().share_sessions(warehouse.clone());
         }
-        let routes =
-            crate::routes::router(listener, self.fleet, self.warehouse, site, graphite).layer(axum::Extension(library));
+        let routes = crate::routes::router(listener, self.fleet, self.warehouse, site, graphite, &self.gate)
+            .layer(axum::Extension(library));
         let flight = pool.map(|pool| {
             let access = Arc::clone(self.ports.access());
             let start_session = Arc::new(move |permissions: &Permissions| access.start_session(permissions.clone()).0);
-            metlog_engine::api::flight::flight_router(pool, start_session).layer(from_fn(allow_on_request))
+            let routes = metlog_engine::api::flight::flight_router(pool, start_session);
+            self.gate.guard(routes.layer(from_fn(allow_on_request)))
         });
         self.ports.serve(&routes, flight.as_ref())
     }

@@ -18,7 +18,7 @@ import random_sql
 import web_pages
 from http_stub import Stub
 from metlog_process import free_port, until
-from query_cluster import PATIENT, UNCACHED, Cluster, over_hours
+from query_cluster import PATIENT, UNCACHED, Cluster, comparable, over_hours
 from random_chains import Chains
 from random_forms import Forms
 from wire import text as length_and_text
@@ -46,14 +46,6 @@ def cluster(binary, tmp_path_factory):
         cluster.add_server("usual", None)
         cluster.wait_until_joined()
         yield cluster
-
-
-def comparable(sql, result):
-    """Servers add up in different orders, and only a query with a limit is known to order its rows."""
-    if result.error:
-        return result.error
-    rows = [tuple(round(it, 8) if isinstance(it, float) else it for it in row) for row in result.rows]
-    return rows if re.search(r"limit \d+$", sql) else Counter(rows), result.partial
 
 
 def assert_remote(work):
@@ -163,6 +155,24 @@ def test_a_small_query_makes_no_remote_call(cluster):
         assert usual.rows(BY_LOGGER) == COUNTS
     assert not work.coordinated and not work.assisted and set(work.reads) == {"usual"}
     assert "below `query.distribute_from`" in usual.placement(BY_LOGGER)
+
+
+@pytest.mark.parametrize(
+    ("sql", "is_plain"),
+    [
+        ("select pid, upper(payload) from messages", True),
+        ("select pid from messages m where dt = '2026-03-28' and m.timestamp > '2026-03-28T20:30:00Z'", True),
+        ("select pid from messages where dt = '2026-03-28' and payload like '%a%'", False),
+        ("select distinct pid from messages", False),
+    ],
+)
+def test_only_a_plain_export_stays_on_its_coordinator(cluster, sql, is_plain):
+    forced = cluster.servers["forced"]
+    expected = sorted(cluster.listener.rows(sql))
+    with cluster.watch(forced) as work:
+        assert sorted(forced.rows(sql)) == expected and expected
+    assert bool(work.assisted) != is_plain and ("forced" in work.reads) == is_plain
+    assert ("a plain export" in forced.placement(sql)) == is_plain
 
 
 def test_a_restricted_readers_query_stays_local(cluster):

@@ -1,39 +1,33 @@
-"""Servers that die, freeze or do not belong give no wrong result, and no query leaves work behind.
+"""Servers that die, lag or do not belong fail no query, and no query leaves work behind.
 
-The store holds reads back, so that a fault strikes in mid-query. `METLOG_CLUSTER_SEED` chooses other faults.
+The store holds reads back, so that a fault strikes in mid-query.
 """
 
 import contextlib
 import hashlib
-import http.client
+import csv
+import io
+import json
 import os
-import random
 import shutil
-import signal
 import socket
 import subprocess
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
+import pyarrow.parquet
 import pytest
 import random_sql
-from attack import family
 from metlog_process import free_port, until
-from query_cluster import FLEET_TOKEN, PATIENT, UNCACHED, Cluster, Result, over_hours, result_of
+from query_cluster import FLEET_TOKEN, HASTY, PATIENT, QUERY_TOKEN, UNCACHED, Cluster, Result, over_hours, result_of
+from reloading import command, edit
 
-SEED = int(os.environ.get("METLOG_CLUSTER_SEED", "1"))
-MESSAGES = over_hours(random_sql.messages(SEED, 600, payload_bytes=16), 60)
+MESSAGES = over_hours(random_sql.messages(1, 600, payload_bytes=16), 60)
 COUNT = "select count(*), sum(pid) from messages where payload <> ''"
-NEWEST_FIRST = sorted(MESSAGES, key=lambda message: (message["timestamp"], message["pid"]), reverse=True)
-# Only the last query can return rows before it has read all objects.
-EXPORT = f"select pid, payload, unnest({list(range(100))}) as copy from messages"
-EXPECTED = {
-    COUNT: [(len(MESSAGES), sum(message["pid"] for message in MESSAGES))],
-    "select logger, count(payload) from messages group by 1": Counter(it["logger"] for it in MESSAGES).items(),
-    "select pid from messages order by timestamp desc, pid desc limit 500": [(it["pid"],) for it in NEWEST_FIRST[:500]],
-    EXPORT: [(message["pid"], message["payload"], copy) for message in MESSAGES for copy in range(100)],
-}
-EXACT_COUNT = Result(EXPECTED[COUNT])
+EXACT_COUNT = Result([(len(MESSAGES), sum(message["pid"] for message in MESSAGES))])
+# These searches return rows before they have read all objects. Only the first 4 MiB of a result are held back.
+SEARCH = f"select pid, payload, unnest({list(range(100))}) as copy from messages where payload <> ''"
+LONG_SEARCH = SEARCH.replace("pid, payload", "pid, repeat(payload, 40)")
+FOUND = sorted((message["pid"], message["payload"], copy) for message in MESSAGES for copy in range(100))
 
 
 @pytest.fixture
@@ -51,81 +45,89 @@ def join(cluster, **options):
     return servers
 
 
-def send_signal(processes, number):
-    for process in processes:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(process, number)
+def test_rows_that_were_held_back_are_not_repeated_after_a_server_has_lagged(cluster):
+    readers = {
+        "json": json.loads,
+        "csv": lambda body: csv.DictReader(io.StringIO(body.decode())),
+        "parquet": lambda body: pyarrow.parquet.read_table(io.BytesIO(body)).to_pylist(),
+    }
+    a, _, _ = join(cluster, query=HASTY + UNCACHED)
+    with cluster.warehouse.hold("b"):
+        for form, connection in [(form, a.begin(SEARCH, form=form)) for form in readers]:
+            with contextlib.closing(connection):
+                rows = readers[form](connection.getresponse().read())
+            assert sorted((int(row["pid"]), row["payload"], int(row["copy"])) for row in rows) == FOUND, form
+    assert "lags far behind" in a.whole_log()
 
 
-@contextlib.contextmanager
-def struck(server, part, number):
-    """Kills or freezes a server's process, its workers, or all of them. Afterwards, none of them is left."""
-    process, *workers = family(server.process.pid)
-    targets = {"server": [process], "workers": workers, "host": [process, *workers]}[part]
-    send_signal(targets, number)
-    try:
-        yield
-    finally:
-        if number == signal.SIGSTOP:
-            send_signal(targets, signal.SIGKILL)
-        server.kill()
-
-
-@pytest.mark.parametrize("rounds", [1, pytest.param(8, marks=pytest.mark.full)], ids=["few", "many"])
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "frozen"])
-def test_a_server_that_is_lost_in_mid_query_gives_no_wrong_result(cluster, number, rounds):
-    chance = random.Random(f"{SEED} {number.name}")
-    servers = join(cluster, distribute_from=0, timeout="3s")
-    for part in ["server", "workers", "host"] * rounds:
-        coordinator, victim, survivor = chance.sample(servers, 3)
-        sql = chance.choice(list(EXPECTED))
-        after = chance.randrange(6)
-        case = f"{number.name} for the {part} of {victim.name} after {after} reads, in: {sql}"
-        with ThreadPoolExecutor() as pool, cluster.warehouse.hold([victim.name], after) as hold:
-            running = pool.submit(coordinator.ask, sql)
-            until(f"the reads before {case}", lambda: hold.waiting, 60)
-            with struck(victim, part, number):
-                hold.release()
-                result = running.result()
-                if sql != EXPORT or not result.error:
-                    assert (result.error, result.partial) == (None, None), case
-                    assert sorted(result.rows) == sorted(EXPECTED[sql]), case
-
-                # The next query does not wait for the lost server, because the plan has no place for that server.
-                assert "on 2 servers" in coordinator.placement(COUNT), case
-                with cluster.watch(survivor) as work:
-                    assert coordinator.ask(COUNT) == EXACT_COUNT, case
-                assert work.coordinated == {coordinator.name: 1} and work.assisted == {survivor.name: 1}, case
-                assert set(work.reads) == {survivor.name}, case
-        victim.start()
-        cluster.wait_until_joined()
+def test_a_satisfied_limit_waits_for_nobody(cluster):
+    a, _, _ = join(cluster)
+    with cluster.warehouse.hold("bc"):
+        # The hot rows are too few for the larger limit.
+        for rest, rows in [("and pid >= 50 limit 1", 1), ("limit 60 offset 5", 60)]:
+            with cluster.watch(a) as work:
+                assert len(set(a.rows(f"select pid from messages where payload <> '' {rest}"))) == rows
+            assert work.coordinated == {"a": 1}
+    assert "lags" not in a.whole_log()
 
 
 def test_a_server_that_is_lost_after_the_first_rows_fails_the_query(cluster):
     a, b, _ = join(cluster)
-    # A result of up to 4 MiB is complete before its first byte is sent.
-    sql = EXPORT.replace("payload", "repeat(payload, 20)")
-    with cluster.warehouse.hold(["b"]) as hold, contextlib.closing(a.begin(sql)) as connection:
-        response = connection.getresponse()
-        assert response.read(1000).startswith(b"[")
+    with cluster.warehouse.hold("b") as hold:
+        connection = a.begin(LONG_SEARCH)
+        assert connection.sock.recv(1, socket.MSG_PEEK)
         until("b reads", lambda: hold.waiting)
         b.kill()
-        with pytest.raises(http.client.IncompleteRead):
-            response.read()
-    assert a.ask(COUNT) == EXACT_COUNT
-
-
-@pytest.mark.parametrize("fault", ["cut_off", "denied"])
-def test_the_others_read_for_a_server_that_cannot_read_the_store(cluster, fault):
-    a, _, _ = join(cluster, query=f'{UNCACHED}time_max = "10m"\n')
+        error = result_of(connection).error
+    assert "breaks off" in error and "after the result had begun, the server b failed" in error
+    a.wait_for("ac")
     with cluster.watch(a) as work:
-        getattr(cluster.warehouse, fault).add("c")
         assert a.ask(COUNT) == EXACT_COUNT
-    assert work.assisted["c"] == 1
+    assert work.assisted == {"c": 1}
+
+
+def test_a_server_that_is_stopped_after_the_first_rows_finishes_its_share(cluster):
+    a, b, _ = join(cluster)
+    with cluster.warehouse.hold("b") as hold:
+        connection = a.begin(LONG_SEARCH)
+        assert connection.sock.recv(1, socket.MSG_PEEK)
+        until("b reads", lambda: hold.waiting)
+        b.process.terminate()
+        until("b is stopping", lambda: a.servers()["b"]["problem"] == "it is stopping")
+        assert a.ask(COUNT) == EXACT_COUNT
+    assert len(result_of(connection).rows) == len(FOUND)
+    assert b.process.wait(60) == 0 and set(a.servers()) == {"a", "c"}
+
+
+def test_only_its_own_probe_keeps_work_from_a_server_that_cannot_read_the_store(cluster):
+    a, _, _ = join(cluster)
+    cluster.warehouse.denied.add("c")
+    for _ in range(2):
+        with cluster.watch(a) as work:
+            assert a.ask(COUNT) == EXACT_COUNT
+        assert work.assisted == {"b": 1, "c": 1}
+    assert "the server c failed" in a.whole_log()
+
+    cluster.warehouse.cut_off.add("c")
+    a.wait_for("ab")
     assert "warehouse" in a.servers()["c"]["problem"]
     with cluster.watch(a) as work:
         assert a.ask(COUNT) == EXACT_COUNT
     assert work.coordinated == {"a": 1} and work.assisted == {"b": 1}
+
+
+def test_a_server_keeps_room_for_a_query_of_its_own(cluster):
+    a = cluster.add_server("a")
+    # This is the budget in a container of 2 GiB, which has room for two queries.
+    b = cluster.add_server("b", sections='[limits]\nmemory = "1280MiB"\n')
+    cluster.wait_until_joined()
+    with cluster.warehouse.hold("b") as hold:
+        first = a.begin(COUNT)
+        until("b reads", lambda: hold.waiting)
+        with cluster.watch(a) as work:
+            assert a.ask(COUNT) == EXACT_COUNT
+        assert not work.assisted and b.rows("select 1") == [(1,)]
+    assert result_of(first) == EXACT_COUNT
 
 
 def test_servers_of_another_build_or_token_get_no_work(cluster, binary, tmp_path):
@@ -135,16 +137,43 @@ def test_servers_of_another_build_or_token_get_no_work(cluster, binary, tmp_path
         program.write(b"\0")
     a = cluster.add_server("a")
     cluster.add_server("b")
-    strangers = [cluster.add_server("newer", binary=other_build), cluster.add_server("foreign", token=FLEET_TOKEN * 2)]
+    # Without a token of its own, a server signs with the token that every listener has.
+    strangers = [cluster.add_server("newer", binary=other_build), cluster.add_server("foreign", token=None)]
     a.wait_for("ab")
     assert "another build" in a.servers()["newer"]["problem"]
-    assert "not signed with this server's fleet.token" in a.servers()["foreign"]["problem"]
+    assert "not signed with this server's query.token" in a.servers()["foreign"]["problem"]
     with cluster.watch(a) as work:
         assert a.ask(COUNT) == EXACT_COUNT
     assert work.assisted == {"b": 1} and set(work.reads) == {"a", "b"}
     for stranger in strangers:
         stranger.wait_for([stranger.name])
-    assert "no other server is available" in strangers[0].placement(COUNT)
+        assert "no other server is available" in stranger.placement(COUNT)
+    assert "not signed" in strangers[1].servers()["a"]["problem"]
+
+
+def test_servers_without_a_token_of_their_own_work_together_and_warn(cluster):
+    def warnings():
+        status = [a.binary, "status", "--server", f"127.0.0.1:{a.http}"]
+        calls = [[a.binary, "check", "--config", a.config], status, [*status, "--fleet"]]
+        variables = os.environ | {"METLOG_TOKEN": "root"}
+        ended = [subprocess.run(call, env=variables, capture_output=True, text=True, check=False) for call in calls]
+        assert ended[0].returncode == 0
+        return ["query.token is not set" in it.stderr for it in ended]
+
+    a, _, _ = join(cluster, token=None)
+    with cluster.watch(a) as work:
+        assert a.ask(COUNT) == EXACT_COUNT
+    assert work.assisted == {"b": 1, "c": 1} and all(warnings())
+
+    a.stop()
+    edit(a, "[query]\n", f'[query]\ntoken = "{QUERY_TOKEN}"\n')
+    a.start()
+    assert not any(warnings())
+
+    edit(a, QUERY_TOKEN, FLEET_TOKEN)
+    refused = command(a, "check", "--config", str(a.config))
+    assert refused.returncode == 2 and "must differ from fleet.token" in refused.stderr
+    assert FLEET_TOKEN not in refused.stderr
 
 
 def test_a_call_without_a_valid_signature_is_refused(binary, tmp_path):
@@ -154,7 +183,7 @@ def test_a_call_without_a_valid_signature_is_refused(binary, tmp_path):
         assert address.startswith("127.0.0.1:")
         digest = f"metlog-digest: {hashlib.sha256().hexdigest()}"
         for path in ["status", "borrow/1", "call/1"]:
-            for authorization in ["", "wrong", f"Bearer {FLEET_TOKEN}"]:
+            for authorization in ["", "wrong", f"Bearer {FLEET_TOKEN}", f"Bearer {QUERY_TOKEN}"]:
                 curl = ["curl", "--silent", "--http2-prior-knowledge", "--noproxy", "*", "--data", ""]
                 curl += ["--header", digest, "--header", f"authorization: {authorization}"]
                 curl += ["--write-out", " %{http_code}", f"http://{address}/servers/{path}"]

@@ -11,6 +11,8 @@ from metlog_process import Metlog, all_stored, until
 
 DISTRIBUTED = """distributed = true
 distribute_from = 0
+time_max = "10m"
+store_wait = "5m"
 [fleet]
 token = "0123456789abcdef"
 networks = ["127.0.0.1"]

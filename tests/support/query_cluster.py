@@ -4,8 +4,10 @@ import contextlib
 import hashlib
 import http.client
 import json
+import os
 import re
 import threading
+import time
 import urllib.request
 from collections import Counter
 from dataclasses import dataclass
@@ -18,10 +20,13 @@ from random_sql import FIRST_TIME
 from stub_store import RemoteMetlog, StubStore
 
 FLEET_TOKEN = "the-token-of-this-test"
+QUERY_TOKEN = "the-token-of-these-servers"
 # Without caches, every scan shows in the store.
 UNCACHED = "cache = false\nobject_cache = 0\n"
-# No query ends for lack of time, so one that ends has another reason.
+# No query ends for lack of time, so one that ends has another reason. A server may lag by a minute.
 PATIENT = 'time_max = "10m"\nstore_wait = "5m"\n'
+# A server may lag by 3 s.
+HASTY = 'time_max = "30s"\nstore_wait = "5m"\n'
 # Each token is also its name. `web` is a restricted reader.
 ACCESS = "".join(
     f'[[access.tokens]]\nname = "{name}"\nsha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n{rights}\n'
@@ -32,7 +37,13 @@ ACCESS = "".join(
 def over_hours(messages, hours):
     """The messages with new times. A listener stores an object for each of up to 64 hours."""
     times = (FIRST_TIME + timedelta(hours=at % hours, seconds=at // hours) for at in range(len(messages)))
-    return [message | {"timestamp": time.isoformat()} for message, time in zip(messages, times, strict=True)]
+    return [message | {"timestamp": at.isoformat()} for message, at in zip(messages, times, strict=True)]
+
+
+def send_signal(processes, number):
+    for process in processes:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(process, number)
 
 
 class Hold:
@@ -62,6 +73,8 @@ class Warehouse(StubStore):
         # The servers whose requests all fail, and those that may do anything but read messages.
         self.cut_off = set()
         self.denied = set()
+        # The seconds that each read of messages takes, by server.
+        self.delays = {}
         self.current_hold = None
 
     def dispatch(self, request: Request) -> Response:
@@ -71,10 +84,11 @@ class Warehouse(StubStore):
         if request.method == "GET" and re.search(r"/warehouse/(merged/)?messages/.*\.parquet$", request.path):
             with self.lock:
                 self.reads[name] += 1
-            if name in self.denied:
-                return 403, {}, b"AccessDenied"
             if hold := self.current_hold:
                 hold.wait(name)
+            time.sleep(self.delays.get(name, 0))
+            if name in self.denied:
+                return 403, {}, b"AccessDenied"
         return super().dispatch(request)
 
     @contextlib.contextmanager
@@ -113,11 +127,11 @@ class Server(RemoteMetlog):
         store = warehouse.options() | {"access_key_id": name, "timeout": "10m"}
         super().__init__(binary, directory, warehouse.url, store, name=name, token="root", **options)
 
-    def begin(self, sql, token="root"):
+    def begin(self, sql, token="root", form="json"):
         """Sends a query. Closing the returned connection cancels the query."""
         connection = http.client.HTTPConnection("127.0.0.1", self.http, timeout=600)
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
-        connection.request("POST", "/api/sql", json.dumps({"query": sql}), headers)
+        connection.request("POST", f"/api/sql?format={form}", json.dumps({"query": sql}), headers)
         return connection
 
     def ask(self, sql, token="root"):
@@ -137,6 +151,9 @@ class Server(RemoteMetlog):
         """The status of each server, by name. Asking makes this server look for the others at once."""
         return {row["name"]: row for row in json.loads(self.get("/api/fleet/servers"))["servers"]}
 
+    def whole_log(self):
+        return (self.folder / "metlog.log").read_text()
+
     def wait_for(self, names):
         def is_ready():
             return {name for name, row in self.servers().items() if not row["problem"]} == set(names)
@@ -149,11 +166,19 @@ def result_of(connection):
         response = connection.getresponse()
         try:
             body = response.read()
-        except http.client.IncompleteRead:
-            return Result(error="the response breaks off")
+        except http.client.IncompleteRead as error:
+            return Result(error=f"the response breaks off: {error.partial[-1000:].splitlines()[-1].decode()}")
     if response.status != 200:
         return Result(error=f"{response.status} {body.decode()}")
     return Result([tuple(row.values()) for row in json.loads(body)], response.headers["metlog-partial"])
+
+
+def comparable(sql, result):
+    """Servers add up in different orders, and only a query with a limit is known to order its rows."""
+    if result.error:
+        return result.error
+    rows = [tuple(round(it, 8) if isinstance(it, float) else it for it in row) for row in result.rows]
+    return rows if re.search(r"limit \d+$", sql) else Counter(rows), result.partial
 
 
 class Cluster(contextlib.ExitStack):
@@ -169,17 +194,18 @@ class Cluster(contextlib.ExitStack):
         intake = f'http = "127.0.0.1:{self.intake}"\n'
         self.listener = self.start("listener", PATIENT + UNCACHED, command="up", roll="1h", listener=intake)
 
-    def start(self, name, query, *, sections="", timeout="1m", token=FLEET_TOKEN, binary=None, **options):
+    def start(self, name, query, *, sections="", timeout="1m", binary=None, **options):
         """`query` has more lines of that section. By default, a busy machine makes no peer count as silent."""
-        fleet = f'[fleet]\ntoken = "{token}"\nnetworks = ["127.0.0.1"]\ntimeout = "{timeout}"\n'
+        fleet = f'[fleet]\ntoken = "{FLEET_TOKEN}"\nnetworks = ["127.0.0.1"]\ntimeout = "{timeout}"\n'
         extra = f'{query}{ACCESS}[warehouse]\ncompactor = "none"\n{sections}{fleet}'
         server = Server(binary or self.binary, self.directory / name, self.warehouse, name, extra=extra, **options)
         return self.enter_context(server)
 
-    def add_server(self, name, distribute_from=1, query=PATIENT + UNCACHED, **options):
+    def add_server(self, name, distribute_from=1, query=PATIENT + UNCACHED, token=QUERY_TOKEN, **options):
         """With `distribute_from=0`, the server reads no object for its own queries; `None` is the default size."""
         size = "" if distribute_from is None else f"distribute_from = {distribute_from}\n"
-        self.servers[name] = self.start(name, f"distributed = true\n{size}{query}", command="serve", **options)
+        secret = f'token = "{token}"\n' if token else ""
+        self.servers[name] = self.start(name, f"distributed = true\n{secret}{size}{query}", command="serve", **options)
         return self.servers[name]
 
     def wait_until_joined(self):

@@ -3,12 +3,15 @@ use super::{print, query_worker};
 use crate::arguments::ServeOptions;
 use crate::config::{self, ParquetConfig};
 use crate::failure::Failure;
+use crate::output::logs;
 use crate::startup::signals::Signals;
 use crate::startup::{cluster, fleet, server};
 use metlog_daemon::startup::reload::{Reloader, store};
+use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// Serves until a signal stops the process.
+/// Serves until a signal stops the process. Running queries, including those of other servers, may then finish until a
+/// second signal or the end of `listener.stop_timeout`.
 ///
 /// # Errors
 /// Exit code 2 if the configuration is invalid, and 1 if the server cannot start.
@@ -33,6 +36,7 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
         let pool = query_worker::pool(&config, warehouse.folder.clone(), None, fleet, relay)?;
         query_worker::follow_credentials(&pool, &config, &reloader)?;
         let addresses = server.addresses();
+        let gate = server.gate();
         let mut signals = Signals::new().map_err(Failure::failed)?;
         let _servers = server::serve(server, &config, None, Some(pool), warehouse, &reloader)?;
         reloader.start();
@@ -44,6 +48,19 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
         });
         let _ = print(&format!("metlog is serving {url}\n{}", lines.collect::<String>()));
         signals.next().await;
+        logs::say("stopping once the running queries have finished; interrupt again to cut them off");
+        let loans = async {
+            if let Some(cluster) = &cluster {
+                cluster.membership.finish_loans().await;
+            }
+        };
+        let limit = config.intake.stop_timeout.unwrap_or(Duration::MAX);
+        tokio::select! {
+            _ = async { tokio::join!(gate.finish_requests(), loans) } => (),
+            () = tokio::time::sleep(limit) => logs::say("listener.stop_timeout has passed"),
+            () = signals.next() => (),
+        }
+        gate.abandon_requests().await;
         if let Some(cluster) = cluster {
             cluster.membership.leave().await;
         }

@@ -1,9 +1,10 @@
 //! Makes a server take part in distributed queries, if the configuration says so.
-use super::fleet;
+use super::{fleet, server};
 use crate::config::Config;
 use crate::failure::Failure;
 use metlog_cluster::{Relay, Thresholds, build_identity};
 use metlog_daemon::startup::reload::Reloader;
+use metlog_engine::memory_within;
 use metlog_fleet::servers::{Membership, Servers};
 use metlog_store::Store;
 use std::sync::Arc;
@@ -27,7 +28,17 @@ pub async fn join(config: &Config, warehouse: &Store, reloader: &Reloader) -> Re
     }
     // A configuration with `query.distributed` is only valid with a fleet that has a token.
     let (Some(settings), Some(port)) = (&config.fleet, fleet::bind(config).await?) else { return Ok(None) };
-    let servers = Servers::new(settings.peers.clone(), warehouse.clone()).map_err(Failure::failed)?;
+    let query = config.query.clone();
+    reloader.warn_with(move |in_force| in_force.query_token_warning(&query));
+    if server::engine_config(config).memory_bytes >= memory_within(config.listener.budget.bytes_max() / 2) {
+        tracing::warn!(
+            "this server lends no workers, since it has no room for two queries: raise limits.memory, or lower \
+             query.memory"
+        );
+    }
+    let mut peers = settings.peers.clone();
+    peers.token = config.query.token.clone().or(peers.token);
+    let servers = Servers::new(peers, warehouse.clone()).map_err(Failure::failed)?;
     fleet::follow_certificate(&port, reloader);
     let unreadable = |error| Failure::failed(format!("query.distributed: cannot read this program's file: {error}"));
     let build = build_identity().map_err(unreadable)?;

@@ -10,12 +10,13 @@ use crate::worker::{Member, Process};
 use datafusion::error::Result;
 use futures::future::BoxFuture;
 use metlog_engine::Scanned;
-use metlog_engine::distribution::{Attempt, Cluster, Coordinator, RemoteFailure};
+use metlog_engine::distribution::{Attempt, Cluster, Coordinator};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 /// Sets a worker up for distributed queries. This is a [`metlog_engine::distribution::JoinCluster`].
 ///
@@ -76,7 +77,8 @@ impl Coordination {
 
     async fn borrow(&self) -> io::Result<Vec<Peer>> {
         let terms = serde_json::to_vec(self.attempt.terms())?;
-        self.ask_for_servers(Request::Borrow { loan: self.member().loan.clone() }, &terms).await
+        let request = Request::Borrow { loan: self.member().loan.clone(), wait: self.attempt.patience() };
+        self.ask_for_servers(request, &terms).await
     }
 
     async fn spread_plan(&self, plan: Plan) -> Result<Plan> {
@@ -113,8 +115,18 @@ impl Coordinator for Coordination {
         Box::pin(self.explain_plan(plan))
     }
 
-    fn failure(&self) -> Option<RemoteFailure> {
-        self.member.get()?.remote_failure()
+    fn has_lenders(&self) -> bool {
+        self.member.get().and_then(|member| member.servers.get()).is_some_and(|servers| servers.len() > 1)
+    }
+
+    fn has_failed(&self) -> bool {
+        self.member.get().is_some_and(|member| member.failure().is_some())
+    }
+
+    fn fail_if_lagging(&self, patience: Duration) {
+        if let Some(member) = self.member.get() {
+            member.fail_if_lagging(patience);
+        }
     }
 
     fn scanned(&self) -> Scanned {

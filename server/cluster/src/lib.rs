@@ -30,7 +30,7 @@
 //! - A plan node runs on another server only if the node survives encoding and decoding unchanged.
 //! - Only confined workers decode plans. A server never does.
 //! - No batch is dropped or repeated unnoticed. A failed call fails the *attempt* (one run of the query), and the
-//!   engine then starts again or reports the failure.
+//!   engine then starts over on the coordinator alone, unless the client has been sent rows.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod coordinator;

@@ -15,6 +15,7 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -32,18 +33,17 @@ pub(crate) struct Peer {
 pub(crate) enum Request {
     /// Asks for a list of [`Peer`]s: this server, followed by the servers that can be given work.
     Peers,
-    /// Borrows a worker from each usable server, on the terms in the body. The reply lists this server and the lenders.
-    Borrow { loan: String },
+    /// Borrows a worker from each usable server that agrees within `wait` to the terms in the body. The reply lists this
+    /// server and the lenders.
+    Borrow { loan: String, wait: Duration },
     /// Announces that the sender is the worker that was lent for this loan. The reply comes when the loan ends.
     Join { loan: String },
     /// Sends the body to another server's worker, and returns that worker's reply.
     Call { loan: String, server: String },
     /// Passes on a call from another server's worker.
     Deliver { loan: String },
-    /// Reports a server that has failed this worker's query.
-    Avoid { server: String, why: String },
-    /// Ends this worker's part in a loan, and reports how much the worker has read.
-    Leave { loan: String, objects: u64, bytes: u64 },
+    /// Ends this worker's part in a loan. Reports how much the worker has read, and a coordinator's failure for the log.
+    Leave { loan: String, objects: u64, bytes: u64, failure: Option<String> },
 }
 
 #[derive(Serialize, Deserialize)]

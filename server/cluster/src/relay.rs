@@ -6,7 +6,7 @@
 use crate::link::{Link, Peer, Reply, Request, ready};
 use crate::plan::Thresholds;
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, FutureExt, join_all};
 use metlog_engine::Pool;
 use metlog_engine::distribution::WorkerLinks;
 use metlog_fleet::servers::{Borrowed, Lender, Server, Servers};
@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::timeout;
 
 /// How long a lent worker may take to stop after the loan has ended, before being killed.
 const STOP_WAIT: Duration = Duration::from_secs(1);
@@ -45,14 +45,13 @@ struct Loan {
     /// The link to this server's worker, or `None` until a lent worker has joined. Dropping the sender tells the
     /// receivers that the loan has ended.
     worker: watch::Sender<Option<Arc<Link>>>,
-    last_call: Instant,
     /// The other servers' workers, if this server is the borrower.
     borrowed: Vec<Borrowed>,
 }
 
 impl Loan {
     fn new(worker: Option<Arc<Link>>) -> Loan {
-        Loan { worker: watch::Sender::new(worker), last_call: Instant::now(), borrowed: Vec::new() }
+        Loan { worker: watch::Sender::new(worker), borrowed: Vec::new() }
     }
 }
 
@@ -118,16 +117,15 @@ impl Lender for Relay {
         drop(loans);
         state.work.lock().assisted += 1;
         let lent = || Lent { state: Arc::clone(state), loan: loan.to_owned() };
-        tokio::spawn(supervise(working, worker, lent()));
-        // A borrower also makes no calls while waiting for a slow client to read the result.
-        let silence_max = pool.config().query.time_max + pool.config().reader_wait;
-        Ok(Box::pin(until_abandoned(lent(), silence_max)))
+        tokio::spawn(supervise(working, worker.clone(), lent()));
+        // This future is dropped if the borrower dies, or stops answering the connection's pings.
+        let guard = lent();
+        Ok(Box::pin(end_of(worker).map(|()| drop(guard))))
     }
 
     fn call(&self, loan: &str, request: Bytes) -> Reply {
-        let mut loans = self.0.loans.lock();
-        let Some(entry) = loans.get_mut(loan) else { return ready(Err(ended())) };
-        entry.last_call = Instant::now();
+        let loans = self.0.loans.lock();
+        let Some(entry) = loans.get(loan) else { return ready(Err(ended())) };
         let mut worker = entry.worker.subscribe();
         let loan = loan.to_owned();
         Box::pin(async move {
@@ -153,25 +151,14 @@ async fn end_of(mut worker: watch::Receiver<Option<Arc<Link>>>) {
     while worker.changed().await.is_ok() {}
 }
 
-/// Ends a loan after `silence_max` without calls. A frozen borrower would otherwise keep the worker for ever.
-async fn until_abandoned(lent: Lent, silence_max: Duration) {
-    loop {
-        let last_call = lent.state.loans.lock().get(&lent.loan).map(|loan| loan.last_call);
-        match last_call {
-            Some(at) if at.elapsed() < silence_max => sleep_until(at + silence_max).await,
-            _ => return,
-        }
-    }
-}
-
 impl State {
     /// Answers a request from one of this server's workers.
     fn answer(self: &Arc<Self>, link: &Arc<Link>, request: Request, body: Bytes) -> Reply {
         match request {
             Request::Peers => ready(self.list(&self.servers.usable())),
-            Request::Borrow { loan } => {
+            Request::Borrow { loan, wait } => {
                 self.loans.lock().insert(loan.clone(), Loan::new(Some(Arc::clone(link))));
-                Box::pin(Arc::clone(self).borrow(loan, body))
+                Box::pin(Arc::clone(self).borrow(loan, body, wait))
             }
             Request::Join { loan } => {
                 let loans = self.loans.lock();
@@ -187,13 +174,10 @@ impl State {
                 Some(server) => Box::pin(async move { server.call(&loan, body).await }),
                 None => ready(Err(io::Error::other("it is not known to all servers yet, or has stopped"))),
             },
-            Request::Avoid { server, why } => {
-                if let Some(server) = self.servers.find(&server) {
-                    server.avoid(&why);
+            Request::Leave { loan, objects, bytes, failure } => {
+                if let Some(failure) = failure {
+                    tracing::warn!("a query cannot use the other servers: {}", metlog_read::harmless(&failure));
                 }
-                ready(Ok(Bytes::new()))
-            }
-            Request::Leave { loan, objects, bytes } => {
                 self.loans.lock().remove(&loan);
                 let mut work = self.work.lock();
                 work.objects += objects;
@@ -204,9 +188,9 @@ impl State {
         }
     }
 
-    async fn borrow(self: Arc<Self>, loan: String, terms: Bytes) -> io::Result<Bytes> {
+    async fn borrow(self: Arc<Self>, loan: String, terms: Bytes, wait: Duration) -> io::Result<Bytes> {
         let asked = self.servers.usable();
-        let replies = join_all(asked.iter().map(|server| Server::borrow(server, &loan, terms.clone()))).await;
+        let replies = join_all(asked.iter().map(|server| Server::borrow(server, &loan, terms.clone(), wait))).await;
         let mut lenders = Vec::new();
         let mut loans = self.loans.lock();
         let entry = loans.get_mut(&loan).ok_or_else(ended)?;

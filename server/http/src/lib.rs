@@ -9,6 +9,7 @@ mod bind_error;
 pub mod certificate;
 pub mod error;
 mod fleet;
+mod gate;
 mod hot;
 pub mod iceberg;
 mod monitoring;
@@ -23,6 +24,7 @@ mod warehouse;
 
 pub use bind_error::BindError;
 pub use fleet::PeerPort;
+pub use gate::Gate;
 pub use hot::hot_rows;
 pub use monitoring::Process;
 pub use ports::{Config, HTTP_KEY, Ports};

@@ -73,6 +73,7 @@ async fn health(
         health.problems.extend(certificate.problem());
         health.warnings.extend(certificate.warning());
     }
+    health.warnings.extend(reloading.as_ref().and_then(|process| process.warning()));
     // A refused configuration file leaves `ok` true as well. The process works, and a restart with that file would
     // fail.
     let Pending { problems, warning } = reloading.map(|process| process.pending()).unwrap_or_default();

@@ -1,11 +1,11 @@
 //! `GET /health/ready`: whether a load balancer should send queries to this server.
+use crate::gate::Gate;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use futures::TryStreamExt;
-use metlog_listener::Listener;
 use metlog_read::Permissions;
 use metlog_runtime::openapi::Description;
 use metlog_store::{MISSING_KEY, Store};
@@ -29,13 +29,13 @@ struct Check {
 
 struct Readiness {
     store: Store,
-    listener: Option<Listener>,
+    gate: Gate,
     last: Mutex<Option<Check>>,
 }
 
 /// Returns the readiness route of a server with this warehouse.
-pub fn routes(store: Store, listener: Option<Listener>) -> Router {
-    let readiness = Arc::new(Readiness { store, listener, last: Mutex::default() });
+pub fn routes(store: Store, gate: Gate) -> Router {
+    let readiness = Arc::new(Readiness { store, gate, last: Mutex::default() });
     OPENAPI.register(Router::new(), Router::route, [("/health/ready", get(ready))]).with_state(readiness)
 }
 
@@ -50,7 +50,7 @@ async fn ready(permissions: Option<Extension<Permissions>>, State(readiness): St
 
 impl Readiness {
     async fn problem(&self) -> Option<String> {
-        if self.listener.as_ref().is_some_and(Listener::is_stopping) {
+        if self.gate.is_closed() {
             return Some("the server is stopping".to_owned());
         }
         if self.store.folder.as_ref().is_some_and(|folder| !folder.is_dir()) {

@@ -22,6 +22,11 @@ pub trait Reload: Send + Sync + 'static {
     /// Returns what the last reload could not put into force.
     fn pending(&self) -> Pending;
 
+    /// Returns a warning about the configuration that is in force.
+    fn warning(&self) -> Option<String> {
+        None
+    }
+
     /// The certificates that are in force.
     fn certificates(&self) -> Vec<Validity> {
         Vec::new()

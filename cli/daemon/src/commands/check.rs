@@ -28,6 +28,9 @@ pub fn run(program: Program, options: &CheckOptions) -> Result<(), Failure> {
     }
     print(&format!("{}: fine\n{}", options.config.display(), summary(&config)))?;
     config.warn_of_unused();
+    if let Some(warning) = config.query_token_warning(&config.query).filter(|_| program == Program::Metlog) {
+        tracing::warn!("{warning}");
+    }
     // The scrape jobs' files may exist only on the hosts that the configuration is for.
     config.scrape_file_problems().iter().for_each(|problem| tracing::warn!("{problem}"));
     let certificates = certificates(&config);

@@ -1,7 +1,7 @@
 //! Starts, runs and stops the listener of `metlog up`, `metlog listen` and `metlog-agent`.
 //!
-//! At the first signal, the listener delivers what it has received so far. A second signal, or the end of
-//! `listener.stop_timeout`, leaves the remaining messages in the journal for the next start.
+//! At the first signal, the listener delivers what it has received so far, and running queries finish. A second signal,
+//! or the end of `listener.stop_timeout`, leaves the remaining messages in the journal for the next start.
 use super::print;
 use crate::config::{self, Config};
 use crate::failure::Failure;
@@ -14,6 +14,7 @@ use crate::startup::signals::Signals;
 use crate::startup::{allocator, fleet, sinks};
 use metlog_fleet::Fleet;
 use metlog_formats::Transport;
+use metlog_http::Gate;
 use metlog_listener::config::scale::is_small;
 use metlog_listener::config::{At, Listen};
 use metlog_listener::ledger::Ledger;
@@ -57,6 +58,8 @@ pub struct Serving {
     pub servers: JoinSet<()>,
     /// Whatever sends to the listener from within this process; dropped at the first signal.
     pub senders: Option<Box<dyn Any>>,
+    /// The gate of the routes that run queries, which is closed at the first signal.
+    pub gate: Gate,
     /// The HTTP addresses.
     pub http: Vec<SocketAddr>,
     /// The Flight SQL addresses.
@@ -105,7 +108,7 @@ pub fn run<Bound>(
             // Stdout may be closed; that is no reason to exit.
             let _ = print(&start_text(&config, &listener.addresses(), &serving));
             let limit = config.intake.stop_timeout;
-            Ok::<_, Failure>(stop_when_told(&listener, signals, serving.senders.take(), mesh, limit).await)
+            Ok::<_, Failure>(stop_when_told(&listener, signals, &mut serving, mesh, limit).await)
         };
         let stopped = serving.await;
         if let Some(announcer) = announcer {
@@ -185,12 +188,12 @@ fn not_started(config: &Config, error: &StartError) -> Failure {
 async fn stop_when_told(
     listener: &Listener,
     mut signals: Signals,
-    senders: Option<Box<dyn Any>>,
+    serving: &mut Serving,
     mesh: Option<Mesh>,
     limit: Option<Duration>,
 ) -> bool {
     signals.next().await;
-    drop(senders);
+    drop(serving.senders.take());
     // Stop the mesh agent first, while the listener still accepts the agent's last results.
     if let Some(mesh) = mesh {
         mesh.stop().await;
@@ -207,9 +210,10 @@ async fn stop_when_told(
     ));
     let mut is_delivered = false;
     let deliver = async {
-        match tokio::time::timeout(limit.unwrap_or(Duration::MAX), listener.deliver_received()).await {
-            Ok(outcome) => is_delivered = outcome,
-            Err(_) => logs::say("listener.stop_timeout has passed"),
+        let received = async { is_delivered = listener.deliver_received().await };
+        let finish = async { tokio::join!(serving.gate.finish_requests(), received) };
+        if tokio::time::timeout(limit.unwrap_or(Duration::MAX), finish).await.is_err() {
+            logs::say("listener.stop_timeout has passed");
         }
         listener.deliver_rest().await;
     };
@@ -217,6 +221,7 @@ async fn stop_when_told(
         () = deliver => (),
         () = signals.next() => (),
     }
+    serving.gate.abandon_requests().await;
     listener.end_deliveries().await;
     is_delivered
 }

@@ -139,6 +139,8 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     let servers: ServersStatus = serde_json::from_value(servers).map_err(Failure::failed)?;
     let wrong = wrong.or_else(|| (!servers.warnings().is_empty()).then(|| "some servers need attention".to_owned()));
     if !servers.servers.is_empty() {
+        // The warning that the servers lack a token of their own is in `/health`.
+        eprint!("{}", notices(&json(server, "/health", true).await?));
         value["servers"] = json!(servers.servers);
         value["servers_error"] = json!(servers.error);
     }

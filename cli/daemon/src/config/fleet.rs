@@ -57,7 +57,7 @@ pub fn read(root: &mut Section<'_>) -> Option<FleetConfig> {
     is_enabled.then_some(FleetConfig { peers, certificate })
 }
 
-fn token(value: &DeValue<'_>) -> Result<Token, ValueError> {
+pub(super) fn token(value: &DeValue<'_>) -> Result<Token, ValueError> {
     let token = value.as_str().and_then(Token::new);
     token.ok_or(ValueError::Malformed { expected: "at least 16 letters, digits or punctuation marks of ASCII" })
 }

@@ -130,6 +130,13 @@ impl Config {
         self.access.is_required() || !self.groups.is_empty()
     }
 
+    /// Returns a warning if a server that was started with `query` lets every listener's host bypass `[access]`.
+    pub fn query_token_warning(&self, query: &QueryConfig) -> Option<String> {
+        let warning = "query.token is not set, so whoever has fleet.token can read all stored rows, whatever [access] \
+                       says: give all servers, and no listener, the same query.token";
+        (query.is_distributed && query.token.is_none() && self.requires_authentication()).then(|| warning.to_owned())
+    }
+
     /// Returns warnings about settings that are valid, but probably do not do what was intended.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.intake.rules.rules.iter().flat_map(rules::warnings));
@@ -297,6 +304,10 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     if query.is_distributed && fleet.as_ref().is_none_or(|fleet| fleet.peers.token.is_none()) {
         let message = "servers sign their calls, so enable the fleet, and set fleet.token and fleet.networks";
         document.conflict(&["query.distributed"], message);
+    }
+    let fleet_token = fleet.as_ref().and_then(|fleet| Some(fleet.peers.token.clone()?.never_sent()));
+    if query.token.is_some() && query.token == fleet_token {
+        document.conflict(&["query.token"], "must differ from fleet.token, which every listener has");
     }
     check_addresses(document, &listener, &query, &mesh, fleet.as_ref());
     let (access, groups) = access::read(&mut root);

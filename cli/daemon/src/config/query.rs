@@ -1,7 +1,8 @@
 //! The `[query]` section: where queries are served, and per-query limits.
 use super::document::{Section, ValueError};
-use super::values;
+use super::{fleet, values};
 use crate::arguments::AddressOptions;
+use metlog_fleet::Token;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -40,6 +41,8 @@ pub struct QueryConfig {
     pub disk_cache_bytes: u64,
     /// Whether `metlog serve` shares large queries with the other servers of the warehouse.
     pub is_distributed: bool,
+    /// The secret that signs the calls between servers. With `None`, the fleet's token signs them.
+    pub token: Option<Token>,
     /// The size of the smallest scan that is shared with other servers, if the file sets it.
     pub distribute_from_bytes: Option<u64>,
     /// The label that tells the replicas of a Prometheus apart.
@@ -81,6 +84,7 @@ pub fn read(root: &mut Section<'_>, flags: &AddressOptions) -> QueryConfig {
         object_cache_bytes: section.read("object_cache", values::size(0..=1024 * 1024 * MIB)).unwrap_or(64 * MIB),
         disk_cache_bytes: section.read("disk_cache", values::size(0..=1024 * 1024 * MIB)).unwrap_or(0),
         is_distributed: section.read("distributed", values::boolean).unwrap_or(false),
+        token: section.read("token", fleet::token).map(Token::never_sent),
         distribute_from_bytes: section.read("distribute_from", values::size(0..=1 << 50)),
         replica_label: section.read("replica_label", replica_label),
     };

@@ -64,6 +64,7 @@ fn serve_until_stopped(
         }
         let http = server.addresses();
         let flight = server.flight_addresses();
+        let gate = server.gate();
         let library = Library::new(warehouse.objects.clone(), warehouse.prefix.clone(), warehouse.folder.clone());
         let servers = server::serve(server, config, Some(listener), pool, warehouse, reloader)?;
         if needs_history && let Err(error) = add_history(config, listener, &library).await {
@@ -71,7 +72,7 @@ fn serve_until_stopped(
         }
         let senders = if is_demo { Some(Box::new(start_demo(config, listener)?) as _) } else { None };
         let hints = hints(&listener.addresses(), &http, has_sql, is_demo);
-        Ok(Serving { servers, senders, http, flight, has_ui: true, has_sql, hints })
+        Ok(Serving { servers, senders, gate, http, flight, has_ui: true, has_sql, hints })
     };
     listen::run(config, bind, serve)
 }

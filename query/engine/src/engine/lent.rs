@@ -32,7 +32,8 @@ impl Engine {
     /// read everything are distributed. It needs no deadline either, because the borrower enforces the time limit.
     fn lent_attempt(&self, terms: Terms) -> Result<Attempt, Error> {
         let engine = Engine { prefers_spilling: terms.prefers_spilling, ..self.clone() };
-        let gaps = Gaps::new(terms.is_strict);
+        // A lent worker skips nothing, because the borrower may be able to read what this server cannot.
+        let gaps = Gaps::new(true);
         let run = Run::new(engine, Statement::Sql(terms.sql), Permissions::everything(), gaps, Instant::now());
         run.into_lent_attempt(terms.batch_rows)
     }

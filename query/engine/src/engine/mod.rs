@@ -1,6 +1,7 @@
 //! The query engine: the state that all queries share (functions, limits, caches), and the ways to start a query.
 pub(crate) mod as_of;
 pub(crate) mod condition;
+mod fallback;
 mod lent;
 mod placement;
 pub(crate) mod result;
@@ -71,6 +72,9 @@ const PARTITION_BYTES_MIN: usize = 32 << 20;
 /// default.
 const MERGE_FRACTION: usize = 32;
 
+/// A query waits for a slow server for at most `time_max` divided by this number.
+const PATIENCE_FRACTION: u32 = 10;
+
 /// The limits on each query's memory, rows and time, and on the number of concurrent queries.
 #[derive(Debug, Clone)]
 pub struct Config {
@@ -87,6 +91,13 @@ pub struct Config {
     pub store_wait: Duration,
     /// Maximum concurrent HTTP queries; others wait, within their time limit.
     pub concurrency: usize,
+}
+
+impl Config {
+    /// Returns how much time a query may lose to another server before doing without that server.
+    fn patience(&self) -> Duration {
+        self.store_wait.min(self.time_max / PATIENCE_FRACTION)
+    }
 }
 
 impl Default for Config {
@@ -215,9 +226,10 @@ impl Engine {
         Engine { is_for_influxdb: true, ..self.clone() }
     }
 
-    /// Returns a copy of the engine for a query that is known not to fit into memory.
+    /// Returns a copy of the engine for a query that is known not to fit into memory. Such a query has no further
+    /// try, and so runs exactly as on a single server.
     pub(crate) fn spilling(&self) -> Engine {
-        Engine { prefers_spilling: true, ..self.clone() }
+        Engine { prefers_spilling: true, cluster: None, ..self.clone() }
     }
 
     /// Returns a copy of the engine whose queries run as of a past moment, or share the listings of an earlier query.
@@ -281,12 +293,11 @@ impl Engine {
     /// Runs a statement to the end and collects its rows. Unreadable parts of the store are skipped, and reported in
     /// the result.
     async fn whole_result(&self, statement: Statement, permissions: Permissions) -> Result<Batches, Error> {
-        let rows = self.start_boxed(statement, &permissions, self.config.time_max, false).await?;
+        let mut rows = self.start_boxed(statement, &permissions, self.config.time_max, false).await?;
         let schema = rows.schema();
-        let gaps = rows.gaps().clone();
         // The scan is what finds unreadable objects, so the gaps are known only after all rows are collected.
-        let batches = rows.collect().await?;
-        Ok(Batches { schema, batches, partial: gaps.reason() })
+        let batches = rows.remaining().await?;
+        Ok(Batches { schema, batches, partial: rows.partial() })
     }
 
     /// Prepares to run a query again after an object has vanished, or a rollup or summary was unreadable. This uses up
@@ -313,6 +324,7 @@ impl Engine {
 }
 
 /// What a query runs: SQL text, or a scan of spans that bypasses the SQL planner.
+#[derive(Clone)]
 pub(crate) enum Statement {
     Sql(String),
     Spans(SpanScan),

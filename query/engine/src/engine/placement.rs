@@ -4,6 +4,7 @@ use crate::plan::distribution::{self, Coordinator};
 use crate::plan::{newest_first, single_stage};
 use crate::scan::pass_through::{PassThrough, Through};
 use crate::scan::snapshot::Sources;
+use crate::walk::any_node;
 use arrow::array::{RecordBatch, StringArray};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
@@ -11,6 +12,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, stream};
+use metlog_model::table::Table;
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -20,6 +22,8 @@ const PLACEMENT: &str = "placement";
 
 /// The text of the added row for a reader who may see only some loggers. Such a reader's queries are not distributed.
 const RESTRICTED: &str = "on this server: the reader is restricted to some loggers";
+/// The text of the added row for a [plain export](is_plain_export).
+const PLAIN_EXPORT: &str = "on this server: a plain export, which returns every row that it scans";
 /// The last line of the added row for a query that [`newest_first`] rewrites.
 const NEWEST_FIRST: &str = "the newest hours are read first, and each run of hours is placed by its own size";
 
@@ -37,6 +41,9 @@ pub(super) async fn place(
         // The counts of EXPLAIN ANALYZE come from the operators of this process.
         (LogicalPlan::Analyze(_), ..) => Ok(plan),
         (_, LogicalPlan::Explain(_), None) => with_row(plan, RESTRICTED.to_owned()),
+        (LogicalPlan::Explain(explain), LogicalPlan::Explain(_), _) if is_plain_export(&explain.plan) => {
+            with_row(plan, PLAIN_EXPORT.to_owned())
+        }
         (_, LogicalPlan::Explain(explain), Some(coordinator)) => {
             match describe(&explain.plan, &*coordinator, state, sources).await {
                 Ok(placement) => with_row(plan, placement),
@@ -45,8 +52,27 @@ pub(super) async fn place(
             }
         }
         (LogicalPlan::Explain(_), _, Some(coordinator)) => coordinator.explain(Arc::clone(&plan)).await.map(|_| plan),
+        _ if is_plain_export(written) => Ok(plan),
         _ => distribution::spread(plan, state).await,
     }
+}
+
+/// True if a query only lists the rows of a time range, as in `select * from messages where dt = '2026-03-28'`. All of
+/// those rows pass through the coordinator at the client's pace, so other servers would add little but ways to fail.
+fn is_plain_export(query: &LogicalPlan) -> bool {
+    let is_time = |name: &str| {
+        ["dt", "hour", "received_at"].contains(&name) || Table::ALL.iter().any(|table| table.definition().time == name)
+    };
+    let does_more = |node: &LogicalPlan| match node {
+        LogicalPlan::Filter(filter) => !filter.predicate.column_refs().iter().all(|column| is_time(&column.name)),
+        LogicalPlan::Projection(_)
+        | LogicalPlan::SubqueryAlias(_)
+        | LogicalPlan::TableScan(_)
+        | LogicalPlan::Union(_)
+        | LogicalPlan::Unnest(_) => false,
+        _ => true,
+    };
+    !any_node(query, does_more)
 }
 
 /// Plans `query` without running it, and returns the lines that say where it would run.

@@ -3,6 +3,7 @@
 //! A result that is passed on while the query still runs is an *export*. Its time limit is renewed as long as the query
 //! makes progress: see [`ResultRows::into_export`].
 use super::Config;
+use super::fallback::Fallback;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::memory::pool::QueryMemory;
 use crate::output::{MaybePartial, batch_bytes};
@@ -91,6 +92,15 @@ pub struct ResultRows {
     gaps: Gaps,
     plan: CurrentPlan,
     export: Option<Export>,
+    /// Present while a query on a server that distributes queries can still start over.
+    fallback: Option<Fallback>,
+}
+
+/// What a reader that holds rows back gets from a result.
+pub(crate) enum Step {
+    Rows(RecordBatch),
+    /// The query has started over on this server alone. The reader must discard all earlier rows.
+    StartedOver,
 }
 
 /// The progress of an export, which is a result that is passed on while the query still runs.
@@ -105,8 +115,14 @@ struct Export {
 }
 
 impl ResultRows {
-    pub(crate) fn new(stream: SendableRecordBatchStream, bounds: Bounds, gaps: Gaps, plan: CurrentPlan) -> ResultRows {
-        ResultRows { stream, bounds, rows: 0, gaps, plan, export: None }
+    pub(super) fn new(
+        stream: SendableRecordBatchStream,
+        bounds: Bounds,
+        gaps: Gaps,
+        plan: CurrentPlan,
+        fallback: Option<Fallback>,
+    ) -> ResultRows {
+        ResultRows { stream, bounds, rows: 0, gaps, plan, export: None, fallback }
     }
 
     /// Wraps a batch that was computed without a plan.
@@ -117,7 +133,7 @@ impl ResultRows {
         let pool = Arc::new(QueryMemory::new(config.memory_bytes, 1, false));
         let bounds = Bounds { rows_max: config.rows_max, until, time_max: config.time_max, pool };
         let stream = RecordBatchStreamAdapter::new(schema, futures::stream::iter([Ok(batch)]));
-        ResultRows::new(Box::pin(stream), bounds, gaps, CurrentPlan::default())
+        ResultRows::new(Box::pin(stream), bounds, gaps, CurrentPlan::default(), None)
     }
 
     /// Returns a handle to the running plan, whose metrics show how much has been read.
@@ -159,19 +175,42 @@ impl ResultRows {
     /// # Errors
     /// [`ErrorKind::Timeout`] or [`ErrorKind::Limit`] if a limit is reached, and any read error.
     pub async fn next(&mut self) -> Option<Result<RecordBatch, Error>> {
-        if let Some(export) = &self.export {
-            self.bounds.until += export.returned_at.elapsed();
+        loop {
+            match self.step().await? {
+                Ok(Step::Rows(batch)) => {
+                    self.note_rows_sent();
+                    return Some(Ok(batch));
+                }
+                Ok(Step::StartedOver) => (),
+                Err(error) => return Some(Err(error)),
+            }
         }
-        let mut next = timeout_at(self.bounds.until, self.stream.next()).await;
-        while next.is_err() && self.has_worked() {
-            self.bounds.until = Instant::now() + self.bounds.time_max;
-            next = timeout_at(self.bounds.until, self.stream.next()).await;
+    }
+
+    /// True if [`ResultRows::step`] may still return [`Step::StartedOver`].
+    pub(crate) fn may_start_over(&self) -> bool {
+        self.fallback.is_some()
+    }
+
+    /// Declares that the rows returned so far can no longer be discarded.
+    pub(crate) fn note_rows_sent(&mut self) {
+        if self.rows > 0 {
+            self.fallback = None;
         }
-        let batch = match next {
-            Err(_) => return Some(Err(self.stop(too_late(self.bounds.time_max)))),
-            Ok(None) => return None,
-            Ok(Some(Err(error))) => return Some(Err(self.stop(error.into()))),
-            Ok(Some(Ok(batch))) => batch,
+    }
+
+    /// Like [`ResultRows::next`], but the query may start over until [`ResultRows::note_rows_sent`] is called.
+    pub(crate) async fn step(&mut self) -> Option<Result<Step, Error>> {
+        let next = match self.fallback.as_ref().map(Fallback::watch_for_lag) {
+            Some(watching) => tokio::select! {
+                next = self.next_in_time() => next,
+                never = watching => match never {},
+            },
+            None => self.next_in_time().await,
+        };
+        let batch = match next? {
+            Ok(batch) => batch,
+            Err(error) => return Some(self.start_over(error).await.map(|()| Step::StartedOver)),
         };
         self.rows += batch.num_rows();
         if self.rows > self.bounds.rows_max {
@@ -189,7 +228,29 @@ impl ResultRows {
                 self.bounds.until = export.returned_at + self.bounds.time_max;
             }
         }
-        Some(Ok(batch))
+        Some(Ok(Step::Rows(batch)))
+    }
+
+    async fn next_in_time(&mut self) -> Option<Result<RecordBatch, Error>> {
+        if let Some(export) = &self.export {
+            self.bounds.until += export.returned_at.elapsed();
+        }
+        loop {
+            match timeout_at(self.bounds.until, self.stream.next()).await {
+                Ok(next) => return next.map(|batch| batch.map_err(Error::from)),
+                Err(_) if self.has_worked() => self.bounds.until = Instant::now() + self.bounds.time_max,
+                Err(_) => return Some(Err(too_late(self.bounds.time_max))),
+            }
+        }
+    }
+
+    /// Ends the run that has failed with `error`, and starts the fallback. Returns `error` if no fallback can help.
+    async fn start_over(&mut self, error: Error) -> Result<(), Error> {
+        let fallback = self.fallback.take().filter(|fallback| fallback.may_avoid(&error));
+        self.leave_out_rows();
+        let alone = fallback.ok_or(error)?.rows.await?;
+        *self = if self.export.is_some() { alone.into_export() } else { alone };
+        Ok(())
     }
 
     /// Returns true if the result is an export that has read or spilled `PROGRESS_BYTES` since the last call.
@@ -217,13 +278,20 @@ impl ResultRows {
         Ok(MaybePartial::new(batches, self.partial()))
     }
 
-    async fn remaining(&mut self) -> Result<Vec<RecordBatch>, Error> {
-        let held = MemoryConsumer::new("result").register(&self.bounds.pool);
+    pub(super) async fn remaining(&mut self) -> Result<Vec<RecordBatch>, Error> {
+        let mut held = MemoryConsumer::new("result").register(&self.bounds.pool);
         let mut batches = Vec::new();
-        while let Some(batch) = self.next().await {
-            let batch = batch?;
-            held.try_grow(batch_bytes(&batch))?;
-            batches.push(batch);
+        while let Some(step) = self.step().await {
+            match step? {
+                Step::Rows(batch) => {
+                    held.try_grow(batch_bytes(&batch))?;
+                    batches.push(batch);
+                }
+                Step::StartedOver => {
+                    batches.clear();
+                    held = MemoryConsumer::new("result").register(&self.bounds.pool);
+                }
+            }
         }
         Ok(batches)
     }

@@ -6,12 +6,13 @@
 //!   [more cautious](workarounds::after_failed_planning).
 //! - The rows are too long for the [batch size](BatchSize). The next attempt uses smaller batches.
 //! - The query has run out of memory. The second plan is slower, but [can spill](spilling).
-//! - A part has failed on [another server](crate::plan::distribution). The next attempt does without that server, or
-//!   runs locally.
 //! - An expression such as a cast has failed in a query that computes a `WITH` step once for all uses. The next attempt
 //!   computes the [steps] that only aggregate separately for each use.
 //! - A join without an equality cannot hold the side that seemed smaller in memory. The next attempt holds the other
 //!   side.
+//!
+//! A failure on another server ends the run. The query's [`Fallback`] then makes a new run on this server alone.
+use super::fallback::Fallback;
 use super::result::{Bounds, CurrentPlan, ResultRows};
 use super::{Engine, RESTARTS_MAX, Statement, placement};
 use crate::error::message::root_of;
@@ -21,7 +22,7 @@ use crate::memory::pool::QueryMemory;
 use crate::memory::spill::SpillSpace;
 use crate::output::batch_bytes;
 use crate::permissions::Permissions;
-use crate::plan::distribution::{Attempt, Distribution, LocalPasses, RemoteFailure, Terms};
+use crate::plan::distribution::{Attempt, Distribution, LocalPasses, Terms};
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::steps::Sharing;
 use crate::plan::workarounds::physical::joins::HeldSides;
@@ -56,9 +57,6 @@ const RELEASE_INTERVAL: Duration = Duration::from_millis(2);
 /// After this many checks, the next attempt starts anyway.
 const RELEASE_CHECKS_MAX: usize = 1_000;
 
-/// After this many attempts have each lost a server, a query runs only on the server that received it.
-const LOST_SERVERS_MAX: usize = 2;
-
 /// How many bytes of the first rows [`held_back`] delays.
 const HELD_BYTES: usize = 1 << 20;
 
@@ -85,8 +83,6 @@ pub(super) struct Run {
     has_returned_rows: bool,
     /// How many more times the query may restart because of a missing object, or an unreadable rollup or summary.
     restarts: usize,
-    /// How many more servers the query may lose. At 0, the query is no longer distributed.
-    servers_to_lose: usize,
 }
 
 /// A query, and the stream of its remaining rows.
@@ -126,7 +122,6 @@ impl Run {
             has_shared_step: AtomicBool::new(false),
             has_returned_rows: false,
             restarts: RESTARTS_MAX,
-            servers_to_lose: LOST_SERVERS_MAX,
         }
     }
 
@@ -147,8 +142,25 @@ impl Run {
         let schema = rows.schema();
         let gaps = self.gaps.clone();
         let plan = self.plan.clone();
+        let fallback = self.engine.cluster.is_some().then(|| self.fallback());
         let rows = stream::try_unfold((self, rows), Run::advance);
-        Ok(ResultRows::new(Box::pin(RecordBatchStreamAdapter::new(schema, rows)), bounds, gaps, plan))
+        Ok(ResultRows::new(Box::pin(RecordBatchStreamAdapter::new(schema, rows)), bounds, gaps, plan, fallback))
+    }
+
+    /// Prepares the run that a single server would make of this query, with a time limit of its own.
+    fn fallback(&self) -> Fallback {
+        let engine = self.engine.clone().with_cluster(None);
+        let gaps = Gaps::new(self.gaps.is_strict());
+        let statement = self.statement.clone();
+        let permissions = self.permissions.clone();
+        let plan = self.plan.clone();
+        let memory = Arc::clone(&self.memory);
+        let rows = Box::pin(async move {
+            release(&plan, &memory).await;
+            let until = Instant::now() + engine.config.time_max;
+            Run { plan, ..Run::new(engine, statement, permissions, gaps, until) }.into_rows().await
+        });
+        Fallback { rows, plan: self.plan.clone(), patience: self.engine.config.patience() }
     }
 
     /// Plans the statement and starts one attempt. If SQL text cannot be optimised, it is planned once more,
@@ -206,7 +218,6 @@ impl Run {
     /// local, because the barrier that hides other loggers' rows exists only in this process.
     fn allow_distribution(&self, state: &mut SessionState, store: Arc<QueryStore>) -> Result<(), Error> {
         if let Some(cluster) = &self.engine.cluster
-            && self.servers_to_lose > 0
             && !self.permissions.is_restricted()
         {
             let coordinator = cluster.coordinate(self.attempt(state, store)?);
@@ -221,9 +232,9 @@ impl Run {
             Statement::Sql(sql) => sql.clone(),
             Statement::Spans(_) => String::new(),
         };
-        let is_strict = self.gaps.is_strict();
         Ok(Attempt {
-            terms: Terms { sql, is_strict, batch_rows: self.batch.rows, prefers_spilling: self.prefers_spilling },
+            terms: Terms { sql, batch_rows: self.batch.rows, prefers_spilling: self.prefers_spilling },
+            patience: self.engine.config.patience(),
             context: self.context(state)?,
             state: Arc::clone(&self.engine.state),
             store,
@@ -401,26 +412,17 @@ impl Run {
                 Ok(Err(error)) => run.recover(error)?,
             }
             drop(rows);
-            run.release().await;
+            release(&run.plan, &run.memory).await;
             rows = run.start().await?;
         }
     }
 
     /// Prepares another attempt, or returns the error for the user.
     fn recover(&mut self, error: DataFusionError) -> Result<(), DataFusionError> {
-        let remote = self.plan.coordinator().and_then(|coordinator| coordinator.failure());
-        match remote.filter(|_| !self.has_returned_rows) {
-            None => return self.apply_remedy(error).or_else(|error| self.copy_steps(error)),
-            Some(RemoteFailure::Server) => self.servers_to_lose -= 1,
-            Some(RemoteFailure::Query) => self.servers_to_lose = 0,
-            Some(RemoteFailure::Recoverable) => {
-                // Another server may have less memory or another view of the store, so try locally before failing.
-                if self.apply_remedy(error).is_err() {
-                    self.servers_to_lose = 0;
-                }
-            }
+        if self.plan.coordinator().is_some_and(|coordinator| coordinator.has_failed()) {
+            return Err(error);
         }
-        Ok(())
+        self.apply_remedy(error).or_else(|error| self.copy_steps(error))
     }
 
     /// Changes the next attempt so that it may avoid `error`. If nothing can help, returns the error for the user.
@@ -471,14 +473,14 @@ impl Run {
     fn out_of_memory(&self) -> DataFusionError {
         DataFusionError::ResourcesExhausted(self.memory.to_string())
     }
+}
 
-    /// Waits until the previous attempt has released its memory. Cancelled tasks end only when they next yield.
-    async fn release(&self) {
-        // A hash join keeps its hash table in the plan, so the plan must be dropped too.
-        self.plan.clear();
-        for _ in (0..RELEASE_CHECKS_MAX).take_while(|_| self.memory.reserved() > 0) {
-            tokio::time::sleep(RELEASE_INTERVAL).await;
-        }
+/// Waits until the previous attempt has released its memory. Cancelled tasks end only when they next yield.
+async fn release(plan: &CurrentPlan, memory: &QueryMemory) {
+    // A hash join keeps its hash table in the plan, so the plan must be dropped too.
+    plan.clear();
+    for _ in (0..RELEASE_CHECKS_MAX).take_while(|_| memory.reserved() > 0) {
+        tokio::time::sleep(RELEASE_INTERVAL).await;
     }
 }
 

@@ -279,10 +279,10 @@ impl Pool {
     /// worker.
     ///
     /// Returns `None` unless a permit and the memory are free now. A borrower thus never waits for another query, and
-    /// two servers that borrow from each other cannot deadlock.
+    /// two servers that borrow from each other cannot deadlock. The memory for one of this server's own queries must
+    /// stay free too.
     pub fn lend(self: &Arc<Pool>, loan: String, terms: Terms) -> Option<BoxFuture<'static, ()>> {
-        let mut permit = self.lending.try_take()?;
-        permit.held = Some(self.try_memory(reserved_bytes(self.config.query.memory_bytes))?);
+        let permit = self.try_permit_for_loan()?;
         let mut query = Query::batches(terms.sql.clone(), &Permissions::everything());
         query.loan = Some((loan, terms));
         let pool = Arc::clone(self);
@@ -348,24 +348,41 @@ impl Pool {
         self.start().await
     }
 
-    /// Reserves `bytes` for a query if there is room, and returns `None` otherwise. If memory is short, the *spare*
-    /// workers are stopped first: those that became idle when another worker was idle already.
+    /// Reserves `bytes` for a query if there is room, and returns `None` otherwise.
     ///
-    /// If no other query has a reservation, the reservation succeeds even without room, so that heavy intake cannot
-    /// block all SQL.
+    /// If no other query of this server has a reservation, the reservation succeeds even without room, so that neither
+    /// heavy intake nor loans can block all SQL.
     fn try_memory(&self, bytes: u64) -> Option<Reservation> {
         let budget = &self.config.budget;
         let mut idle = self.idle.lock();
-        let bytes_max = budget.bytes_max() - budget.bytes_max() / INTAKE_FRACTION;
-        let has_room = || budget.committed().saturating_add(bytes) <= bytes_max;
+        let has_room = self.make_room(&mut idle, bytes + budget.bytes_max() / INTAKE_FRACTION);
+        let cached = self.options.cache.as_ref().map_or(0, |cache| cache.memory_bytes());
+        let lent = self.lending.permits_taken() as u64 * bytes;
+        match budget.used_by(Use::Queries).saturating_sub(cached + self.results.used() + lent) {
+            0 => Some(budget.charge(Use::Queries, bytes)),
+            _ => has_room.then(|| budget.reserve(Use::Queries, bytes)).flatten(),
+        }
+    }
+
+    /// Takes a permit and a query's memory for a loan, if the memory for another query then stays free.
+    fn try_permit_for_loan(&self) -> Option<Permit> {
+        let bytes = reserved_bytes(self.config.query.memory_bytes);
+        // The lock keeps `try_memory` from counting a permit that has no reservation yet.
+        let mut idle = self.idle.lock();
+        let mut permit = self.lending.try_take().filter(|_| self.make_room(&mut idle, 2 * bytes))?;
+        permit.held = Some(self.config.budget.reserve(Use::Queries, bytes)?);
+        Some(permit)
+    }
+
+    /// Returns true if `bytes` of the budget are free. If memory is short, the *spare* workers are stopped first: those
+    /// that became idle when another worker was idle already.
+    fn make_room(&self, idle: &mut Vec<Worker>, bytes: u64) -> bool {
+        let budget = &self.config.budget;
+        let has_room = || budget.committed().saturating_add(bytes) <= budget.bytes_max();
         if !has_room() {
             idle.retain(|worker| worker.spare.is_none());
         }
-        let cached = || self.options.cache.as_ref().map_or(0, |cache| cache.memory_bytes());
-        match budget.used_by(Use::Queries).saturating_sub(cached() + self.results.used()) {
-            0 => Some(budget.charge(Use::Queries, bytes)),
-            _ => has_room().then(|| budget.reserve(Use::Queries, bytes)).flatten(),
-        }
+        has_room()
     }
 
     fn pop(&self, template: Template) -> Option<Worker> {

@@ -239,10 +239,11 @@ async fn run(
 }
 
 /// Writes a query's rows, and reports scan progress if that was requested. Every streamed result sends periodic
-/// reports, so that the server can tell a query that is still sorting from a worker that hangs.
+/// reports, so that the server can tell a query that is still sorting from a worker that hangs. So does a query
+/// that may start over, since the second run has a new time limit.
 async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel) -> Result<(), Error> {
     let bytes_max = config.memory_bytes;
-    if query.is_whole {
+    if query.is_whole && !rows.may_start_over() {
         return text::write(rows, query, bytes_max, line).await;
     }
     // Scan statistics depend on rows that a restricted user cannot see, so such a user gets empty reports.

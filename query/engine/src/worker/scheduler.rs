@@ -14,7 +14,8 @@ use tokio::time::{Instant, timeout_at};
 pub(crate) struct Scheduler {
     running: Arc<Semaphore>,
     stalled: Mutex<VecDeque<Stalled>>,
-    stalled_max: usize,
+    /// The most running queries, and also the most stalled queries.
+    concurrency: usize,
     /// Memory limit for all stalled queries together, in bytes.
     stalled_bytes_max: u64,
     next: AtomicU64,
@@ -47,7 +48,7 @@ impl Scheduler {
         Arc::new(Scheduler {
             running: Arc::new(Semaphore::new(concurrency)),
             stalled: Mutex::default(),
-            stalled_max: concurrency,
+            concurrency,
             stalled_bytes_max,
             next: AtomicU64::new(0),
         })
@@ -62,6 +63,11 @@ impl Scheduler {
     /// Returns a permit if one is free now.
     pub(crate) fn try_take(self: &Arc<Scheduler>) -> Option<Permit> {
         Some(self.permit(Arc::clone(&self.running).try_acquire_owned().ok()?))
+    }
+
+    /// Returns the number of running queries.
+    pub(crate) fn permits_taken(&self) -> usize {
+        self.concurrency - self.running.available_permits()
     }
 
     fn permit(self: &Arc<Scheduler>, running: OwnedSemaphorePermit) -> Permit {
@@ -84,7 +90,7 @@ impl Permit {
         stalled.push_back(Stalled { id: self.id, bytes, evicted: Arc::clone(&self.evicted) });
         let is_over = |stalled: &VecDeque<Stalled>| {
             let bytes: u64 = stalled.iter().map(|stalled| stalled.bytes).sum();
-            stalled.len() > self.scheduler.stalled_max || bytes > self.scheduler.stalled_bytes_max
+            stalled.len() > self.scheduler.concurrency || bytes > self.scheduler.stalled_bytes_max
         };
         // The last stalled query is kept whatever its size, because the worker's own memory limit applies.
         while stalled.len() > 1 && is_over(&stalled) {

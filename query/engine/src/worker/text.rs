@@ -1,10 +1,10 @@
 //! The worker's side of a result: serialises rows in the requested format, and splits the output into frames. Unless
 //! the query asks for its first rows immediately, short output is held back until complete, so that an error can still
-//! replace the output.
+//! replace the output, and a distributed query can still start over.
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, Query};
 use super::remote::Channel;
-use crate::engine::result::ResultRows;
+use crate::engine::result::{ResultRows, Step};
 use crate::error::{Error, ErrorKind};
 use crate::memory::size_text;
 use crate::output::{Format, Writer, batch_bytes};
@@ -56,17 +56,30 @@ pub(crate) async fn write(
         partial: None,
         text: Vec::new(),
     };
-    let buffer = Buffer::default();
+    let mut buffer = Buffer::default();
     let unwritable = |error| unwritable(&error, format);
     let mut writer = Writer::new(format, &result.schema(), buffer.clone()).map_err(unwritable)?;
     if query.is_live {
         // Send the columns before there are any rows.
         response.push(buffer.take()).await?;
     }
-    while let Some(batch) = result.next().await {
-        for slice in slices(&batch?) {
+    while let Some(step) = result.step().await {
+        let Step::Rows(batch) = step? else {
+            response.gaps = result.gaps().clone();
+            // A response that has begun has only the columns so far, and those stay valid.
+            if !response.has_begun {
+                response.text.clear();
+                buffer = Buffer::default();
+                writer = Writer::new(format, &result.schema(), buffer.clone()).map_err(unwritable)?;
+            }
+            continue;
+        };
+        for slice in slices(&batch) {
             writer.write(&slice).map_err(unwritable)?;
             response.push(buffer.take()).await?;
+        }
+        if response.has_begun {
+            result.note_rows_sent();
         }
     }
     writer.finish().map_err(unwritable)?;

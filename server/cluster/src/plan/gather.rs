@@ -8,6 +8,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::UnKnownColumn;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -58,6 +59,10 @@ pub(super) fn gather(member: &Arc<Member>, task: Plan, servers: usize, like: &Pl
         rows: Mutex::new(Some(rows_of(Arc::clone(member), Arc::new(distributed)))),
         properties: Arc::new(properties),
     });
+    // A repartition holds rows back until a batch is full, so a limit above it would wait for the slowest server.
+    if let Some(limit) = like.fetch().filter(|_| like.output_ordering().is_none()) {
+        plan = Arc::new(LocalLimitExec::new(plan, limit));
+    }
     // The operators above may rely on the partitioning and the order, so restore both.
     let partitioning = match like.output_partitioning() {
         by_hash @ Partitioning::Hash(keys, _) if !keys.iter().any(is_unknown) => by_hash.clone(),

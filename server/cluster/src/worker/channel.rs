@@ -22,6 +22,7 @@ use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 use url::Url;
 
 /// Wraps a server's ID in a URL, because the library identifies servers by URL. Nothing connects to the URL.
@@ -67,7 +68,7 @@ impl Channel {
     /// statistics arrive together with the rows.
     fn open(&self, request: SetPlanRequest) -> BoxFuture<'_, Result<Updates>> {
         Box::pin(async move {
-            self.start(request).await.map_err(|error| self.member.fail_with(error))?;
+            self.start(request).await.map_err(|error| self.member.fail(format!("a task was not started: {error}")))?;
             Ok(stream::empty().boxed())
         })
     }
@@ -89,17 +90,25 @@ impl Channel {
         let mut partitions = Vec::new();
         for partition in request.target_partition_start..request.target_partition_end {
             partitions.push(match self.member.is_own(task) {
-                true => Arc::clone(&self.member).rows(task, partition),
+                true => self.own_rows(task, partition),
                 false => self.remote_rows(task, partition),
             });
         }
         partitions
     }
 
+    fn own_rows(&self, task: Task, partition: usize) -> Rows {
+        let member = Arc::clone(&self.member);
+        let began = Instant::now();
+        let end = stream::once(async move { member.pace.lock().note_own_end(task, partition, began) });
+        Arc::clone(&self.member).rows(task, partition).chain(end.filter_map(|()| ready(None))).boxed()
+    }
+
     fn remote_rows(&self, task: Task, partition: usize) -> Rows {
         let chunks = stream::try_unfold((self.clone(), Some(0)), move |(channel, sequence)| async move {
             let Some(sequence) = sequence else { return Result::<_>::Ok(None) };
             let call = Call::Next { task, partition, sequence };
+            let _waiting = channel.member.pace.lock().note_call(task, partition);
             let (is_last, bytes) = channel.member.call(&channel.server, &call, &[]).await?;
             let batches = stream::iter(read_chunk(&bytes)?).map(Ok);
             Ok(Some((batches, (channel, (!is_last).then_some(sequence + 1)))))

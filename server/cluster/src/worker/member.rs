@@ -5,7 +5,8 @@
 //! lasts as long as the attempt. "The library" is `datafusion-distributed`.
 use super::channel::{Resolver, url_of};
 use super::outlet::{Chunk, Outlet};
-use super::protocol::{Answer, Call, Failure, Task};
+use super::pace::Pace;
+use super::protocol::{Answer, Call, Task};
 use super::{Process, Rows};
 use crate::encoding::Codec;
 use crate::link::{Peer, Request};
@@ -24,13 +25,14 @@ use datafusion_distributed::{
     RouteTasksEventResponse, SetPlanRequest, TaskKey, Worker, WorkerQueryContext,
 };
 use futures::{StreamExt, TryStreamExt, future, stream};
-use metlog_engine::Scanned;
-use metlog_engine::distribution::{Attempt, RemoteFailure};
+use metlog_engine::distribution::Attempt;
+use metlog_engine::{Error, ErrorKind, Scanned};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 use tokio::sync::{OnceCell, oneshot, watch};
 use tokio::task::JoinSet;
 use uuid::Uuid;
@@ -40,6 +42,7 @@ pub(crate) struct Member {
     pub(crate) loan: String,
     /// The coordinator's server, followed by the servers that have lent a worker. Set only on the coordinator.
     pub(crate) servers: OnceCell<Vec<Peer>>,
+    pub(super) pace: Mutex<Pace>,
     process: Arc<Process>,
     attempt: Arc<Attempt>,
     /// The index of this worker's server in the attempt. A lent worker learns the index from the first task.
@@ -50,7 +53,7 @@ pub(crate) struct Member {
     /// The plans of this worker's tasks, by stage.
     plans: watch::Sender<HashMap<usize, Plan>>,
     /// The first failure of a call or of a task's start. Later failures are treated as consequences of the first.
-    failure: watch::Sender<Option<Failure>>,
+    failure: watch::Sender<Option<String>>,
     /// What each other server has read so far, by server ID.
     scanned_by_others: Mutex<HashMap<String, Scanned>>,
 }
@@ -80,6 +83,7 @@ impl Member {
                 codec: Codec::new(Arc::clone(&attempt)),
                 loan,
                 servers: OnceCell::new(),
+                pace: Mutex::default(),
                 process,
                 attempt,
                 place: AtomicUsize::new(0),
@@ -95,11 +99,12 @@ impl Member {
     /// Stops all of this worker's tasks, and ends its part in the loan.
     pub(crate) fn leave(&self) {
         let Scanned { objects, bytes, .. } = self.scanned_here();
+        let failure = self.failure().filter(|_| self.servers.initialized());
         self.process.members.lock().remove(&self.loan);
         let running = self.running.lock().take();
         drop(running);
         self.plans.send_replace(HashMap::new());
-        drop(self.process.link.request(Request::Leave { loan: self.loan.clone(), objects, bytes }, &[]));
+        drop(self.process.link.request(Request::Leave { loan: self.loan.clone(), objects, bytes, failure }, &[]));
     }
 
     fn with_running<T>(&self, work: impl FnOnce(&mut Running) -> T) -> Result<T> {
@@ -183,22 +188,10 @@ impl Member {
     pub(super) async fn call(&self, server: &str, call: &Call, body: &[u8]) -> Result<(bool, Bytes)> {
         let request = Request::Call { loan: self.loan.clone(), server: server.to_owned() };
         let reply = self.process.link.request(request, &pack(call, body)?).await;
-        let id = Some(server.to_owned());
-        let (answer, bytes) = match reply.and_then(|reply| unpack::<Answer>(&reply)) {
-            Ok(reply) => reply,
-            // The request is too large, which is no fault of the other server.
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => return Err(self.fail_with(error.into())),
-            Err(error) => return Err(self.fail(Failure::Server { id, why: error.to_string() })),
-        };
-        let is_last = answer.is_last.map_err(|failure| match failure {
-            Failure::Server { id: None, why } => self.fail(Failure::Server { id, why }),
-            other => self.fail(other),
-        })?;
-        if let Some(cause) = answer.skipped_object {
-            self.attempt.note_skipped_object(&cause);
-        }
+        let reply = reply.and_then(|reply| unpack::<Answer>(&reply));
+        let (answer, bytes) = reply.map_err(|error| self.fail(format!("{} failed: {error}", self.describe(server))))?;
         self.scanned_by_others.lock().insert(server.to_owned(), answer.scanned);
-        Ok((is_last, bytes))
+        Ok((answer.is_last, bytes))
     }
 
     /// Answers another worker's call.
@@ -209,16 +202,9 @@ impl Member {
             }
             (Call::Next { task, partition, sequence }, _) => self.next_chunk(task, partition, sequence).await,
         };
-        let skipped_object = self.attempt.skipped_object();
-        let outcome = match (chunk, &skipped_object) {
-            // Blame this server and not the query, because other servers may still reach the store.
-            (_, Some(why)) if self.attempt.is_store_failing() => Err(store_failure(why)),
-            (Err(error), _) if self.attempt.is_store_failing() => Err(store_failure(error.find_root())),
-            (Err(error), _) => Err(self.failure.borrow().clone().unwrap_or_else(|| Failure::from_error(error))),
-            (Ok(chunk), _) => Ok(chunk),
-        };
-        let is_last = outcome.as_ref().map(|chunk| chunk.is_last).map_err(Failure::clone);
-        pack(&Answer { is_last, scanned: self.scanned_here(), skipped_object }, &outcome.unwrap_or_default().bytes)
+        let why = |error| self.failure().unwrap_or_else(|| Error::from(error).message);
+        let chunk = chunk.map_err(why).map_err(io::Error::other)?;
+        pack(&Answer { is_last: chunk.is_last, scanned: self.scanned_here() }, &chunk.bytes)
     }
 
     async fn start_encoded(self: &Arc<Self>, task: Task, tasks: usize, plan: Bytes) -> Result<()> {
@@ -243,45 +229,38 @@ impl Member {
     }
 
     /// Records a failure unless an earlier one is known, and returns the error for the first failure.
-    fn fail(&self, failure: Failure) -> DataFusionError {
-        let mut first = failure.clone();
-        self.failure.send_modify(|known| match known {
-            Some(earlier) => first = earlier.clone(),
-            None => {
-                self.report(&failure);
-                *known = Some(failure);
-            }
-        });
-        self.error_for(first)
+    pub(super) fn fail(&self, why: String) -> DataFusionError {
+        self.failure.send_modify(|first| *first = first.take().or(Some(why)));
+        self.error()
     }
 
-    /// Tells the coordinator's server to leave a failed server out of later attempts.
-    fn report(&self, failure: &Failure) {
-        let Failure::Server { id: Some(server), why } = failure.clone() else { return };
-        let is_coordinator = self.servers.initialized();
-        // Leaving ends the loan, so calls that are still under way then fail even on healthy servers.
-        let has_left = self.running.lock().is_none();
-        if is_coordinator && !has_left {
-            drop(self.process.link.request(Request::Avoid { server, why }, &[]));
+    pub(crate) fn fail_if_lagging(&self, patience: Duration) {
+        let Some(servers) = self.servers.get() else { return };
+        if let Some(place) = self.pace.lock().lagging(servers.len(), patience) {
+            self.fail(format!("the server {} lags far behind", servers[place].name));
         }
     }
 
-    pub(super) fn fail_with(&self, error: DataFusionError) -> DataFusionError {
-        self.fail(Failure::from_error(error))
+    /// Names the server with this ID. Only the coordinator knows the names.
+    fn describe(&self, id: &str) -> String {
+        let known = self.servers.get().into_iter().flatten().find(|server| server.id == id);
+        known.map_or_else(|| "a call to another server".to_owned(), |server| format!("the server {}", server.name))
     }
 
-    fn error_for(&self, failure: Failure) -> DataFusionError {
-        failure.into_error(&|id| Some(self.servers.get()?.iter().find(|server| server.id == id)?.name.clone()))
-    }
-
-    /// Waits until a call or the start of a task has failed.
+    /// Waits until the attempt has failed.
     pub(crate) async fn until_failure(&self) -> DataFusionError {
-        let failure = self.failure.subscribe().wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone());
-        failure.map_or_else(|| exec_datafusion_err!("the query has ended"), |failure| self.error_for(failure))
+        drop(self.failure.subscribe().wait_for(Option::is_some).await);
+        self.error()
     }
 
-    pub(crate) fn remote_failure(&self) -> Option<RemoteFailure> {
-        self.failure.borrow().as_ref().map(Failure::for_engine)
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failure.borrow().clone()
+    }
+
+    /// Returns the error for the first failure. A user sees this error only if the query can no longer start over.
+    fn error(&self) -> DataFusionError {
+        let why = self.failure().unwrap_or_default();
+        Error::new(ErrorKind::Storage, format!("after the result had begun, {why}; run the query again")).into()
     }
 
     fn scanned_here(&self) -> Scanned {
@@ -305,10 +284,6 @@ impl Member {
 /// Returns the library's key for a task. The query ID is nil because each attempt has a separate library `Worker`.
 fn key_of(task: Task) -> TaskKey {
     TaskKey { query_id: Uuid::nil(), stage_id: task.stage, task_number: task.server }
-}
-
-fn store_failure(cause: &dyn std::fmt::Display) -> Failure {
-    Failure::Server { id: None, why: format!("it cannot read the warehouse: {cause}") }
 }
 
 fn config_with_channels(base: &TaskContext, member: &Weak<Member>) -> SessionConfig {

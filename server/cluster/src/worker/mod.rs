@@ -3,6 +3,7 @@
 mod channel;
 mod member;
 mod outlet;
+mod pace;
 mod protocol;
 
 pub(crate) use member::Member;

@@ -5,7 +5,8 @@
 //! workers then call each other under the ID of that *loan*. The content of the calls is up to the [`Lender`].
 //!
 //! **Invariants.** Every call's signature covers the body and the ID of the receiving process. Every wait is bounded.
-//! Only servers of the same build work together.
+//! Only servers of the same build work together. Only the probe of a server decides whether that server gets work; a
+//! failed query never does.
 mod announcement;
 mod remote;
 mod service;
@@ -34,6 +35,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -56,6 +58,8 @@ pub struct Servers {
     others: Mutex<BTreeMap<String, Arc<Server>>>,
     /// Why the last announcement or listing failed.
     store_error: Mutex<Option<String>>,
+    /// True once this server lends no more workers. Each open loan holds a receiver.
+    is_stopping: watch::Sender<bool>,
 }
 
 /// The server of this process.
@@ -78,7 +82,14 @@ impl Servers {
     pub fn new(config: Config, store: Store) -> Result<Arc<Servers>, Error> {
         let dialer = Dialer::new(config)?;
         let own = OnceLock::new();
-        Ok(Arc::new(Servers { store, dialer, own, others: Mutex::default(), store_error: Mutex::default() }))
+        Ok(Arc::new(Servers {
+            store,
+            dialer,
+            own,
+            others: Mutex::default(),
+            store_error: Mutex::default(),
+            is_stopping: watch::Sender::new(false),
+        }))
     }
 
     /// Makes this process one of the servers for the rest of its life. The caller must serve the returned routes at
@@ -140,6 +151,9 @@ impl Servers {
 
     /// Returns the reason why this server should be given no work, if any.
     fn own_problem(&self) -> Option<String> {
+        if *self.is_stopping.borrow() {
+            return Some("it is stopping".to_owned());
+        }
         self.store_error.lock().as_ref().map(|error| format!("it cannot use the warehouse: {error}"))
     }
 
@@ -201,6 +215,13 @@ impl Servers {
 }
 
 impl Membership {
+    /// Refuses further loans, and waits until the open loans have ended. The server must stay announced meanwhile,
+    /// because the other servers call only those that are listed.
+    pub async fn finish_loans(&self) {
+        self.servers.is_stopping.send_replace(true);
+        self.servers.is_stopping.closed().await;
+    }
+
     /// Withdraws the announcement, so that the other servers do not report this one as down.
     #[boxed]
     pub async fn leave(self) {

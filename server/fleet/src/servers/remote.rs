@@ -16,12 +16,9 @@ use metlog_runtime::boxed;
 use parking_lot::Mutex;
 use std::io;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tonic::transport::Channel;
 use tower::ServiceExt;
-
-/// How long a server gets no work after it has failed a query.
-const AVOID_TIME: Duration = Duration::from_secs(30);
 
 /// A call to a worker times out after this many times `fleet.timeout`, plus `CALL_MARGIN`.
 const CALL_TIMEOUTS: u32 = 2;
@@ -31,7 +28,7 @@ const CALL_MARGIN: Duration = Duration::from_secs(1);
 /// The largest body that is read from a status reply or a refusal.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// A client for one other server, with the results of recent probes and queries.
+/// A client for one other server, with the result of the last probe.
 pub struct Server {
     pub(super) announcement: Announcement,
     /// The channels to the server, or the reason why the server cannot be called.
@@ -55,8 +52,6 @@ struct History {
     status: Option<Status>,
     /// Why the last probe failed.
     silence: Option<String>,
-    /// When the server last failed a query, and why.
-    failure: Option<(Instant, String)>,
 }
 
 /// A worker that is borrowed from another server. Dropping this value ends the loan, and cancels the worker's remaining
@@ -92,22 +87,12 @@ impl Server {
         &self.announcement.name
     }
 
-    /// Gives the server no work for `AVOID_TIME`, because it has failed a query.
-    pub fn avoid(&self, why: &str) {
-        tracing::warn!("the server {:?} has failed a query, and gets no work for {AVOID_TIME:?}: {why}", self.name());
-        self.history.lock().failure = Some((Instant::now(), why.to_owned()));
-    }
-
     /// Borrows a worker under the ID `loan`. `terms` are passed on to the other server's lender. Returns `None` if the
-    /// server has no worker to spare, or fails. A server that fails is then [avoided](Server::avoid).
+    /// server has no worker to spare, fails, or takes longer than `wait` or `fleet.timeout`.
     #[boxed]
-    pub async fn borrow(&self, loan: &str, terms: Bytes) -> Option<Borrowed> {
-        match within(self.timeout, self.post(&format!("{BORROW}{loan}"), terms)).await {
-            Ok(body) => return Some(Borrowed { _open_response: body }),
-            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => (),
-            Err(error) => self.avoid(&error.to_string()),
-        }
-        None
+    pub async fn borrow(&self, loan: &str, terms: Bytes, wait: Duration) -> Option<Borrowed> {
+        let response = within(wait.min(self.timeout), self.post(&format!("{BORROW}{loan}"), terms)).await;
+        Some(Borrowed { _open_response: response.ok()? })
     }
 
     /// Sends a request to the server's worker in a loan, and returns the reply.
@@ -143,11 +128,6 @@ impl Server {
         if self.has_other_build {
             return Some("it runs another build of metlog, or has other rules for services".to_owned());
         }
-        if let Some((at, why)) = &history.failure
-            && at.elapsed() < AVOID_TIME
-        {
-            return Some(format!("it has failed a query: {why}"));
-        }
         match &history.status {
             Some(status) => status.problem.clone(),
             None => Some("it has not responded yet".to_owned()),
@@ -177,7 +157,6 @@ impl Server {
         let response = channel.clone().oneshot(request).await.map_err(one_line)?.map(Body::new);
         match response.status() {
             StatusCode::OK => Ok(response.into_body()),
-            StatusCode::TOO_MANY_REQUESTS => Err(io::ErrorKind::ResourceBusy.into()),
             _ => {
                 let why = to_bytes(response.into_body(), TEXT_BYTES_MAX).await.map_err(one_line)?;
                 Err(one_line(io::Error::other(String::from_utf8_lossy(&why))))

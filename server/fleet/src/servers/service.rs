@@ -67,7 +67,8 @@ pub(super) fn router(servers: Arc<Servers>) -> Router {
 async fn respond(State(servers): State<Arc<Servers>>, request: Request) -> Response {
     let path = request.uri().path().to_owned();
     let Some(body) = verified_body(&servers, request).await else {
-        let why = "the call is not signed with this server's fleet.token, or is meant for another process";
+        let why = "the call is not signed with this server's query.token (by default, fleet.token), \
+                   or is meant for another process";
         return (StatusCode::UNAUTHORIZED, why).into_response();
     };
     match answer(&servers, &path, body).await {
@@ -95,7 +96,14 @@ async fn answer(servers: &Servers, path: &str, body: Bytes) -> io::Result<Body> 
         return Ok(lender.call(loan, body).await?.into());
     }
     if let Some(loan) = path.strip_prefix(BORROW) {
-        let ended = lender.lend(loan, &body)?.map(|()| Ok::<_, io::Error>(Bytes::new()));
+        let is_stopping = servers.is_stopping.subscribe();
+        if *is_stopping.borrow() {
+            return Err(io::ErrorKind::ResourceBusy.into());
+        }
+        let ended = lender.lend(loan, &body)?.map(|()| {
+            drop(is_stopping);
+            Ok::<_, io::Error>(Bytes::new())
+        });
         return Ok(Body::from_stream(stream::once(ended)));
     }
     if path != STATUS {

@@ -8,7 +8,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
 use bytes::Bytes;
-use futures::future::{BoxFuture, pending, ready};
+use futures::future::{BoxFuture, FutureExt, pending, ready};
 use metlog_listener::{Limits, serve_grpc};
 use metlog_model::fleet::ServerWork;
 use metlog_runtime::budget::Budget;
@@ -130,18 +130,32 @@ async fn only_servers_with_the_same_build_and_token_work_together() {
 }
 
 #[tokio::test]
-async fn a_server_that_fails_is_avoided_but_a_busy_one_is_not() {
+async fn a_refused_loan_leaves_a_server_usable() {
     let (store, _folder) = warehouse();
     let a = Process::start(&store, "a", SECRET, "1").await;
     let _b = Process::start(&store, "b", SECRET, "1").await;
     a.sees(&[("a", "ready"), ("b", "ready")]).await;
     let lender = a.servers.usable().remove(0);
-    assert!(lender.borrow("free", Bytes::new()).await.is_some());
-    assert!(lender.borrow("busy", Bytes::new()).await.is_none());
+    assert!(lender.borrow("busy", Bytes::new(), PATIENCE).await.is_none());
+    assert!(lender.borrow("broken", Bytes::new(), PATIENCE).await.is_none());
     assert_eq!(a.usable(), ["b"]);
-    assert!(lender.borrow("broken", Bytes::new()).await.is_none());
-    assert!(a.usable().is_empty());
-    assert!(lender.problem().unwrap().contains("it is broken"));
+    assert!(lender.borrow("free", Bytes::new(), PATIENCE).await.is_some());
+}
+
+#[tokio::test]
+async fn a_stopping_server_serves_its_open_loans_and_refuses_new_ones() {
+    let (store, _folder) = warehouse();
+    let a = Process::start(&store, "a", SECRET, "1").await;
+    let b = Process::start(&store, "b", SECRET, "1").await;
+    a.sees(&[("a", "ready"), ("b", "ready")]).await;
+    let lender = a.servers.usable().remove(0);
+    let open = lender.borrow("open", Bytes::new(), PATIENCE).await.unwrap();
+    assert!(b.membership.finish_loans().now_or_never().is_none());
+    assert!(lender.borrow("new", Bytes::new(), PATIENCE).await.is_none());
+    a.sees(&[("a", "ready"), ("b", "stopping")]).await;
+    assert_eq!(lender.call("open", "hello".into()).await.unwrap(), "hello");
+    drop(open);
+    timeout(PATIENCE, b.membership.finish_loans()).await.unwrap();
 }
 
 #[tokio::test]

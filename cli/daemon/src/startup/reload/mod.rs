@@ -70,6 +70,8 @@ pub struct Reloader {
     /// The state in force. The lock is held for a whole reload, so reloads never overlap.
     running: Mutex<Running>,
     pending: Mutex<Pending>,
+    /// The latest result of the function that was given to [`Reloader::warn_with`].
+    warning: Arc<Mutex<Option<String>>>,
     /// The certificates that the process serves, each with the name of its configuration table.
     certificates: Mutex<Vec<(&'static str, Tls)>>,
     /// The handler of SIGHUP, which is kept here until reloading starts.
@@ -109,6 +111,7 @@ impl Reloader {
                 parts: Vec::new(),
             }),
             pending: Mutex::default(),
+            warning: Arc::default(),
             certificates: Mutex::default(),
             hang_ups: Mutex::new(hang_ups.map_err(Failure::failed)?),
         }))
@@ -118,6 +121,21 @@ impl Reloader {
     /// in the order in which the parts were added.
     pub fn add(&self, part: impl Fn(&Change<'_>) -> Result<Option<Apply>, Failure> + Send + 'static) {
         self.running.lock().parts.push(Box::new(part));
+    }
+
+    /// Shows the warning that `check` returns in the log and in `/health`, now and after each reload.
+    pub fn warn_with(&self, check: impl Fn(&Config) -> Option<String> + Send + 'static) {
+        let shown = Arc::clone(&self.warning);
+        let show = move |warning: Option<String>| {
+            warning.iter().for_each(|warning| tracing::warn!("{warning}"));
+            *shown.lock() = warning;
+        };
+        show(check(&self.started));
+        self.add(move |change| {
+            let warning = check(change.config);
+            let show = show.clone();
+            Ok(Some(Box::new(move || show(warning))))
+        });
     }
 
     /// Starts handling SIGHUP and `metlog reload`, and logging certificates that expire. Does nothing if the process
@@ -211,6 +229,10 @@ impl Reload for Reloader {
 
     fn pending(&self) -> Pending {
         self.pending.lock().clone()
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.warning.lock().clone()
     }
 
     fn certificates(&self) -> Vec<Validity> {

@@ -9,13 +9,13 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::SessionState;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The settings on which all processes of an attempt must agree.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Terms {
     /// The query's text, which is used only to choose a worker that has already cached data for the query.
     pub(crate) sql: String,
-    pub(crate) is_strict: bool,
     pub(crate) batch_rows: usize,
     pub(crate) prefers_spilling: bool,
 }
@@ -23,6 +23,7 @@ pub struct Terms {
 /// What a process needs to run parts of a plan.
 pub struct Attempt {
     pub(crate) terms: Terms,
+    pub(crate) patience: Duration,
     pub(crate) context: Arc<TaskContext>,
     /// The engine's own session state, with the options that all function calls share.
     pub(crate) state: Arc<SessionState>,
@@ -73,18 +74,8 @@ impl Attempt {
         self.store.gaps.trusts_caches()
     }
 
-    /// True if this process seems to be cut off from the store, or to lack the permission to read it.
-    pub fn is_store_failing(&self) -> bool {
-        self.store.gaps.is_store_failing()
-    }
-
-    /// Returns the reason why a scan has skipped an object, if any scan has.
-    pub fn skipped_object(&self) -> Option<String> {
-        self.store.gaps.skipped_object()
-    }
-
-    /// Marks the result as partial, because a scan on another server has skipped an object.
-    pub fn note_skipped_object(&self, cause: &str) {
-        self.store.gaps.skip_object(&cause);
+    /// Returns how much time the query may lose to another server before doing without that server.
+    pub fn patience(&self) -> Duration {
+        self.patience
     }
 }

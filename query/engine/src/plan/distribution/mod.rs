@@ -23,6 +23,7 @@ use serde_json::Value;
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -55,21 +56,16 @@ pub trait Coordinator: Send + Sync {
     /// Describes where `plan` would run, and why, in lines of text. The lines for the plans of earlier calls come
     /// first.
     fn explain(&self, plan: Plan) -> BoxFuture<'_, Result<String>>;
-    /// Returns the cause if the attempt has failed on another server, or on the way to one.
-    fn failure(&self) -> Option<RemoteFailure>;
+    /// True if another server has lent a worker to the attempt.
+    fn has_lenders(&self) -> bool;
+    /// True if the attempt has failed on another server, or on the way to one.
+    fn has_failed(&self) -> bool;
+    /// Fails the attempt if this server has finished its share of a stage and waits for another server's share, and the
+    /// stage has taken `patience` longer than this server would have needed alone. With no patience, any such wait
+    /// fails the attempt.
+    fn fail_if_lagging(&self, patience: Duration);
     /// Returns what the distributed parts of the plans have read so far, on all servers.
     fn scanned(&self) -> Scanned;
-}
-
-/// Why the remote part of an attempt has failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RemoteFailure {
-    /// One server is at fault, and the next attempt will not be offered that server.
-    Server,
-    /// The query or its objects may be at fault. The query must run locally to give the usual error or partial result.
-    Query,
-    /// The error is one that the engine has a remedy for: an object is gone, or memory has run out.
-    Recoverable,
 }
 
 /// The coordinator of an attempt, among the extensions of the attempt's session. The reference is weak because the

@@ -36,8 +36,6 @@ struct State {
     cannot_read: bool,
     /// The first failure since the store last answered.
     failing_since: Option<Instant>,
-    has_been_served: bool,
-    has_been_refused: bool,
     has_skipped_objects: bool,
     has_old_listing: bool,
     /// The listeners whose unstored rows are missing, and why.
@@ -96,18 +94,6 @@ impl Gaps {
     /// Returns true once a scan has skipped some rows of an object.
     pub(crate) fn has_skipped_objects(&self) -> bool {
         self.state.lock().has_skipped_objects
-    }
-
-    /// Returns the store's first error, if a scan has skipped some rows of an object.
-    pub(crate) fn skipped_object(&self) -> Option<String> {
-        let state = self.state.lock();
-        state.failure.clone().filter(|_| state.has_skipped_objects)
-    }
-
-    /// Returns true if no request has succeeded since the store last failed, or if the store has refused every request.
-    pub(crate) fn is_store_failing(&self) -> bool {
-        let state = self.state.lock();
-        state.failing_since.is_some() || (state.has_been_refused && !state.has_been_served)
     }
 
     /// Records that the query uses an earlier query's listing, because listing the store failed.
@@ -194,11 +180,9 @@ impl Gaps {
     pub(super) fn note(&self, verb: Verb, error: Option<&Error>, patience: Duration) {
         let mut state = self.state.lock();
         let Some(error) = error.filter(|error| ErrorClass::from(*error) != ErrorClass::Gone) else {
-            state.has_been_served = true;
             return state.failing_since = None;
         };
         state.fail(error);
-        state.has_been_refused |= ErrorClass::from(error) == ErrorClass::Refused;
         state.cannot_list |= verb == Verb::List;
         if ErrorClass::from(error) == ErrorClass::Failing {
             let failing_for = state.failing_since.get_or_insert_with(Instant::now).elapsed();

@@ -1,0 +1,38 @@
+//! Finds a server that lags behind the coordinator.
+//!
+//! Suppose that three servers share a scan, and the coordinator finishes its share in 2 s. Alone, the coordinator would
+//! have needed about 6 s. A server for whose rows the coordinator still waits after 9 s thus *lags* by 3 s.
+use super::protocol::Task;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+#[derive(Default)]
+pub(super) struct Pace {
+    /// When this worker began each output that is now finished, and the time taken, by stage and partition.
+    finished: HashMap<(usize, usize), (Instant, Duration)>,
+    /// The latest call for each output of another server, by task and partition.
+    calls: HashMap<(Task, usize), Weak<()>>,
+}
+
+impl Pace {
+    pub(super) fn note_own_end(&mut self, task: Task, partition: usize, began: Instant) {
+        self.finished.insert((task.stage, partition), (began, began.elapsed()));
+    }
+
+    /// Records that this worker waits for another server's rows until the returned value is dropped.
+    pub(super) fn note_call(&mut self, task: Task, partition: usize) -> Arc<()> {
+        let waiting = Arc::new(());
+        self.calls.insert((task, partition), Arc::downgrade(&waiting));
+        waiting
+    }
+
+    /// Returns the index of one of the attempt's `servers` that lags by at least `patience`.
+    pub(super) fn lagging(&self, servers: usize, patience: Duration) -> Option<usize> {
+        self.calls.iter().find_map(|((task, partition), waiting)| {
+            let (began, own_time) = self.finished.get(&(task.stage, *partition))?;
+            let lag = began.elapsed().saturating_sub(*own_time * servers as u32);
+            (waiting.strong_count() > 0 && lag >= patience).then_some(task.server)
+        })
+    }
+}
