@@ -251,6 +251,20 @@ def test_flight_runs_its_queries_on_all_servers(cluster):
     assert_remote(work)
 
 
+def test_flight_and_pages_do_without_a_server_that_fails(cluster):
+    forced = cluster.servers["forced"]
+    client, command, options = flight_call()
+    cluster.warehouse.denied = {"sharing", "usual"}
+    try:
+        with client:
+            ticket = client.get_flight_info(command, options).endpoints[0].ticket
+            assert [tuple(row.values()) for row in client.do_get(ticket, options).read_all().to_pylist()] == COUNTS
+        shown = web_pages.text(page(forced, "/messages", {"filter": "fields.user=ann"}))
+    finally:
+        cluster.warehouse.denied = set()
+    assert f"{sum(message['fields'].get('user') == 'ann' for message in MESSAGES)} messages" in shown
+
+
 def test_an_alert_is_evaluated_on_all_servers(binary, tmp_path):
     reports = tmp_path / "reports"
     reports.mkdir()
@@ -307,7 +321,8 @@ def test_a_repeated_query_reads_no_object_again(binary, tmp_path, cache):
 
 
 def test_a_large_group_and_a_large_join_are_shuffled_and_spill(binary, tmp_path):
-    messages = random_sql.messages(SEED, 6_000, payload_bytes=1_000)
+    # Each of the three servers gets 24 MB of keys, which is well beyond its 16 MiB.
+    messages = random_sql.messages(SEED, 9_000, payload_bytes=1_000)
     groups = "select repeat(payload, 8) as long, max(pid) as pid from messages group by 1"
     pairs = "messages a join messages b on repeat(a.payload, 4) = repeat(b.payload, 4)"
     expected = [(len(messages), sum(message["pid"] for message in messages))]

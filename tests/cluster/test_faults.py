@@ -12,6 +12,7 @@ import os
 import shutil
 import socket
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pyarrow.parquet
@@ -58,6 +59,34 @@ def test_rows_that_were_held_back_are_not_repeated_after_a_server_has_lagged(clu
                 rows = readers[form](connection.getresponse().read())
             assert sorted((int(row["pid"]), row["payload"], int(row["copy"])) for row in rows) == FOUND, form
     assert "lags far behind" in a.whole_log()
+
+
+@pytest.mark.full
+def test_a_result_that_has_begun_waits_for_a_server_that_lags(cluster):
+    a, _, _ = join(cluster, query=HASTY + UNCACHED)
+    with ThreadPoolExecutor() as pool, cluster.warehouse.hold("b"):
+        connection = a.begin(LONG_SEARCH)
+        assert connection.sock.recv(1, socket.MSG_PEEK)
+        running = pool.submit(result_of, connection)
+        # Each of these queries lasts until it gives up on b.
+        assert [a.ask(COUNT) for _ in range(3)] == [EXACT_COUNT] * 3
+    assert len(running.result().rows) == len(FOUND)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("version", ["--http1.0", "--http1.1"], ids=["whole", "streamed"])
+def test_a_query_that_times_out_on_another_server_gets_its_time_again(cluster, version):
+    a, _, _ = join(cluster, query=f'{UNCACHED}time_max = "20s"\nstore_wait = "5m"\n')
+    curl = ["curl", "--silent", "--noproxy", "*", version, "--header", "authorization: Bearer root"]
+    curl += ["--get", "--data-urlencode", f"query={COUNT}", f"http://127.0.0.1:{a.http}/api/sql?format=json"]
+    # The second run lasts beyond the first run's deadline.
+    cluster.warehouse.delays = {"a": 1, "b": 60}
+    with ThreadPoolExecutor() as pool, cluster.warehouse.hold("a") as hold:
+        running = pool.submit(subprocess.check_output, curl)
+        until("a reads", lambda: hold.waiting)
+        # The coordinator's share takes over a third of the time, so b does not lag before the deadline.
+        time.sleep(7)
+    assert [tuple(row.values()) for row in json.loads(running.result())] == EXACT_COUNT.rows
 
 
 def test_a_satisfied_limit_waits_for_nobody(cluster):

@@ -37,7 +37,7 @@ def begin_stop(server):
 
 
 def test_a_page_and_an_unread_export_are_finished(cluster, command):
-    server = cluster.start(f"finishing-{command}", PATIENT + UNCACHED, command=command)
+    server = cluster.start(f"finishing_{command}", PATIENT + UNCACHED, command=command)
     export = server.begin("select repeat(payload, 10000) from messages")
     assert export.sock.recv(1, socket.MSG_PEEK)
     with ThreadPoolExecutor() as pool, cluster.warehouse.hold([server.name]) as hold:
@@ -57,7 +57,7 @@ def test_a_page_and_an_unread_export_are_finished(cluster, command):
 @pytest.mark.parametrize("end", ["timeout", "signal"])
 def test_the_timeout_or_a_second_signal_ends_a_query_with_an_error(cluster, command, end):
     timeout = 'stop_timeout = "1s"\n' if end == "timeout" else ""
-    server = cluster.start(f"{end}-{command}", PATIENT + UNCACHED, command=command, listener=timeout)
+    server = cluster.start(f"{end}_{command}", PATIENT + UNCACHED, command=command, listener=timeout)
     with cluster.warehouse.hold([server.name]) as hold:
         running = server.begin(COUNT)
         until("the query reads", lambda: hold.waiting)
