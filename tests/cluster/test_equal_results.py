@@ -321,10 +321,11 @@ def test_a_repeated_query_reads_no_object_again(binary, tmp_path, cache):
 
 
 def test_a_large_group_and_a_large_join_are_shuffled_and_spill(binary, tmp_path):
-    # Each of the three servers gets 24 MB of keys, which is well beyond its 16 MiB.
-    messages = random_sql.messages(SEED, 9_000, payload_bytes=1_000)
-    groups = "select repeat(payload, 8) as long, max(pid) as pid from messages group by 1"
-    pairs = "messages a join messages b on repeat(a.payload, 4) = repeat(b.payload, 4)"
+    # Each server gets over 21 MB of keys, which cannot fit into 16 MiB. The keys are short, because a batch of long
+    # keys would fill that memory by itself, and the query would then run on the coordinator alone.
+    messages = random_sql.messages(SEED, 50_000, payload_bytes=32)
+    groups = "select repeat(payload, 48) as long, max(pid) as pid from messages group by 1"
+    pairs = "messages a join messages b on repeat(a.payload, 20) = repeat(b.payload, 20)"
     expected = [(len(messages), sum(message["pid"] for message in messages))]
     statements = [f"select count(long), sum(pid) from ({groups})", f"select count(*), sum(b.pid) from {pairs}"]
     with Cluster(binary, tmp_path) as cluster:

@@ -4,8 +4,8 @@ The store holds reads back, so that a fault strikes in mid-query.
 """
 
 import contextlib
-import hashlib
 import csv
+import hashlib
 import io
 import json
 import os

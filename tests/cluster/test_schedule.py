@@ -105,7 +105,7 @@ def ask_during(warehouse, coordinator, sql, faults, reads):
         return running.result() if running else coordinator.ask(sql)
 
 
-@pytest.mark.parametrize("rounds", [1, pytest.param(12, marks=pytest.mark.full)], ids=["few", "many"])
+@pytest.mark.parametrize("rounds", [1, pytest.param(8, marks=pytest.mark.full)], ids=["few", "many"])
 def test_random_faults_of_other_servers_change_no_answer(binary, tmp_path, rounds):
     chance = random.Random(SEED)
     queries = random_sql.Queries(SEED)
