@@ -163,6 +163,7 @@ def test_a_small_query_makes_no_remote_call(cluster):
         ("select pid, upper(payload) from messages", True),
         ("select pid from messages m where dt = '2026-03-28' and m.timestamp > '2026-03-28T20:30:00Z'", True),
         ("select pid from messages where dt = '2026-03-28' and payload like '%a%'", False),
+        ("select pid from messages where logger = 'web' and severity <= 6", True),
         ("select distinct pid from messages", False),
     ],
 )

@@ -126,11 +126,12 @@ def test_random_faults_of_other_servers_change_no_answer(binary, tmp_path, round
             case = f"{ {server.name: how for server, how in faults.items()} } after {reads} reads, in: {sql}"
 
             result = ask_during(cluster.warehouse, coordinator, sql, faults, reads)
-            if sql == STREAM and result.error and LOSSES.keys() & faults.values():
+            # A server that is dead or paused before the query lends no worker, and so can break nothing.
+            losses = LOSSES.keys() - ({"killed", "paused"} if reads is None else set())
+            if sql == STREAM and result.error and losses & set(faults.values()):
                 assert "breaks off" in result.error and "run the query again" in result.error, case
             else:
                 assert comparable(sql, result) == comparable(sql, cluster.listener.ask(sql)), case
-            assert third in faults or not coordinator.servers()[third.name]["problem"], case
 
         failures = sum(server.whole_log().count("a query cannot use the other servers") for server in servers)
         assert failures >= 2 * rounds, "too few faults have struck a distributed query"

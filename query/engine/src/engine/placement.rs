@@ -23,7 +23,9 @@ const PLACEMENT: &str = "placement";
 /// The text of the added row for a reader who may see only some loggers. Such a reader's queries are not distributed.
 const RESTRICTED: &str = "on this server: the reader is restricted to some loggers";
 /// The text of the added row for a [plain export](is_plain_export).
-const PLAIN_EXPORT: &str = "on this server: a plain export, which returns every row that it scans";
+const PLAIN_EXPORT: &str = "on this server: a plain export, which only lists rows";
+/// The columns by which a plain export may choose its rows, besides each table's time.
+const EXPORT_COLUMNS: [&str; 7] = ["dt", "hour", "received_at", "logger", "type", "severity", "hostname"];
 /// The last line of the added row for a query that [`newest_first`] rewrites.
 const NEWEST_FIRST: &str = "the newest hours are read first, and each run of hours is placed by its own size";
 
@@ -57,14 +59,13 @@ pub(super) async fn place(
     }
 }
 
-/// True if a query only lists the rows of a time range, as in `select * from messages where dt = '2026-03-28'`. All of
-/// those rows pass through the coordinator at the client's pace, so other servers would add little but ways to fail.
+/// True if a query only lists the rows of some times or sources, as in `select * from messages where logger = 'shop'`.
+/// Those rows pass through the coordinator at the client's pace, so other servers would add little but ways to fail.
 fn is_plain_export(query: &LogicalPlan) -> bool {
-    let is_time = |name: &str| {
-        ["dt", "hour", "received_at"].contains(&name) || Table::ALL.iter().any(|table| table.definition().time == name)
-    };
+    let is_broad =
+        |name: &str| EXPORT_COLUMNS.contains(&name) || Table::ALL.iter().any(|table| table.definition().time == name);
     let does_more = |node: &LogicalPlan| match node {
-        LogicalPlan::Filter(filter) => !filter.predicate.column_refs().iter().all(|column| is_time(&column.name)),
+        LogicalPlan::Filter(filter) => !filter.predicate.column_refs().iter().all(|column| is_broad(&column.name)),
         LogicalPlan::Projection(_)
         | LogicalPlan::SubqueryAlias(_)
         | LogicalPlan::TableScan(_)

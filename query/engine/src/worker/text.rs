@@ -162,7 +162,8 @@ impl ResponseWriter<'_> {
         if !self.has_begun {
             self.begin(Some(self.text.len() as u64)).await?;
         }
-        if self.gaps.reason() != self.partial {
+        // A query that has started over may no longer have the gaps with which its result began.
+        if self.gaps.reason().is_some_and(|reason| Some(reason) != self.partial) {
             let message = "the store or a listener failed while the result was being sent: run the query again";
             return Err(Error::new(ErrorKind::Storage, message));
         }
