@@ -193,7 +193,7 @@ fn unknown_keys_are_named_with_the_nearest_right_one() {
     check("[sink.http]\nbearer = \"x\"\n", "2:1: sink.http.bearer: unknown key, did you mean `bearer_token`?");
     check(
         "[query]\n\n  zzz = 1\n",
-        "3:3: query.zzz: unknown key, expected one of: listen, flight, memory, spill_max, spill_directory, concurrency, rows_max, time_max, store_wait, cache, object_cache, disk_cache, distributed, distribute_from, replica_label",
+        "3:3: query.zzz: unknown key, expected one of: listen, flight, memory, spill_max, spill_directory, concurrency, rows_max, time_max, store_wait, cache, object_cache, disk_cache, distributed, token, distribute_from, replica_label",
     );
     check(
         "[[privacy.rules]]\naction = \"drop\"\ntoken = \"a\"\n",
