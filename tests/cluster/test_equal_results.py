@@ -18,7 +18,7 @@ import random_sql
 import web_pages
 from http_stub import Stub
 from metlog_process import free_port, until
-from query_cluster import PATIENT, UNCACHED, Cluster, over_hours
+from query_cluster import PATIENT, UNCACHED, Cluster, comparable, over_hours
 from random_chains import Chains
 from random_forms import Forms
 from wire import text as length_and_text
@@ -46,14 +46,6 @@ def cluster(binary, tmp_path_factory):
         cluster.add_server("usual", None)
         cluster.wait_until_joined()
         yield cluster
-
-
-def comparable(sql, result):
-    """Servers add up in different orders, and only a query with a limit is known to order its rows."""
-    if result.error:
-        return result.error
-    rows = [tuple(round(it, 8) if isinstance(it, float) else it for it in row) for row in result.rows]
-    return rows if re.search(r"limit \d+$", sql) else Counter(rows), result.partial
 
 
 def assert_remote(work):
@@ -165,6 +157,25 @@ def test_a_small_query_makes_no_remote_call(cluster):
     assert "below `query.distribute_from`" in usual.placement(BY_LOGGER)
 
 
+@pytest.mark.parametrize(
+    ("sql", "is_plain"),
+    [
+        ("select pid, upper(payload) from messages", True),
+        ("select pid from messages m where dt = '2026-03-28' and m.timestamp > '2026-03-28T20:30:00Z'", True),
+        ("select pid from messages where dt = '2026-03-28' and payload like '%a%'", False),
+        ("select pid from messages where logger = 'web' and severity <= 6", True),
+        ("select distinct pid from messages", False),
+    ],
+)
+def test_only_a_plain_export_stays_on_its_coordinator(cluster, sql, is_plain):
+    forced = cluster.servers["forced"]
+    expected = sorted(cluster.listener.rows(sql))
+    with cluster.watch(forced) as work:
+        assert sorted(forced.rows(sql)) == expected and expected
+    assert bool(work.assisted) != is_plain and ("forced" in work.reads) == is_plain
+    assert ("a plain export" in forced.placement(sql)) == is_plain
+
+
 def test_a_restricted_readers_query_stays_local(cluster):
     forced = cluster.servers["forced"]
     with cluster.watch(forced) as work:
@@ -241,6 +252,20 @@ def test_flight_runs_its_queries_on_all_servers(cluster):
     assert_remote(work)
 
 
+def test_flight_and_pages_do_without_a_server_that_fails(cluster):
+    forced = cluster.servers["forced"]
+    client, command, options = flight_call()
+    cluster.warehouse.denied = {"sharing", "usual"}
+    try:
+        with client:
+            ticket = client.get_flight_info(command, options).endpoints[0].ticket
+            assert [tuple(row.values()) for row in client.do_get(ticket, options).read_all().to_pylist()] == COUNTS
+        shown = web_pages.text(page(forced, "/messages", {"filter": "fields.user=ann"}))
+    finally:
+        cluster.warehouse.denied = set()
+    assert f"{sum(message['fields'].get('user') == 'ann' for message in MESSAGES)} messages" in shown
+
+
 def test_an_alert_is_evaluated_on_all_servers(binary, tmp_path):
     reports = tmp_path / "reports"
     reports.mkdir()
@@ -297,9 +322,11 @@ def test_a_repeated_query_reads_no_object_again(binary, tmp_path, cache):
 
 
 def test_a_large_group_and_a_large_join_are_shuffled_and_spill(binary, tmp_path):
-    messages = random_sql.messages(SEED, 6_000, payload_bytes=1_000)
-    groups = "select repeat(payload, 8) as long, max(pid) as pid from messages group by 1"
-    pairs = "messages a join messages b on repeat(a.payload, 4) = repeat(b.payload, 4)"
+    # Each server gets over 21 MB of keys, which cannot fit into 16 MiB. The keys are short, because a batch of long
+    # keys would fill that memory by itself, and the query would then run on the coordinator alone.
+    messages = random_sql.messages(SEED, 50_000, payload_bytes=32)
+    groups = "select repeat(payload, 48) as long, max(pid) as pid from messages group by 1"
+    pairs = "messages a join messages b on repeat(a.payload, 20) = repeat(b.payload, 20)"
     expected = [(len(messages), sum(message["pid"] for message in messages))]
     statements = [f"select count(long), sum(pid) from ({groups})", f"select count(*), sum(b.pid) from {pairs}"]
     with Cluster(binary, tmp_path) as cluster:
