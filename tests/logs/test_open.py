@@ -121,6 +121,16 @@ def test_interruption_while_reading_leaves_nothing(binary, here, tmp_path):
         assert process.wait(60) == 128 + signal.SIGTERM
 
 
+def test_open_offers_only_logs_and_repeats_nothing(binary, here, tmp_path):
+    (tmp_path / "a.log").write_text("2025-03-04 05:06:07,123 INFO Paid\n2025-03-04 05:06:08,123 WARN Declined\n")
+    with opened(binary, here, "a.log") as link:
+        page = requests.get(link, timeout=120).text
+    assert re.findall(r">(\w+)</a>", page.split('aria-label="Views"')[1].split("</nav>")[0]) == ["Logs"]
+    assert re.findall(r'<td class="(?:payload|details)">(.*?)</td>', page) == ["Declined", "Paid"]
+    assert re.findall(r'<span class="name" title="([^"]*)"', page) == ["severity"]
+    assert "Alert on this" not in page and "Save as report" not in page
+
+
 def test_open_serves_the_time_range_of_the_files_and_follows_them(binary, here, tmp_path):
     (tmp_path / "a.log").write_text(ACCESS.format(7, 200))
     with opened(binary, here, "a.log") as link, opened(binary, here, "--follow", "*.log") as following:

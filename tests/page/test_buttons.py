@@ -8,7 +8,7 @@ import urllib.parse
 import clock
 import pytest
 from metlog_process import free_port, until
-from saved_reports import save, send
+from saved_reports import choose_dashboard, save, send
 from web_pages import card, chart, links, resource, send_otlp
 
 
@@ -115,8 +115,12 @@ def test_panels_keep_the_parameters_and_the_range_of_their_reports(metlog):
         send(metlog, [at], logger=logger, fields={"user": user})
     for service, dashboard in [("notes", "New dashboard"), ("mail", "Mine"), ("", "Mine")]:
         report = metlog.get(f"/reports/unique-users?service={service}&from=-7d").decode()
-        address, form = follow(metlog, follow(metlog, report, "Add to dashboard")[1], dashboard)
-        path = save(metlog, address, inputs(form) | {"title": "Mine"})
+        _, menu = follow(metlog, report, "Add to dashboard")
+        if dashboard == "New dashboard":
+            address, form = follow(metlog, menu, dashboard)
+            save(metlog, address, inputs(form) | {"title": "Mine"})
+        else:
+            path = choose_dashboard(metlog, menu, dashboard).partition("?")[0]
 
     page = metlog.get(path).decode()
     assert [chart(figure)["values"] for figure in page.split("<figure")[1:]] == [[[1]], [[2]], [[3]]]

@@ -1,4 +1,4 @@
-// Takes the pictures of the manual's tour from the demo: `cargo xtask tour`.
+// Takes the pictures of the manual from the demo: `cargo xtask tour`.
 // Arguments: the binary, the node_modules with Playwright, and the directory for the pictures.
 import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
@@ -26,6 +26,10 @@ async function views(server, page) {
     exceptions: await link("/exceptions", "PoolTimeout"),
     logs: `/messages?filter=${encodeURIComponent("severity<=warning")}`,
     chart: "/messages/chart?filter=type%3Dpage&measure=distinct&field=user&by=plan&every=1h&from=-24h",
+    "chart-share": `/traces/chart?measure2=count&only2=${encodeURIComponent("status=error")}&divide=2/1&by=service&show=top`,
+    "chart-earlier": "/series?name=shop.pages&stat=count&every=1h&previous=1d&from=-24h",
+    "chart-heat": `/traces/chart?kind=histogram&field=duration&show=heat&filter=${encodeURIComponent("service=shop.payments")}`,
+    "chart-alert": `${await link("/traces/chart?measure=p95&field=duration&filter=service%3Dshop.payments", "Alert on this")}&alert.threshold=1s`,
     funnel: await link("/reports", "Purchase funnel"),
     live: "/live",
     traces: "/traces?service=shop.payments",

@@ -3,13 +3,12 @@
 `record_chart_forms.py` has what was saved, and `record_chart_rows.py` the rows.
 """
 
-import html.parser
 import tomllib
 
 import pytest
 import requests
 from release_archives import ARCHIVES, NO_COMPACTOR, listener
-from web_pages import text
+from web_pages import PostedForm, text
 
 from . import chart_results
 
@@ -30,39 +29,6 @@ LOOKS = {
     "sql-columns": {"stack": True, "unit": "ms", "names": ["plan free", "plan pro", "plan team"], "levels": [300, 400]},
     "promql-legend": {"stack": False, "unit": "degrees", "names": ["oven a", "oven b"]},
 }
-
-
-class ReportForm(html.parser.HTMLParser):
-    """What a browser submits of the form that has a report's version, if nothing is changed."""
-
-    def __init__(self, page):
-        super().__init__()
-        self.fields = []
-        self.open_control = None
-        [form] = [form for form in page.split("<form") if 'name="version"' in form]
-        self.feed("<form" + form.partition("</form>")[0])
-
-    def handle_starttag(self, tag, attributes):
-        attributes = dict(attributes)
-        if tag in ["select", "textarea"] and "name" in attributes:
-            self.open_control = tag
-            self.fields.append([attributes["name"], None if tag == "select" else ""])
-        elif tag == "option" and self.open_control == "select":
-            # Without a selected option, the first counts.
-            if "selected" in attributes or self.fields[-1][1] is None:
-                self.fields[-1][1] = attributes.get("value", "")
-        elif tag == "input" and "name" in attributes and "disabled" not in attributes:
-            is_unticked = attributes.get("type") in ["checkbox", "radio"] and "checked" not in attributes
-            if not is_unticked:
-                self.fields.append([attributes["name"], attributes.get("value", "")])
-
-    def handle_endtag(self, tag):
-        if tag == self.open_control:
-            self.open_control = None
-
-    def handle_data(self, data):
-        if self.open_control == "textarea":
-            self.fields[-1][1] += data
 
 
 @pytest.fixture
@@ -96,7 +62,7 @@ def save_unchanged(metlog, path):
     def has_form(page):
         return "</form>" in page.partition('name="version"')[2]
 
-    fields = ReportForm(chart_results.page_until(metlog, f"{path}/edit", has_form)).fields
+    fields = PostedForm(chart_results.page_until(metlog, f"{path}/edit", has_form)).fields
     address = f"http://127.0.0.1:{metlog.http}{path}/edit"
     response = requests.post(address, [*map(tuple, fields), ("action", "save")], allow_redirects=False, timeout=60)
     assert response.status_code == 303, text(response.text)

@@ -1,11 +1,14 @@
 """Saving reports and dashboards through their forms, and sending the messages that they count."""
 
+import html
 import json
+import re
 import time
 
 import clock
 import requests
 from metlog_process import until
+from web_pages import PostedForm
 
 NEW = "/reports/-/new"
 WITHIN = "from messages where timestamp >= :from and timestamp < :to"
@@ -26,6 +29,13 @@ def save(metlog, path, fields):
 def dashboard(metlog, *reports):
     panels = {f"panels.{at}.report": path.split("/")[-1] for at, path in enumerate(reports)}
     return save(metlog, "/dashboards/-/new", {"title": "Shop", "from": "-1h", **panels})
+
+
+def choose_dashboard(metlog, menu, title, **changes):
+    """Presses a button in the menu of dashboards, and returns where that leads."""
+    address = html.unescape(re.search(r'method="post" action="([^"]*)"', menu)[1])
+    name = re.search(f'name="dashboard" value="([^"]*)">{title}<', menu)[1]
+    return save(metlog, address, dict(PostedForm(menu).fields) | changes | {"dashboard": name})
 
 
 def send(metlog, seconds, **more):

@@ -1,6 +1,6 @@
 """Reading the web UI's pages, and sending what they show."""
 
-import html
+import html.parser
 import json
 import re
 import urllib.request
@@ -46,3 +46,36 @@ def rows(markup):
 def without_extent(sentence: str) -> str:
     """An incident's text without the sentence that says how bad it is, whose figures depend on the second."""
     return re.sub(r" ([\d.]+ % of [\d,]+|(None|Under a tenth) of the usual) .*?\.(?= |$)", "", sentence, count=1)
+
+
+class PostedForm(html.parser.HTMLParser):
+    """What a browser submits of the form that saves a report, if nothing is changed."""
+
+    def __init__(self, page):
+        super().__init__()
+        self.fields = []
+        self.open_control = None
+        [form] = [form for form in page.split("<form") if 'name="action"' in form]
+        self.feed("<form" + form.partition("</form>")[0])
+
+    def handle_starttag(self, tag, attributes):
+        attributes = dict(attributes)
+        if tag in ["select", "textarea"] and "name" in attributes:
+            self.open_control = tag
+            self.fields.append([attributes["name"], None if tag == "select" else ""])
+        elif tag == "option" and self.open_control == "select":
+            # Without a selected option, the first counts.
+            if "selected" in attributes or self.fields[-1][1] is None:
+                self.fields[-1][1] = attributes.get("value", "")
+        elif tag == "input" and "name" in attributes and "disabled" not in attributes:
+            is_unticked = attributes.get("type") in ["checkbox", "radio"] and "checked" not in attributes
+            if not is_unticked:
+                self.fields.append([attributes["name"], attributes.get("value", "")])
+
+    def handle_endtag(self, tag):
+        if tag == self.open_control:
+            self.open_control = None
+
+    def handle_data(self, data):
+        if self.open_control == "textarea":
+            self.fields[-1][1] += data

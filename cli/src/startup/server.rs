@@ -150,6 +150,9 @@ pub fn serve(
     let graphite = metlog_graphite::Config { naming: config.sinks.naming.clone(), idle_after };
     site.watch.follow_warehouse(warehouse_status);
     site.watch.follow_merging(merge_status);
+    if config.intake.reads_files_once {
+        site.watch.offer_only_logs();
+    }
     Ok(server.serve(listener, Site { alerts, ..site }, library, graphite))
 }
 

@@ -209,6 +209,13 @@ function ticks(plot, splits, axis, space, distance) {
   });
 }
 
+/** Long names without their middle, except those that would then read alike.
+ * @param {string[]} names */
+function shortened(names) {
+  const cut = names.map((name) => name.replace(/^(.{14}).{2,}(.{30})$/u, "$1…$2"));
+  return cut.map((name, at) => (cut.indexOf(name) === cut.lastIndexOf(name) ? name : names[at]));
+}
+
 function tooltip(data, shownValues) {
   const tip = document.createElement("div");
   tip.className = "tip";
@@ -221,7 +228,7 @@ function tooltip(data, shownValues) {
     if (tip.hidden) return;
     const head = document.createElement("strong");
     head.textContent = readable(new Date(data.times[idx] * 1000).toISOString().replace(/\.000Z$/, "Z"));
-    const lines = data.names.map((name, at) => ({ name, at, value: shownValues[at][idx] }))
+    const lines = shortened(data.names).map((name, at) => ({ name, at, value: shownValues[at][idx] }))
       .filter(({ value, at }) => value != null && plot.series[plot.metlogOrder[at]].show);
     if (data.stack) lines.reverse();
     tip.replaceChildren(head, ...lines.slice(0, 12).map(({ name, at, value }) => {
@@ -239,7 +246,7 @@ function tooltip(data, shownValues) {
     }
     if (plot.over.classList.contains("leads")) {
       const hint = document.createElement("div");
-      const name = data.links.length > 0 && data.names[pointedAt(data, plot, idx)];
+      const name = data.links.length > 0 && shortened(data.names)[pointedAt(data, plot, idx)];
       hint.className = "note";
       hint.textContent = `Click for the rows${name ? ` of ${name}` : ""}`;
       tip.append(hint);
@@ -247,7 +254,7 @@ function tooltip(data, shownValues) {
     const width = plot.over.clientWidth;
     tip.style.left = left > width / 2 ? "" : `${plot.over.offsetLeft + left + 14}px`;
     tip.style.right = left > width / 2 ? `${width - left + 14}px` : "";
-    tip.style.top = `${Math.min(top, 120)}px`;
+    tip.style.top = `${Math.max(0, Math.min(top, tip.parentElement.clientHeight - tip.offsetHeight))}px`;
   };
   return { tip, draw };
 }
@@ -265,19 +272,24 @@ function restack(data, plot) {
   plot.setData([data.times, ...drawingOrder(data).map((at) => values[at])]);
 }
 
+/** A click shows a series alone, and the next click all again. With Ctrl or Shift, a click hides or adds the series. */
 function legend(figure, data, plot) {
-  for (const [at, item] of [...figure.querySelectorAll(".legend li")].entries()) {
+  const items = [...figure.querySelectorAll(".legend li")];
+  for (const item of items) {
     const button = document.createElement("button");
     button.type = "button";
     button.textContent = item.textContent;
     button.setAttribute("aria-pressed", "true");
-    button.addEventListener("click", () => {
-      const series = plot.metlogOrder[at];
-      const show = !plot.series[series].show;
-      plot.setSeries(series, { show });
+    button.addEventListener("click", ({ ctrlKey, metaKey, shiftKey }) => {
+      const shown = items.filter((other) => !other.classList.contains("off"));
+      const isAlone = shown.length === 1 && shown[0] === item;
+      for (const [at, other] of items.entries()) {
+        const show = ctrlKey || metaKey || shiftKey ? shown.includes(other) !== (other === item) : isAlone || other === item;
+        plot.setSeries(plot.metlogOrder[at], { show });
+        other.classList.toggle("off", !show);
+        other.firstChild.setAttribute("aria-pressed", String(show));
+      }
       if (data.stack) restack(data, plot);
-      item.classList.toggle("off", !show);
-      button.setAttribute("aria-pressed", String(show));
     });
     item.replaceChildren(button);
   }

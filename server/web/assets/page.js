@@ -1,6 +1,7 @@
 // What every view needs: times in the reader's zone, charts, the time range, light and dark, and loading again.
 import { calendar } from "./calendar.js";
 import { chart, markDeploys } from "./chart.js";
+import "./menus.js";
 import { redrawOnChange } from "./redraw.js";
 import { refreshEvery } from "./refresh.js";
 import "./search.js";
@@ -57,19 +58,6 @@ function picker() {
   details.addEventListener("toggle", () => calendar(details.querySelector(".calendar")), { once: true });
 }
 
-/** Closes a menu on Escape, and on a click beside it. */
-function dismissible(details) {
-  details.addEventListener("keydown", (event) => {
-    if (event.key !== "Escape") return;
-    details.open = false;
-    details.querySelector("summary").focus();
-  });
-  document.addEventListener("click", (event) => {
-    // A day that was clicked has been drawn anew, so it is no longer in the page.
-    if (!event.composedPath().includes(details)) details.open = false;
-  });
-}
-
 function theme() {
   const button = document.querySelector("button.theme");
   button.hidden = false;
@@ -98,7 +86,6 @@ if (chosen) document.documentElement.dataset.theme = chosen;
 rememberZone();
 offerAges();
 picker();
-for (const menu of document.querySelectorAll(".when > details")) dismissible(menu);
 theme();
 document.addEventListener("keydown", (event) => {
   const box = document.querySelector("main :is(input[type=search], [data-search])");

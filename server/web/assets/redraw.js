@@ -1,8 +1,8 @@
 // Draws a chart again as soon as one of its controls changes. The form stays as it is, so typing can go on.
-import { all } from "./elements.js";
+import { all, around } from "./elements.js";
 
-/** The controls in a report's form that change its preview. */
-const OF_PREVIEW = "form.draft :is(.chart-controls, .chart-settings) *, form.draft :is([name=from], [name=to])";
+/** The controls that change a chart or a preview. */
+const CONTROLS = "form[data-redraws] *, form.draft :not([name=title], [name=answers])";
 
 let pending = new AbortController();
 
@@ -17,6 +17,19 @@ function follow(fresh) {
   for (const [at, form] of forms.entries()) {
     for (const input of all(form, "input[type=hidden]")) input.remove();
     form.append(...all(freshForms[at], "input[type=hidden]"));
+  }
+}
+
+/** Renews the menus and labels of a form that depend on its other controls, such as the unit of a threshold.
+ * @param {HTMLFormElement} form
+ * @param {Document} fresh */
+function renew(form, fresh) {
+  const focused = document.activeElement?.getAttribute("name");
+  for (const part of all(form, "[data-follows]")) {
+    const wanted = fresh.querySelector(`[data-follows=${part.dataset.follows}]`);
+    if (!wanted || wanted.textContent === part.textContent) continue;
+    part.replaceChildren(...wanted.childNodes);
+    all(part, "select").find((menu) => menu.getAttribute("name") === focused)?.focus();
   }
 }
 
@@ -50,6 +63,7 @@ async function redraw(form, enliven) {
     history.replaceState(null, "", response.url);
     follow(fresh);
   }
+  renew(form, fresh);
   place.replaceChildren(...drawn.childNodes);
   place.removeAttribute("aria-busy");
   enliven(place);
@@ -57,15 +71,20 @@ async function redraw(form, enliven) {
 
 /** @param {(root: ParentNode) => void} enliven */
 export function redrawOnChange(enliven) {
+  /** @param {Element | null} control */
+  const redrawFor = (control) => {
+    const form = control?.closest("form");
+    // The form's button tries again, and shows what is wrong.
+    if (form) redraw(form, enliven).catch(() => undefined);
+  };
   document.addEventListener("change", ({ target }) => {
     // These choose other rows, and with them other controls, so the whole page is loaded.
     if (target instanceof window.HTMLSelectElement || target instanceof window.HTMLInputElement) {
       if (target.hasAttribute("data-submits")) target.form?.requestSubmit();
     }
-    if (!(target instanceof Element) || !target.matches(`form[data-redraws] *, ${OF_PREVIEW}`)) return;
-    const form = target.closest("form");
-    // The form's button tries again, and shows what is wrong.
-    if (form) redraw(form, enliven).catch(() => undefined);
+    if (target instanceof Element && target.matches(CONTROLS)) redrawFor(target);
   });
+  // The editor of queries reports no changes.
+  document.addEventListener("focusout", ({ target }) => redrawFor(around(target, "form.draft .editor")));
   document.addEventListener("submit", () => pending.abort());
 }

@@ -20,7 +20,8 @@ function remember(root) {
     for (const [at, details] of all(fresh, "details:not(.long)").entries()) details.toggleAttribute("open", open[at] ?? false);
     for (const [at, element] of all(fresh, ".scroll").entries()) element.scrollTo(scrolled[at]);
     for (const [at, legend] of all(fresh, ".legend").entries()) {
-      for (const button of all(legend, "button")) if (hidden[at]?.includes(button.textContent)) button.click();
+      const buttons = all(legend, "button").filter((button) => hidden[at]?.includes(button.textContent));
+      for (const button of buttons) button.dispatchEvent(new window.MouseEvent("click", { ctrlKey: true }));
     }
     const same = focused ? all(fresh, FOCUSABLE).filter((element) => describe(element) === said) : [];
     if (same.length === 1) same[0].focus({ preventScroll: true });

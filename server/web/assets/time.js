@@ -12,13 +12,14 @@ function remember(isLocal) {
   document.cookie = `metlog_zone=${OWN_ZONE}; path=/; samesite=lax; max-age=${isLocal ? YEAR_SECONDS : 0}`;
 }
 
-/** Makes the link work that switches the zone, and loads the page again if the server did not know which is local. */
+/** Names the zone in the address, makes the link work that switches it, and loads the page again if the server did not know which is local. */
 export function rememberZone() {
   const link = /** @type {HTMLAnchorElement} */ (document.querySelector("a.zone"));
-  if (named === "local") {
-    const address = new URL(location.href);
-    address.searchParams.set("zone", OWN_ZONE);
-    location.replace(address);
+  const address = new URL(location.href);
+  if (["", "local"].includes(address.searchParams.get("zone") ?? "")) {
+    address.searchParams.set("zone", zone());
+    if (named === "local") location.replace(address);
+    else history.replaceState(null, "", address);
   }
   // The reader may have travelled, and browsers let such cookies expire early.
   if (document.cookie.includes("metlog_zone=")) remember(true);

@@ -51,6 +51,7 @@ assets! {
     "incomplete.js",
     "number.js",
     "redraw.js",
+    "menus.js",
     "search.js",
     "chart.js",
     "live.js",

@@ -3,9 +3,10 @@ use crate::query::{ResultSet, ViewError};
 use crate::site::Site;
 use arrow::array::RecordBatch;
 use axum::extract::FromRequestParts;
-use axum::http::header::COOKIE;
+use axum::http::header::{ACCEPT, COOKIE};
 use axum::http::request::Parts;
 use futures::future::{BoxFuture, FutureExt};
+use maud::{Markup, html};
 use metlog_engine::{Batches, Error, ErrorKind, Permissions, Query, Scanned};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::incidents::Reader;
@@ -51,9 +52,15 @@ impl FromRequestParts<Site> for RequestContext {
         let rights = Permissions::from_request_parts(parts, site).await?;
         let now = chrono::Utc::now().timestamp_micros();
         let mut parameters = pairs(parts.uri.query().unwrap_or_default());
-        let is_named = parameters.iter().any(|(key, value)| key == "zone" && !matches!(value.as_str(), "" | "local"));
-        if !is_named && let Some(zone) = remembered_zone(parts) {
-            // Add the zone to the parameters, so that a shared link shows the same days to every recipient.
+        let is_browser = parts.headers.get(ACCEPT).is_some_and(|types| types.as_bytes().starts_with(b"text/html"));
+        let given = parameters.iter().find(|(key, value)| key == "zone" && !value.is_empty());
+        let implied = match given.map(|(_, zone)| zone.as_str()) {
+            None => remembered_zone(parts).or(is_browser.then_some(Zone::Utc.name())),
+            Some("local") => remembered_zone(parts),
+            Some(_) => None,
+        };
+        if let Some(zone) = implied {
+            // Every link in a browser names its zone, so that a shared link shows the same days to every recipient.
             parameters.retain(|(key, _)| key != "zone");
             parameters.push(("zone".to_owned(), zone.to_owned()));
         }
@@ -179,6 +186,18 @@ impl RequestContext {
         let kept = self.parameters.iter().filter(|(key, _)| changes.iter().all(|(changed, _)| changed != key));
         let kept = kept.map(|(key, value)| (key.as_str(), value.as_str()));
         address(&self.path, kept.chain(changes.iter().copied()))
+    }
+
+    /// Renders hidden inputs, with which a form keeps the URL parameters whose names `is_kept` accepts.
+    pub(crate) fn hidden(&self, is_kept: impl Fn(&str) -> bool) -> Markup {
+        html! { @for (key, value) in self.parameters.iter().filter(|(key, value)| is_kept(key) && !value.is_empty()) {
+            input type="hidden" name=(key) value=(value);
+        } }
+    }
+
+    /// Like [`RequestContext::hidden`], for the time range, the zone and the parameters in `more`.
+    pub(crate) fn frame(&self, more: &[&str]) -> Markup {
+        self.hidden(|key| ["from", "to", "zone"].contains(&key) || more.contains(&key))
     }
 
     /// Runs a query as the requesting user. Dropping the future cancels the query.

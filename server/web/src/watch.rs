@@ -48,6 +48,7 @@ struct Seen {
     last_loss: Option<i64>,
     /// True if probers have reported recently.
     has_mesh: bool,
+    has_only_logs: bool,
     /// When the last check for probers began.
     mesh_asked_at: Option<i64>,
     /// When a check last found that no prober has reported.
@@ -95,6 +96,15 @@ impl Watch {
     /// Returns the progress of merging, which is empty if no source is set.
     pub fn merging(&self) -> MergeStatus {
         self.merging.get().map(|status| status.borrow().clone()).unwrap_or_default()
+    }
+
+    /// Makes the pages offer only Logs, for a server that shows some files. The other views keep their addresses.
+    pub fn offer_only_logs(&self) {
+        self.seen.lock().has_only_logs = true;
+    }
+
+    pub(crate) fn has_only_logs(&self) -> bool {
+        self.seen.lock().has_only_logs
     }
 
     /// Records the state observed at a given time.

@@ -70,10 +70,13 @@ async function choose(browser, page) {
   await follow(page, button(page, "Show"));
   assert.deepEqual((await page.locator(".legend li").allTextContents()).sort(), ["of shop.accounts", "of shop.web"]);
   await page.locator("figure[data-marked*='shop.payments 2.14.0']").waitFor();
+  const heights = await page.locator(".panel > .card").evaluateAll((all) => all.map((card) => card.offsetHeight));
+  assert.equal(heights[1], heights[0], "a number is as tall as the chart beside it");
   await browser.judge(page, "dashboard-panels");
 }
 
 async function refresh(page, server) {
+  await page.locator(".refresh summary").click();
   await follow(page, link(page, "5s"));
   await page.locator(".legend button").first().click();
   await page.locator(".extras summary").first().press("Enter");

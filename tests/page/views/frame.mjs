@@ -33,6 +33,7 @@ export default async function frame(browser, server) {
   await chooseDays(browser);
   const page = await browser.open("/explore");
   check(await page.evaluate(() => document.title) === "Explore · metlog", "titles say where one is");
+  check(page.url().endsWith("/explore?zone=utc"), "an address names its zone");
   await page.keyboard.press("Tab");
   check(await page.evaluate(() => document.activeElement.className) === "skip", "the first stop of the keyboard skips the navigation");
   await page.locator(".picker summary").click();
@@ -42,9 +43,9 @@ export default async function frame(browser, server) {
   check(await page.locator(".picker summary").textContent() === "Last 10 minutes", "a range can be typed");
   await page.locator(".preferences summary").click();
   await page.locator("a.zone").click();
-  await page.waitForURL(/zone=local/);
+  await page.waitForURL(/zone=Asia/);
   await page.goBack();
-  check(!page.url().includes("zone=local") && page.url().includes("from=-10m"), "Back works");
+  check(page.url().includes("zone=utc") && page.url().includes("from=-10m"), "Back works");
   const later = await browser.open(`/explore?sql=${encodeURIComponent("select timestamp '2026-01-02T03:04:05Z' as t")}`);
   check(await later.locator("#result td").textContent() === "2026-01-02 08:34:05", "the zone is remembered");
   await later.goto(`${server.base}/explore?from=today&sql=${encodeURIComponent("select :from as t")}`);
@@ -70,7 +71,14 @@ export default async function frame(browser, server) {
   check(await cells.nth(2).locator(".null").count() === 1 && await cells.nth(3).locator(".empty-text").count() === 1, "null is not empty");
 
   await page.goto(`${server.base}/messages`);
-  await page.locator("#over-time .legend button").first().click();
+  const entry = page.locator("#over-time .legend button").first();
+  const drawn = () => page.locator("#over-time figure").evaluate(({ metlogPlot }) => metlogPlot.series.slice(1).filter(({ show }) => show).map(({ label }) => label).join());
+  const everything = await drawn();
+  await entry.click();
+  check(await drawn() === await entry.textContent(), "a click in the legend shows a series alone");
+  await entry.click();
+  check(await drawn() === everything, "and the next one shows all");
+  await entry.click({ modifiers: ["Control"] });
   const [tops, shown] = await page.locator("#over-time figure").evaluate(({ metlogPlot, dataset }) => [metlogPlot.data[1], JSON.parse(dataset.chart).values.slice(1)]);
   check(shown.length > 0 && tops.every((top, at) => top === shown.reduce((sum, values) => sum + values[at], 0)), "no bar stands on a hidden one");
 

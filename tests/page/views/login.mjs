@@ -52,7 +52,7 @@ export default async function login(browser, server) {
     browser.pages.add(plain);
     await plain.goto(`${base.replace("127.0.0.1", "metlog.test")}/reports`);
     await enter(plain, PASSWORD);
-    await plain.waitForURL(/\/reports$/);
+    await plain.waitForURL(({ pathname }) => pathname === "/reports");
     const [logout] = await Promise.all([plain.waitForResponse(/\/logout$/), plain.locator(".user button").click()]);
     check(logout.status() === 303, `logging out works over plain HTTP: ${logout.status()}`);
   });

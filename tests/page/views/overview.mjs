@@ -37,7 +37,7 @@ export default async function overview(browser, server) {
   const { from, to } = await page.evaluate(() => Object.fromEntries(new URL(location.href).searchParams));
   check(Math.abs((Date.parse(to) - Date.parse(from)) / 1000 - 150) < 15, `half of 5 minutes was dragged: ${from} to ${to}`);
   await page.goBack();
-  check(page.url().endsWith("/?from=-5m"), "Back leads to the range before");
+  check(page.url().endsWith("/?from=-5m&zone=utc"), "Back leads to the range before");
 
   // An old link to a card of the pipeline.
   await page.goto(`${server.base}/#ledger`, { waitUntil: "commit" });

@@ -81,8 +81,7 @@ class Owner {
     for (const [name, value] of Object.entries(values)) {
       this.clicks += 1;
       const control = this.page.locator(`main [name="${prefix}${name}"]:not([type=hidden])`);
-      if (value === true) await control.check();
-      else if (await control.evaluate(({ tagName }) => tagName === "SELECT")) await control.selectOption(value);
+      if (await control.evaluate(({ tagName }) => tagName === "SELECT")) await control.selectOption(value);
       else await control.fill(value).then(() => control.blur());
     }
     await this.page.locator("[aria-busy]").waitFor({ state: "detached" });
@@ -134,8 +133,11 @@ async function fivePanels(owner, browser) {
   const [plot, panel] = await Promise.all([".u-over", ".panel"].map((selector) => page.locator(selector).first().boundingBox()));
   assert.ok(plot.height >= (2 / 3) * panel.height, `the plot has ${plot.height} of ${panel.height} px`);
 
+  const [title, edit] = await Promise.all(["h1", ".dashboard-bar > a"].map((selector) => page.locator(selector).boundingBox()));
+  assert.ok(edit.y < title.y + title.height && panel.y < edit.y + 2 * edit.height, "one row stands above the panels");
+
   await owner.set({ "panel-filter": "country:FR" });
-  await owner.press("Filter");
+  await Promise.all([page.waitForEvent("load"), page.getByLabel("Filter all panels").press("Enter")]);
   const french = having(LAST_DAY, "country", "FR");
   assert.deepEqual(await owner.numbers(), [money(revenue(french))]);
   assert.equal((await owner.rows("table.funnel"))[0][1], `${users(french).size}`);
@@ -168,6 +170,9 @@ async function severalMeasures(owner, browser, chart) {
   const bins = Array.from({ length: 10 }, (_, at) => `${amounts.filter((amount) => Math.floor(amount / 50) === 8 + at).length}`);
   assert.deepEqual((await owner.rows(".histogram")).map(([, count]) => count), bins);
   await browser.judge(page, "panels-histogram");
+  await owner.set({ show: "heat", every: "1d" });
+  await page.locator(".heat-map").waitFor();
+  await browser.judge(page, "panels-heat-map");
 }
 
 async function beginsInTopThird(page) {
@@ -193,7 +198,7 @@ async function comparisons(owner, browser, chart) {
 
   await page.goto(new URL("/series?name=shop.mails&stat=count&from=-24h", chart).href);
   await beginsInTopThird(page);
-  await owner.set({ show: "number", previous: true });
+  await owner.set({ show: "number", previous: "true" });
   assert.deepEqual([await owner.numbers(), await page.locator(".previous").textContent()], [["350"], "+775 %, was 40"]);
   await browser.judge(page, "panels-metric");
 
@@ -204,6 +209,9 @@ async function comparisons(owner, browser, chart) {
   assert.ok((await owner.rows(".numbers")).some(([, value]) => value === shown), `the tooltip has ${shown}`);
   await owner.set({ measure: "mean", field: "ms", every: "6h" });
   await browser.judge(page, "panels-line");
+  assert.equal(await page.locator(":is(.footnotes, .legend li):visible").count(), 0, "one line has no legend, and its notes wait");
+  await page.getByTitle("Data and notes").click();
+  await page.getByText("In buckets of 6h").waitFor();
   await owner.set({ measure: "count", every: "1d", by: "country" });
   await browser.judge(page, "panels-days");
   await beginsInTopThird(page);
@@ -247,20 +255,21 @@ async function peopleAndReleases(owner, base) {
   assert.equal(await page.locator("#rows tbody tr").count(), errors("r2"), "the rows of a release's errors");
 
   await page.goto(`${base}/series?name=shop.query&stat=mean&from=-7d`);
-  await owner.set({ show: "number", previous: true });
+  await owner.set({ show: "number", previous: "true" });
   assert.deepEqual([await owner.numbers(), await page.locator(".previous").textContent()], [["60 ms"], "+50 %, was 40 ms"], "a timer against last week");
+  await owner.set({ previous: "28d" });
+  assert.equal(await page.locator(".previous").textContent(), "no earlier data", "and against four weeks earlier");
 }
 
 async function totalOfCounter(owner, base) {
   await owner.page.goto(`${base}/series?name=shop.mails&stat=count&every=86400&from=-7d`);
   await owner.press("Save as report");
-  await owner.page.locator(".chart-settings summary").click();
-  await owner.set({ type: "number", summary: "sum" }, "chart.");
+  await owner.set({ show: "number" }, "query.");
   await owner.press("Save");
   assert.deepEqual(await owner.numbers(), ["390"], "a counter's total as a big number");
 }
 
-async function days(owner, base) {
+async function days(owner, browser, base) {
   const { page } = owner;
   await page.goto(`${base}/messages/chart?zone=${encodeURIComponent(ZONE)}&from=-7d`);
   await owner.set({ measure: "sum", field: "amount", every: "1d" });
@@ -268,17 +277,43 @@ async function days(owner, base) {
   const found = file.trim().split("\n").slice(1).map((line) => [line.slice(0, 10), Number(line.split(",")[1])]);
   assert.deepEqual(found, Array.from({ length: 8 }, (_, at) => [date(TODAY - 7 + at), revenue(onDay(TODAY - 7 + at))]), "daily revenue as CSV");
 
-  await owner.set({ show: "number", previous: true });
+  await owner.set({ show: "number", previous: "true" });
   await owner.chooseRange("Today");
   const morning = onDay(TODAY - 1).filter(({ at }) => at < NOW - DAY);
   const was = (await page.locator(".previous").textContent()).split("was ")[1];
   assert.deepEqual([await owner.numbers(), was], [[money(revenue(onDay(TODAY)))], money(revenue(morning))], "today against yesterday");
 
   await owner.chooseRange("Yesterday");
-  await owner.press("Add to dashboard");
-  await owner.set({ dashboard: { label: "Shop" } });
-  await owner.press("Save");
+  await page.getByRole("link", { name: "Add to dashboard" }).click();
+  await page.getByRole("dialog").waitFor();
+  await browser.axeOf(page, "the menu of dashboards");
+  await browser.picture("panels-menu");
+  await owner.press("Shop");
   assert.deepEqual(await owner.numbers(), [revenue(LAST_DAY), revenue(onDay(TODAY - 1))].map(money), "yesterday's revenue beside that of 24 hours");
+}
+
+async function alertOnSlowRequests(owner, browser, chart) {
+  const { page } = owner;
+  await page.goto(chart);
+  await owner.press("Alert on this");
+  assert.equal(await page.locator("form.draft :is(input, select, textarea):visible").count(), 8, "the fields of an alert");
+  await owner.set({ "query.measure": "max", "query.field": "ms", "alert.window": "1d", "alert.threshold": "0.1s" });
+  const slowest = Math.max(...LAST_DAY.map(({ ms }) => ms));
+  const { threshold, unit, values } = await owner.chart();
+  assert.deepEqual([await page.locator("figure").count(), threshold, unit, values[0].at(-1)], [1, 100, "ms", slowest]);
+  assert.equal(await page.getByLabel("Threshold (ms)").inputValue(), "0.1s", "the label follows the measure");
+  await browser.judge(page, "panels-alert");
+  await owner.press("Cancel");
+}
+
+async function longNames(page, server, chart) {
+  const routes = ["basket", "invoice"].flatMap((word) => [`${"/projects".repeat(7)}/${word}`, `${"/teams".repeat(4)}/${word}${"/items".repeat(7)}`]);
+  await server.send(...routes.map((route) => ({ type: "long", logger: "shop", fields: { route } })));
+  await server.until("the routes", async () => (await server.sql("select count(*) as n from messages where type = 'long'"))[0].n === routes.length);
+  await page.goto(`${chart}&filter=type%3Dlong&by=route`);
+  await page.locator(".u-over").hover();
+  const labels = await page.locator(".tip div span:first-child").evaluateAll((all) => all.filter((it) => it.scrollWidth <= it.clientWidth).map((it) => it.textContent));
+  assert.equal(new Set(labels).size, routes.length, `a tooltip tells long names apart: ${labels}`);
 }
 
 async function withoutScripts(browser, chart) {
@@ -308,9 +343,11 @@ export default async function panels(browser, { binary }) {
     await severalMeasures(owner, browser, chart);
     await comparisons(owner, browser, chart);
     await peopleAndReleases(owner, server.base);
-    await days(owner, server.base);
+    await days(owner, browser, server.base);
     await totalOfCounter(owner, server.base);
     await withoutScripts(browser, chart);
+    await alertOnSlowRequests(owner, browser, chart);
+    await longNames(owner.page, server, chart);
   } finally {
     await server.stop();
   }

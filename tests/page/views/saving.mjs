@@ -5,6 +5,7 @@ import { HOSTILE } from "../server.mjs";
 const button = (page, name) => page.getByRole("button", { name, exact: true });
 const link = (page, name) => page.getByRole("link", { name, exact: true }).first();
 const field = (page, name) => page.locator(`form.draft [name="${name}"]`);
+const addressOf = (page) => page.url().split("?")[0];
 
 /** Presses Enter on a control, and waits for the whole page that follows. */
 async function submit(page, control) {
@@ -17,7 +18,7 @@ async function save(page, title) {
   await submit(page, field(page, "title"));
   check(await page.locator("h1").textContent() === title, `${title} is saved: ${await page.locator(".fault").allTextContents()}`);
   check(await page.locator(".fault").count() === 0, `${title} runs: ${await page.locator(".fault").allTextContents()}`);
-  return page.url();
+  return addressOf(page);
 }
 
 async function fromExplore(browser) {
@@ -38,6 +39,7 @@ async function fromExplore(browser) {
 async function fromMessages(browser, server) {
   const page = await browser.open(`/messages?filter=${encodeURIComponent("type=nothing")}`);
   await submit(page, link(page, "Save as report"));
+  await page.locator("summary:text-is('Alert')").click();
   await field(page, "alert.comparison").selectOption("<");
   await field(page, "alert.threshold").fill("1");
   await submit(page, button(page, "Preview"));
@@ -65,11 +67,9 @@ async function fromMetrics(browser, server) {
   await page.locator(".u-over").waitFor();
   const saved = (await points()).filter(([, rate]) => rate !== null);
   check(saved.length >= 8 && saved.every(([at, rate]) => Math.abs(rate / shown.get(at) - 1) < 1e-3), `the same rates: ${saved} and ${[...shown]}`);
-  const address = page.url().split("?")[0];
+  const address = addressOf(page);
   await page.goto(`${server.base}/series?name=shop.page&name=shop.pages&from=-7d`);
   await page.goto(server.base + await page.getByRole("link", { name: "Save as report" }).first().getAttribute("href"));
-  await field(page, "alert.threshold").fill("500");
-  await submit(page, button(page, "Preview"));
   await page.locator("#preview .u-over").waitFor();
   await page.locator(".chart-settings summary").click();
   await browser.judge(page, "save-form");
@@ -84,11 +84,11 @@ async function conflict(browser, address) {
   check((await mine.locator("form .fault").textContent()).includes("Their title") && await field(mine, "title").inputValue() === "Page rate", "both versions are shown");
   await browser.judge(mine, "save-conflict");
   await submit(mine, button(mine, "Replace their version"));
-  check(mine.url() === address && await mine.locator("h1").textContent() === "Page rate", "a renamed report keeps its address");
+  check(addressOf(mine) === address && await mine.locator("h1").textContent() === "Page rate", "a renamed report keeps its address");
 }
 
 async function dashboard(browser, page) {
-  await submit(page, link(page, "Add to dashboard"));
+  await link(page, "Add to dashboard").press("Enter");
   await submit(page, link(page, "New dashboard"));
   for (const label of ["Page rate", "Unique users per day", "Share of error messages", "Request time"]) {
     await field(page, "add").selectOption({ label });
@@ -115,7 +115,7 @@ async function dashboard(browser, page) {
 
 export default async function saving(browser, server) {
   const page = await fromExplore(browser);
-  const saved = [page.url(), await fromMessages(browser, server), await fromMetrics(browser, server)];
+  const saved = [addressOf(page), await fromMessages(browser, server), await fromMetrics(browser, server)];
   await conflict(browser, saved[2]);
   saved.push(await dashboard(browser, page));
   for (const list of ["reports", "dashboards"]) {

@@ -68,7 +68,7 @@ export default async function search(browser, server) {
     ["pool* type=incident", "text~\"\\bpool\" type=incident", 1],
   ]) {
     same([await type(page, typed), await rows()], [written, count], typed);
-    same([...new URL(page.url()).searchParams], [["filter", written]], "the URL");
+    same([...new URL(page.url()).searchParams], [["filter", written], ["zone", "utc"]], "the URL");
     same(await elsewhere(), [], "suggestions beside rows");
   }
   same(await page.locator("#rows mark").allTextContents(), ["Pool"], "the highlighted text");

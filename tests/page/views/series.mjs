@@ -24,9 +24,9 @@ export default async function series(browser, server) {
   await page.locator("#chart .legend", { hasText: "api.v1.time p99" }).waitFor();
 
   // Custom percentile over any window, from merged sketches: within 1 % of the truth, which is 129 for all of them.
-  await page.getByLabel("Custom percentile").fill("100");
-  await page.locator("select[name=every]").selectOption("3600");
-  await page.waitForURL(/percentile=100/);
+  await page.goto(`${page.url()}&percentile=100`);
+  await page.locator("select[name=every]").selectOption("1h");
+  await page.waitForURL(/stat=p100/);
   await page.locator("#chart .u-over").first().waitFor();
   const [[highest]] = await values(page);
   check(Math.abs(highest - 129) < 1.3, `the percentile is right: ${highest}`);
@@ -39,16 +39,11 @@ export default async function series(browser, server) {
   check(Math.abs(apart[0] - 29) < 0.3 && Math.abs(apart[1] - 129) < 1.3, `each tag by itself: ${apart}`);
   await browser.judge(page, "series-by-tag");
 
-  // Counters are rates, and a gap is a gap unless it is asked otherwise.
+  // Counters are rates, and 0 when idle.
   await page.goto(`${server.base}/series?from=-5m&name=api.v1.hits&every=10`);
   await page.locator("#chart .u-over").first().waitFor();
   check((await page.locator("#chart h3").textContent()).endsWith(": rate"), "counters are rates");
-  const isGap = await page.evaluate(() => document.querySelector("#chart figure").metlogPlot.data[1].includes(null));
-  check(isGap, "gaps are gaps");
-  await page.getByLabel("Missing values").selectOption("zero");
-  await page.waitForURL(/gaps=zero/);
-  await page.locator("#chart .u-over").first().waitFor();
-  check((await values(page))[0].includes(0), "or 0");
+  check((await values(page))[0].includes(0), "an idle counter is 0");
   await drag(page, "#chart", 0.4, 0.9);
   await page.waitForURL(/from=20/);
   await page.goBack();

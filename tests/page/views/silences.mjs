@@ -25,7 +25,7 @@ export default async function silences(browser, server) {
   await browser.judge(page, "new-alert");
   const second = await browser.open("/alerts/new?sql=up");
   await second.getByLabel("The query is PromQL").check();
-  check(await second.getByLabel("When a value is").inputValue() === "any" && await second.getByLabel("Threshold").inputValue() === "", "PromQL is its own condition");
+  check(await second.getByLabel("When it is").inputValue() === "any" && await second.getByLabel("Threshold").inputValue() === "", "PromQL is its own condition");
   await second.close();
   await page.getByLabel("SQL").fill(`select * from (values ('${HOSTILE.script}', 12), ('', 15)) t(queue, n)`);
   await follow(page, button("Save"));

@@ -111,8 +111,7 @@ class Owner {
     same(await this.page.locator("[name=sql]").count(), 0, "boxes for SQL");
     for (const [name, value] of Object.entries(values)) {
       const control = this.page.locator(`main [name="${name}"]:not([type=hidden])`);
-      if (typeof value === "boolean") await control.setChecked(value);
-      else if (await control.evaluate(({ tagName }) => tagName === "SELECT")) await control.selectOption(value);
+      if (await control.evaluate(({ tagName }) => tagName === "SELECT")) await control.selectOption(value);
       else await control.fill(value);
     }
     await this.press(this.page.locator(`main button:text-is("${button}")`));
@@ -139,9 +138,9 @@ class Owner {
     return Number(await this.page.locator(".big strong").getAttribute("title"));
   }
 
-  async addPanel() {
-    await this.follow("Add to dashboard");
-    await this.submit("Save", { dashboard: { label: "Notes" } });
+  async addPanel(dashboard = "Notes") {
+    await this.page.getByRole("link", { name: "Add to dashboard" }).click();
+    await this.press(this.page.getByRole("button", { name: dashboard, exact: true }));
   }
 }
 
@@ -162,12 +161,10 @@ async function eventsAndUsers(owner) {
   same(await owner.series(), { "distinct user": by(WEEK, midnight, users) }, "2. daily users");
   await owner.submit("Search", { by: "plan" });
   same(await owner.series(), byPlanAndDay(users), "3. daily users by plan");
-  await owner.follow("Add to dashboard");
-  await owner.submit("Save", {});
-  await owner.follow("New dashboard");
+  await owner.addPanel("New dashboard");
   await owner.submit("Save", { title: "Notes" });
 
-  await owner.draw({ show: "number", previous: true });
+  await owner.draw({ show: "number", previous: "true" });
   same([await owner.number(), (await page.locator(".previous").textContent()).split("was ")[1]], [WEEK.length, `${EVENTS.length - WEEK.length}`], "4. this week against last");
   await owner.submit("Search", { measure: "mean", field: "ms" });
   same(await owner.number(), WEEK.reduce((sum, { ms }) => sum + ms, 0) / WEEK.length, "5. average request time");
@@ -205,7 +202,7 @@ async function listsAndDashboard(owner, browser) {
 async function counters(owner) {
   await owner.page.goto(`${owner.server.base}/series?from=-7d`);
   await owner.follow("notes.saves");
-  await owner.page.locator("[name=stat][value=count]").check();
+  await owner.page.locator("select[name=stat]").selectOption("count");
   await owner.page.locator("select[name=by]").selectOption("tag:plan");
   await owner.page.waitForURL(/by=tag/);
   same(await owner.rows("table.ends"), [["notes.saves free", 30], ["notes.saves pro", 10]], "11. a counter by tag");
@@ -236,6 +233,7 @@ async function alerts(owner, mailed, paged) {
   const { server } = owner;
   await owner.draw({ filter: "level:error", by: "plan" });
   await owner.follow("Alert on this");
+  await owner.page.getByText("More settings").click();
   await owner.page.locator("[name='alert.also'][value=mail]").check();
   await owner.page.locator("[name='alert.also'][value=duty]").check();
   await server.send(...Array(3).fill({ type: "event", logger: "notes", severity: 3, fields: { plan: "team" } }));

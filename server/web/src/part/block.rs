@@ -41,13 +41,13 @@ pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros
     } } }
 }
 
-/// Wraps notes on how a chart's numbers are counted. A dashboard panel shows these notes in a menu.
+/// Wraps notes on how a chart's numbers are counted. The notes wait behind [`extras`].
 pub(crate) fn footnotes(notes: Markup) -> Markup {
     html! { @if !notes.0.is_empty() { div.footnotes { (notes) } } }
 }
 
-/// Renders the "⋯" toggle for a card's heading. The style sheet shows the data table, links and [`footnotes`] of the
-/// card's chart only while the toggle is open.
+/// Renders the "⋯" toggle for a card's heading. The style sheet shows the [`footnotes`] of the card's chart, and in a
+/// panel its data table and links, only while the toggle is open.
 pub(crate) fn extras(title: &str) -> Markup {
     html! { details.extras { summary title="Data and notes" { "⋯" span.sr { " Data and notes of " (title) } } } }
 }

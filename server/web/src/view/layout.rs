@@ -45,14 +45,16 @@ fn zone_name(request: &RequestContext) -> &str {
 }
 
 /// Renders the start of the body, up to the first part: the navigation bar, the heading and any errors in the URL.
-pub(crate) fn open(request: &RequestContext, title: &str) -> Markup {
+/// `refresh_menu` takes the place of the link that loads the page again.
+pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<Markup>) -> Markup {
+    let home = if request.site.watch.has_only_logs() { "/messages" } else { "/" };
     let overview = if view::services::home(request).is_some() { view::overview::PATH } else { "/" };
     let bar = html! {
         a.skip href="#main" { "Skip to content" }
         header.bar {
-            a.brand href=(request.link("/", &[])) { (mark()) "metlog" }
+            a.brand href=(request.link(home, &[])) { (mark()) "metlog" }
             (view::navigation::entries(request, overview))
-            (picker(request))
+            (picker(request, refresh_menu))
             (user(request))
         }
     };
@@ -157,7 +159,7 @@ fn paging(request: &RequestContext) -> Option<&'static str> {
 }
 
 /// Renders the controls for the time range and zone. The picker is a form, so that it works without scripts.
-fn picker(request: &RequestContext) -> Markup {
+fn picker(request: &RequestContext, refresh_menu: Option<Markup>) -> Markup {
     // Changing the range returns to the first page of rows.
     let is_replaced = |key: &str| matches!(key, "from" | "to") || Some(key) == paging(request);
     let quick = |from: &str, to: &str, label: &str| {
@@ -167,7 +169,6 @@ fn picker(request: &RequestContext) -> Markup {
         html! { li { a href=(request.here_with(&changes)) aria-current=[is_chosen.then_some("true")] { (label) } } }
     };
     let day = |at: Micros| request.calendar().date(at);
-    let kept = request.parameters.iter().filter(|(key, value)| !is_replaced(key) && !value.is_empty());
     let (zone, other) = match request.zone {
         Zone::Utc => ("UTC", Zone::Local),
         Zone::Local => (zone_name(request), Zone::Utc),
@@ -186,7 +187,7 @@ fn picker(request: &RequestContext) -> Markup {
                         label { "From" input name="from" value=(editable(request, &request.range.from, request.range.start)) autocomplete="off" spellcheck="false"; }
                         label { "To" input name="to" value=(editable(request, &request.range.to, request.range.end)) autocomplete="off" spellcheck="false"; }
                         p.note { "For example -15m, -7d, today, now, or 2026-01-02 03:04. Or drag on a chart." }
-                        @for (key, value) in kept { input type="hidden" name=(key) value=(value); }
+                        (request.hidden(|key| !is_replaced(key)))
                         button type="submit" { "Apply" }
                     }
                 }
@@ -201,7 +202,9 @@ fn picker(request: &RequestContext) -> Markup {
                     button.theme type="button" hidden { "Switch light and dark" }
                 }
             }
-            a.reload href=(request.here_with(&[])) title="Refresh" { "↻" span.sr { " Refresh" } }
+            (refresh_menu.unwrap_or_else(|| html! {
+                a.reload href=(request.here_with(&[])) title="Refresh" { "↻" span.sr { " Refresh" } }
+            }))
         }
     }
 }

@@ -25,6 +25,7 @@ pub struct Page {
     status: StatusCode,
     scripts: Vec<&'static str>,
     refresh_seconds: Option<u32>,
+    pub(super) refresh_menu: Option<Markup>,
     parts: Vec<Part>,
 }
 
@@ -39,10 +40,16 @@ enum Part {
 impl RequestContext {
     /// Starts an empty page for this request.
     pub fn page(&self, title: impl Into<String>) -> Page {
-        let request = self.clone();
-        let title = title.into();
-        let status = StatusCode::OK;
-        Page { request, title, section: None, status, scripts: Vec::new(), refresh_seconds: None, parts: Vec::new() }
+        Page {
+            request: self.clone(),
+            title: title.into(),
+            section: None,
+            status: StatusCode::OK,
+            scripts: Vec::new(),
+            refresh_seconds: None,
+            refresh_menu: None,
+            parts: Vec::new(),
+        }
     }
 }
 
@@ -157,7 +164,8 @@ impl IntoResponse for Page {
         let whole = |text: String| stream::once(ready(text)).boxed();
         let frame = async move {
             mesh_presence::look_for_mesh(&self.request).await;
-            let opened = layout::open(&self.request, self.section.unwrap_or(&self.title)).into_string();
+            let opened =
+                layout::open(&self.request, self.section.unwrap_or(&self.title), self.refresh_menu).into_string();
             format!("<!doctype html><html lang=\"en\">{head}{opened}")
         };
         chunks.push_back(frame.map(whole).boxed());

@@ -1,19 +1,19 @@
 //! The form controls that edit a chart's description, on the chart's own page and in a report's form.
 //!
-//! A description is a set of *keys* with values, such as `kind=ratio` and `by=service`. Each control edits one key.
+//! A description is a set of *keys* with values, such as `measure=sum` and `by=service`. Each control edits one key.
 //!
 //! The controls show the keys as typed, so a mistake loses no input. `charts.css` hides any control that the other
 //! choices make irrelevant.
-use crate::part::save::described::borrowed;
+use crate::part::save::described::{PREFIX, borrowed};
 use crate::part::search::typed;
-use crate::request::RequestContext;
 use crate::text::visible_plain;
 use maud::{Markup, html};
-use metlog_reports::chart::{Keys, MEASURE_KEYS, MEASURES, STEPS_MAX, Source, Statistic};
+use metlog_reports::chart::{COMPARISONS, Keys, MEASURE_KEYS, MEASURES, STEPS_MAX, Source, Statistic};
 
 type Choices<'c> = [(&'c str, &'c str)];
 
 const SHOWS: [(&str, &str); 3] = [("time", "over time"), ("top", "table"), ("number", "one number")];
+const HEAT_MAP: (&str, &str) = ("heat", "heat map");
 const INTERVALS: [(&str, &str); 8] = [
     ("", "automatic"),
     ("1m", "minute"),
@@ -26,28 +26,24 @@ const INTERVALS: [(&str, &str); 8] = [
 ];
 
 /// The kinds of charts that the Logs and Traces pages offer, each with a title.
-pub(crate) const KINDS: [(&str, &str); 5] = [
-    ("measure", "Measure"),
-    ("ratio", "Ratio"),
-    ("histogram", "Histogram"),
-    ("funnel", "Funnel"),
-    ("retention", "Retention"),
-];
+pub(crate) const KINDS: [(&str, &str); 4] =
+    [("measure", "Measure"), ("histogram", "Histogram"), ("funnel", "Funnel"), ("retention", "Retention")];
 
-/// Renders hidden inputs that keep the time range and zone when a form is submitted.
-pub(crate) fn frame(request: &RequestContext) -> Markup {
-    html! { @for key in ["from", "to", "zone"] {
-        @if let Some(value) = request.get(key) { input type="hidden" name=(key) value=(value); }
-    } }
+/// The form that the controls are part of.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Place {
+    /// The chart's own page, which has a query bar for the filter.
+    Page,
+    Report,
+    /// An alert's form, which has no controls for how the chart is shown.
+    Alert,
 }
 
-/// Renders the controls for the kind of chart in `keys`. Every input's name begins with `prefix`.
-pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
-    let controls = Controls { keys, prefix, source: Source::from_keys(keys).unwrap_or(Source::Logs) };
+/// Renders the controls for the kind of chart in `keys`.
+pub(crate) fn show(keys: &Keys, place: Place) -> Markup {
+    let controls = Controls::new(keys, place);
     html! { div.chart-controls {
-        input type="hidden" name={ (prefix) "kind" } value=(keys.kind());
-        // On a chart's own page, the URL's path determines the source.
-        @if !prefix.is_empty() { input type="hidden" name={ (prefix) "of" } value=(controls.source.name()); }
+        input type="hidden" name=(controls.name("kind", 0)) value=(keys.kind());
         (typed::marker(keys.table()))
         @match keys.kind() {
             "ratio" => (controls.ratio()),
@@ -55,8 +51,7 @@ pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
             "funnel" => (controls.funnel()),
             "retention" => (controls.retention()),
             "list" => (controls.list()),
-            "metric" => (controls.metric()),
-            "scraped" => (controls.scraped()),
+            "metric" | "scraped" => (controls.metric()),
             "exceptions" => { div.line { (controls.input("Service", "service", Takes::Text, "all")) } }
             "incidents" => { div.line { (controls.input("Incidents caused by", "cause", Takes::Text, "anything")) } }
             _ => { (controls.filter()) (controls.measures()) (controls.grouped(html! {})) }
@@ -64,9 +59,15 @@ pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
     } }
 }
 
+/// Renders the controls of the Metrics page, for metrics of these `types`. `groups` are the choices of "By".
+pub(crate) fn of_metrics(keys: &Keys, types: &[&str], groups: &Choices<'_>) -> Markup {
+    let controls = Controls::new(keys, Place::Page);
+    html! { div.chart-controls { (controls.statistics(types, controls.select("By", "by", groups))) } }
+}
+
 struct Controls<'c> {
     keys: &'c Keys,
-    prefix: &'c str,
+    place: Place,
     source: Source,
 }
 
@@ -78,14 +79,18 @@ enum Takes {
     Search,
 }
 
-impl Controls<'_> {
+impl<'c> Controls<'c> {
+    fn new(keys: &'c Keys, place: Place) -> Controls<'c> {
+        Controls { keys, place, source: Source::from_keys(keys).unwrap_or(Source::Logs) }
+    }
+
     fn filter(&self) -> Markup {
         self.search_line("filter", self.source.name())
     }
 
     /// Renders the search box in a report's form. A chart's own page uses the query bar instead.
     fn search_line(&self, key: &str, rows: &str) -> Markup {
-        html! { @if !self.prefix.is_empty() {
+        html! { @if self.place != Place::Page {
             div.line { (self.input("Filter", key, Takes::Search, &format!("all {rows}"))) }
         } }
     }
@@ -117,7 +122,6 @@ impl Controls<'_> {
                 } }
                 (self.select("Divide", "divide", &borrowed(&quotients)))
             }
-            (self.hidden(["sort", "order"]))
         }
     }
 
@@ -127,15 +131,22 @@ impl Controls<'_> {
             (first)
             (self.input("By", "by", Takes::Field, self.example(["a field, or token", "name, service, …", "a tag"])))
             (self.nth_input("And by", "by", 1, Takes::Field, ""))
-            (self.select("Show", "show", &SHOWS))
-            (self.select("Per", "every", &INTERVALS))
-            (self.input("Top", "top", Takes::Text, "auto"))
+            (self.display(&SHOWS))
+            @if self.place != Place::Alert { (self.input("Top", "top", Takes::Text, "auto")) }
             (self.input("Unit", "unit", Takes::Text, "auto"))
-            (self.check("Previous period", "previous"))
             @if self.source == Source::Spans { (self.check("Scale by sampling", "scaled")) }
         } }
     }
 
+    fn display(&self, shows: &Choices<'_>) -> Markup {
+        html! { @if self.place != Place::Alert {
+            div data-follows="shows" { (self.select("Show", "show", shows)) }
+            (self.select("Per", "every", &INTERVALS))
+            (self.select("Compare with", "previous", &COMPARISONS))
+        } }
+    }
+
+    /// A ratio has no tab, since Divide does the same, but links and saved reports lead to these controls.
     fn ratio(&self) -> Markup {
         let part = self.example(["severity<=error", "status=error", "name=orders.failed"]);
         html! {
@@ -153,6 +164,8 @@ impl Controls<'_> {
             (self.filter())
             div.line {
                 (self.input("Of field", "field", Takes::Field, self.example(["amount, ms, …", "duration, …", ""])))
+                (self.select("Show", "show", &[("", "columns"), HEAT_MAP]))
+                (self.select("Per", "every", &INTERVALS))
                 (self.input("Width of a bin", "width", Takes::Text, "auto"))
                 (self.input("Unit", "unit", Takes::Text, "auto"))
                 @if self.source == Source::Spans { (self.check("Scale by sampling", "scaled")) }
@@ -172,11 +185,8 @@ impl Controls<'_> {
                 (self.input("User field", "user", Takes::Field, "user"))
                 (self.input("Within", "within", Takes::Text, "1d"))
                 (self.input("By", "by", Takes::Field, "a field of step 1"))
-                (self.check("Previous period", "previous"))
+                @if self.place != Place::Alert { (self.select("Compare with", "previous", &COMPARISONS)) }
             }
-            // A saved report keeps showing the users who left. On the chart's own page, any change returns to the
-            // funnel.
-            @if !self.prefix.is_empty() { (self.hidden(["left", "group"])) }
         }
     }
 
@@ -196,60 +206,60 @@ impl Controls<'_> {
     fn list(&self) -> Markup {
         html! {
             (self.filter())
-            label { "Columns" input name={ (self.prefix) "columns" } value=(self.keys.all("columns").join(","))
+            label { "Columns" input name=(self.name("columns", 0)) value=(self.keys.all("columns").join(","))
                 placeholder="severity,fields.user,payload" spellcheck="false"; }
         }
     }
 
     fn metric(&self) -> Markup {
+        let is_scraped = self.keys.kind() == "scraped";
+        let types: &[&str] =
+            if is_scraped { &["gauge", "counter", "histogram"] } else { &["counter", "gauge", "timer", "set"] };
+        let by = self.input("By", "by", Takes::Text, "host, or a tag");
         html! {
             div.line {
-                @for at in 0..=self.keys.all("name").len() {
+                @for at in 0..self.count("name") {
                     (self.nth_input(if at == 0 { "Metric" } else { "And metric" }, "name", at, Takes::Text, ""))
                 }
-                (self.select("Type", "type", &["counter", "gauge", "timer", "set"].map(|name| (name, name))))
+                (self.select("Type", "type", &Vec::from_iter(types.iter().map(|name| (*name, *name)))))
+                @if is_scraped { (self.input("In % of", "per", Takes::Text, "another metric")) }
             }
-            (self.series(self.keys.all("stat").len() + 1))
-            div.line {
-                (self.select("Show", "show", &[SHOWS[0], SHOWS[2]]))
-                (self.check("Previous period", "previous"))
-                (self.select("Missing values", "gaps", &[("", "gap"), ("zero", "0")]))
-                @if self.keys.get("type") == Some("timer") { (self.check("Convert to ms", "milliseconds")) }
-            }
-        }
-    }
-
-    fn scraped(&self) -> Markup {
-        html! {
-            div.line {
-                (self.input("Metric", "name", Takes::Text, ""))
-                (self.select("Type", "type", &["gauge", "counter", "histogram"].map(|name| (name, name))))
-                (self.input("In % of", "per", Takes::Text, "another metric"))
-            }
-            (self.series(1))
-            div.line {
-                (self.select("Show", "show", &[SHOWS[0], SHOWS[2]]))
-                (self.check("Previous period", "previous"))
-            }
-        }
-    }
-
-    /// Renders the controls that metrics and scraped metrics share, where `statistics` is the number of menus for
-    /// choosing a statistic.
-    fn series(&self, statistics: usize) -> Markup {
-        let offered = Statistic::OFFERED.map(|(name, _)| (name, name));
-        html! {
             (self.search_line("find", "series"))
-            div.line {
-                @for at in 0..statistics {
-                    @let none = [("", if at == 0 { "usual" } else { "none" })];
-                    @let label = if at == 0 { "Statistic" } else { "And statistic" };
-                    (self.nth_select(label, "stat", at, &[&none[..], &offered[..]].concat()))
-                }
-                (self.input("By", "by", Takes::Text, "host, or a tag"))
-                (self.select("Per", "every", &INTERVALS))
-            }
+            (self.statistics(&[self.keys.get("type").unwrap_or(types[0])], by))
         }
+    }
+
+    /// Renders the measures that suit all of these types of metrics, then the control `by`, and those for display.
+    fn statistics(&self, types: &[&str], by: Markup) -> Markup {
+        let mut suited = Statistic::suited(types.first().unwrap_or(&"gauge"));
+        suited.retain(|(name, _)| types.iter().all(|kind| Statistic::suited(kind).iter().any(|it| it.0 == *name)));
+        let further = [&[("", "none")], &suited[..]].concat();
+        // The default has no value in the menu, so that the next metric that the user selects gets its own default.
+        if types.len() != 1 {
+            suited.insert(0, ("", "usual"));
+        } else if self.keys.get("stat").is_none() {
+            suited[0].0 = "";
+        }
+        let mut shows = vec![SHOWS[0], SHOWS[2]];
+        shows.extend(types.iter().all(|kind| matches!(*kind, "timer" | "histogram")).then_some(HEAT_MAP));
+        html! { div.line {
+            div data-follows="measures" {
+                (self.select("Measure", "stat", &suited))
+                @for at in 1..self.count("stat") { (self.nth_select(&format!("Measure {}", at + 1), "stat", at, &further)) }
+            }
+            (by)
+            (self.display(&shows))
+        } }
+    }
+
+    /// Returns how many controls a metric's key gets: one for each value, and a spare one. A scraped metric takes only
+    /// one value.
+    fn count(&self, key: &str) -> usize {
+        if self.keys.kind() == "scraped" { 1 } else { self.keys.all(key).len() + 1 }
+    }
+
+    fn name(&self, key: &str, at: usize) -> String {
+        Keys::field_name(if self.place == Place::Page { "" } else { PREFIX }, key, at)
     }
 
     fn example(&self, [logs, spans, counters]: [&'static str; 3]) -> &'static str {
@@ -271,7 +281,7 @@ impl Controls<'_> {
     fn nth_input(&self, label: &str, key: &str, at: usize, takes: Takes, example: &str) -> Markup {
         html! { label data-key=(key) {
             (label)
-            input name=(Keys::field_name(self.prefix, key, at)) value=(self.value(key, at)) placeholder=(example)
+            input name=(self.name(key, at)) value=(self.value(key, at)) placeholder=(example)
                 data-field[takes == Takes::Field] data-search[takes == Takes::Search]
                 autocomplete="off" autocapitalize="off" spellcheck="false";
         } }
@@ -283,7 +293,7 @@ impl Controls<'_> {
 
     fn nth_select(&self, label: &str, key: &str, at: usize, choices: &Choices<'_>) -> Markup {
         let chosen = self.value(key, at);
-        html! { label data-key=(key) { (label) select name=(Keys::field_name(self.prefix, key, at)) {
+        html! { label data-key=(key) { (label) select name=(self.name(key, at)) {
             @for (value, words) in choices { option value=(value) selected[*value == chosen] { (words) } }
             // A URL or a report's file can have a value that the menu does not offer.
             @if !chosen.is_empty() && choices.iter().all(|(value, _)| *value != chosen) {
@@ -292,16 +302,9 @@ impl Controls<'_> {
         } } }
     }
 
-    /// Renders hidden inputs for keys that are set by links and have no control.
-    fn hidden(&self, keys: [&str; 2]) -> Markup {
-        html! { @for key in keys { @if let Some(value) = self.keys.get(key) {
-            input type="hidden" name={ (self.prefix) (key) } value=(value);
-        } } }
-    }
-
     fn check(&self, label: &str, key: &str) -> Markup {
         html! { label.check {
-            input type="checkbox" name={ (self.prefix) (key) } value="true" checked[self.value(key, 0) == "true"];
+            input type="checkbox" name=(self.name(key, 0)) value="true" checked[self.value(key, 0) == "true"];
             (label)
         } }
     }

@@ -1,6 +1,7 @@
 //! Builds the links of a described chart (a chart defined by keys instead of SQL): to the chart's controls, rows and
 //! query, and to the forms that save the chart.
-use super::{Forms, links_to, report_links};
+use super::{alert_link, report_links};
+use crate::part::block;
 use crate::part::source::in_explore;
 use crate::request::RequestContext;
 use maud::{Markup, html};
@@ -68,6 +69,13 @@ pub(crate) fn fields(keys: &Keys, title: &str) -> Fields {
 }
 
 fn alert_fields(chart: &Description) -> Fields {
+    // An alert has one value, so it takes the last of several statistics or percentiles.
+    let single = match &chart.kind {
+        Kind::Metric(metric) => metric.statistics.last().map(|last| chart.with("stat", &last.name())),
+        _ => chart.keys.get("measure").and_then(|all| Some(chart.with("measure", all.rsplit_once(',')?.1))),
+    };
+    let single = single.and_then(Result::ok);
+    let chart = single.as_ref().unwrap_or(chart);
     let mut fields = fields(&chart.keys, &chart.title());
     fields.extend(chart.alert_window().map(|seconds| ("alert.window".to_owned(), length(seconds))));
     match &chart.kind {
@@ -85,10 +93,9 @@ fn alert_fields(chart: &Description) -> Fields {
 /// can have display settings besides the chart's own keys. The link for an alert is left out if the chart cannot become
 /// an alert.
 pub(crate) fn save_links(request: &RequestContext, chart: &Description, shown: &Keys) -> Markup {
-    let panel = fields(shown, &chart.title());
-    match chart.alert_statement(false) {
-        Ok(_) => links_to(request, Forms { panel: &borrowed(&panel), alert: &borrowed(&alert_fields(chart)) }),
-        Err(_) => report_links(request, &borrowed(&panel)),
+    html! {
+        @if chart.alert_statement(false).is_ok() { (alert_link(request, &borrowed(&alert_fields(chart)))) }
+        (report_links(request, &borrowed(&fields(shown, &chart.title()))))
     }
 }
 
@@ -98,7 +105,7 @@ pub(crate) fn file(request: &RequestContext, chart: &Description, format: &str) 
     request.link_with_range("/explore/export", &[&[("format", format)], borrowed(&fields).as_slice()].concat())
 }
 
-/// Renders links that open the chart's query in the editor, and download the numbers.
+/// Renders links that open the chart's query in the editor, and download the numbers, and the toggle of the footnotes.
 pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Markup {
     let read = with_its_range(request, chart);
     let statement = chart.statement(&read.range, read.now);
@@ -106,6 +113,7 @@ pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Mark
     html! {
         a href=(in_editor) { "Show " (statement.language.title()) }
         a href=(file(request, chart, "spreadsheet")) download { "CSV" }
+        (block::extras("the chart"))
     }
 }
 

@@ -10,19 +10,28 @@ pub(crate) const NEW_REPORT: &str = "/reports/-/new";
 pub(crate) const NEW_ALERT: &str = "/alerts/new";
 /// The URL parameter that makes the form continue to the choice of a dashboard.
 pub(crate) const FOR_DASHBOARD: &str = "for-dashboard";
-/// The label that makes [`link`] set [`FOR_DASHBOARD`].
-const ADD_TO_DASHBOARD: &str = "Add to dashboard";
 
-/// Renders a link to the report form with `fields` filled in. Renders nothing for users who cannot save.
-pub(crate) fn link(request: &RequestContext, label: &str, fields: &[(&str, &str)]) -> Markup {
-    let fields = [fields, &[(FOR_DASHBOARD, if label == ADD_TO_DASHBOARD { "true" } else { "" })]].concat();
-    let address = request.link_with_range(NEW_REPORT, &fields);
-    html! { @if request.rights.can_edit() { a.button.save href=(address) { (label) } } }
+/// Renders a button that opens a form, unless the user cannot save, or `metlog open` serves the page.
+fn button(request: &RequestContext, label: &str, address: &str, has_menu: bool) -> Markup {
+    html! { @if request.rights.can_edit() && !request.site.watch.has_only_logs() {
+        a.button.save href=(address) data-menu[has_menu] { (label) } " "
+    } }
 }
 
-/// Renders links that save a query as an alert, a panel or a report. Renders nothing for users who cannot save.
+/// Renders a link to the report form with `fields` filled in.
+pub(crate) fn link(request: &RequestContext, label: &str, fields: &[(&str, &str)]) -> Markup {
+    button(request, label, &request.link_with_range(NEW_REPORT, fields), false)
+}
+
+/// Renders a link to the menu of dashboards for a new panel. `menus.js` opens the menu in place.
+pub(crate) fn panel_link(request: &RequestContext, fields: &[(&str, &str)]) -> Markup {
+    let fields = [fields, &[(FOR_DASHBOARD, "true")]].concat();
+    button(request, "Add to dashboard", &request.link_with_range(NEW_REPORT, &fields), true)
+}
+
+/// Renders links that save a query as an alert, a panel or a report.
 pub(crate) fn links(request: &RequestContext, fields: &[(&str, &str)]) -> Markup {
-    links_to(request, Forms { panel: fields, alert: fields })
+    html! { (alert_link(request, fields)) (report_links(request, fields)) }
 }
 
 /// The fields of the forms for a panel or a report, and for an alert.
@@ -31,19 +40,14 @@ pub(crate) struct Forms<'f> {
     pub(crate) alert: &'f [(&'f str, &'f str)],
 }
 
-/// Like [`links`], with separate fields for the alert.
-pub(crate) fn links_to(request: &RequestContext, Forms { panel, alert }: Forms<'_>) -> Markup {
-    html! { @if request.rights.can_edit() { (alert_link(request, alert)) " " (report_links(request, panel)) } }
-}
-
 /// Renders the links to the forms for a panel and for a report.
 pub(crate) fn report_links(request: &RequestContext, fields: &[(&str, &str)]) -> Markup {
-    html! { (link(request, ADD_TO_DASHBOARD, fields)) " " (link(request, "Save as report", fields)) }
+    html! { (panel_link(request, fields)) (link(request, "Save as report", fields)) }
 }
 
 /// Renders a link to the alert form. The link omits the time range on screen, which would otherwise set the length of
 /// the alert's buckets.
 pub(crate) fn alert_link(request: &RequestContext, fields: &[(&str, &str)]) -> Markup {
     let fields = [fields, &[("from", ""), ("to", "")]].concat();
-    html! { a.button.save href=(request.link(NEW_ALERT, &fields)) { "Alert on this" } }
+    button(request, "Alert on this", &request.link(NEW_ALERT, &fields), false)
 }

@@ -70,9 +70,7 @@ impl Search {
             form.search method="get" action=(self.path) role="search" {
                 @let error = self.error.as_ref().map(|_| "filter-error");
                 (bar::show("filter", &self.text, "words, an ID, -word, user:u3, severity<=warning", error))
-                @for (key, value) in &request.parameters {
-                    @if matches!(key.as_str(), "from" | "to" | "zone" | "by" | "columns") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
-                }
+                (request.frame(&["by", "columns"]))
                 (typed::marker(Table::Messages))
             }
             @if let Some(error) = &self.error { (self.wrong(request, error)) }

@@ -3,7 +3,6 @@ use super::differences::{self, Difference, Differences};
 use super::{section, tabs};
 use crate::part::bars::track;
 use crate::part::block;
-use crate::part::chart_kinds::controls;
 use crate::part::measure::percent;
 use crate::part::save::described;
 use crate::part::search::typed;
@@ -34,7 +33,7 @@ fn form(request: &RequestContext, source: Source) -> Markup {
     };
     html! { section.card {
         form.find-traces method="get" action=(request.path) {
-            (controls::frame(request))
+            (request.frame(&[]))
             label.wide { "Among these " (source.table().name()) " (empty for all)" (input("base", "service=shop")) }
             label.wide { "Compare these with the rest" (input("filter", example(source))) }
             (typed::marker(source.table()))

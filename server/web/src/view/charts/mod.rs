@@ -60,10 +60,10 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
         (tabs(&request, source))
         form.query #controls method="get" action=(request.path) data-redraws {
             div.search { (bar::show(key, keys.get(key).unwrap_or_default(), &format!("all {}", source.name()), None)) }
-            (controls::frame(&request))
+            (request.frame(&["sort", "order", "gaps", "milliseconds"]))
             div.card {
                 @if source != Source::Counters { (kinds(&request, &keys)) }
-                (controls::show(&keys, ""))
+                (controls::show(&keys, controls::Place::Page))
             }
         }
         (block::restricted(&request))
@@ -82,7 +82,7 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
 }
 
 fn kinds(request: &RequestContext, keys: &Keys) -> Markup {
-    let kept = keys.only(&["filter", "field", "user", "by", "show", "previous"]);
+    let kept = keys.only(&["filter", "field", "user", "by", "previous"]);
     let link = |kind: &str| request.link(&request.path, &Vec::from_iter(kept.clone().with("kind", kind).pairs()));
     html! { nav.switch.kinds aria-label="Kind of chart" { @for (kind, title) in controls::KINDS {
         a href=(link(kind)) aria-current=[(keys.kind() == kind).then_some("true")] { (title) }

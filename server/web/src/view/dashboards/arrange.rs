@@ -65,7 +65,7 @@ pub(super) fn tools(request: &RequestContext, panel: &Panel, report: Option<&Rep
     let form = format!("{}/{}", path(Kind::Report, &panel.report), if is_own { "edit" } else { "copy" });
     html! { span.tools data-report=(panel.report) data-parameters=(panel.parameters_json()) {
         button.move type="button" title="Move" aria-label={ "Move: " (title) } { "⠿" }
-        @if report.is_some() { a.button data-edit href=(request.link_with_range(&form, &[(WITHOUT_ALERT, if is_own { "" } else { "true" })])) aria-label={ "Edit: " (title) } { "Edit" } }
+        @if report.is_some() { a.button data-edit href=(request.link_with_range(&form, &[(AS_PANEL, "true"), (WITHOUT_ALERT, if is_own { "" } else { "true" })])) aria-label={ "Edit: " (title) } { "Edit" } }
         button.remove type="button" title="Remove" aria-label={ "Remove: " (title) } { "×" }
         button.resize type="button" title="Resize" aria-label={ "Resize: " (title) } { "◢" }
     } }

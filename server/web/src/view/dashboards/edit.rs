@@ -3,7 +3,7 @@
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view::reports::catalog::ReportCatalog;
-use crate::view::reports::dashboard::{ADD_WITH, Dashboard, PANELS_MAX, Panel};
+use crate::view::reports::dashboard::{ADD_WITH, CHOSEN, Dashboard, PANELS_MAX, Panel, add_to_chosen};
 use crate::view::reports::draft::{Draft, Fields, RESTORE, not_found, refusal};
 use crate::view::reports::edit::range_of;
 use crate::view::reports::fields::{chosen, field};
@@ -43,10 +43,15 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
         },
     };
     let mut dashboard = dashboard_of(&draft.fields);
-    let parameters = serde_json::from_str(request.get(ADD_WITH).unwrap_or_default()).unwrap_or_default();
-    dashboard.panels.extend(request.get("add").map(|report| Panel { parameters, ..panel(report) }));
+    dashboard.panels.extend(added(&request));
     draft.read_history(&library).await;
     show(&request, &catalog, &draft, &dashboard, None)
+}
+
+/// Returns the panel that the URL asks to add.
+fn added(request: &RequestContext) -> Option<Panel> {
+    let parameters = serde_json::from_str(request.get(ADD_WITH).unwrap_or_default()).unwrap_or_default();
+    request.get("add").map(|report| Panel { parameters, ..Panel::new(report) })
 }
 
 /// Returns the initial time range of a new dashboard: the range in which the first report was viewed, or else a day.
@@ -71,10 +76,13 @@ pub(super) async fn submit(
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
     let mut draft = Draft::new(Kind::Dashboard, name.map(|Path(name)| name), Fields::posted(&body));
+    if let Some(panel) = draft.fields.find(CHOSEN).and(added(&request)) {
+        return add_to_chosen(&request, &library, &draft.fields, panel).await.into_response();
+    }
     let catalog = ReportCatalog::all(&request, &library).await;
     let mut dashboard = dashboard_of(&draft.fields);
     // Add the report that is selected in the menu, even if Add was not pressed.
-    dashboard.panels.extend(draft.fields.text("add").as_deref().map(panel));
+    dashboard.panels.extend(draft.fields.text("add").as_deref().map(Panel::new));
     // Keep only the defaults that differ from the reports' own, so that later changes to a report's defaults apply.
     if catalog.error.is_none() {
         let own = Dashboard { panels: dashboard.panels.clone(), ..Dashboard::default() }.parameters(&catalog);
@@ -96,10 +104,6 @@ pub(super) async fn submit(
         _ => None,
     };
     next.map_or_else(|| show(&request, &catalog, &draft, &dashboard, focus.as_deref()), IntoResponse::into_response)
-}
-
-fn panel(report: &str) -> Panel {
-    Panel { report: report.to_owned(), ..Panel::default() }
 }
 
 /// Applies a button's action to the panels: `up 2` moves the panel at index 2 up by one. Returns the control that gets
@@ -181,6 +185,7 @@ fn show(
     let unknown = dashboard.defaults.iter().filter(|(name, _)| parameters.iter().all(|known| known.name != **name));
     let body = html! {
         @for (name, value) in unknown { input type="hidden" name=(format!("{DEFAULT}{name}")) value=(value); }
+        (draft.fields.description(true))
         div.row { (draft.fields.input("Refresh every", "refresh", "never, or such as 30s")) }
         fieldset { legend { "Reports" }
             @if let Some(error) = &catalog.error { p.banner.bad role="alert" { (visible(&error.to_string())) } }
@@ -240,7 +245,7 @@ mod tests {
             ("remove 3", "abc", None),
             ("save", "abc", None),
         ] {
-            let mut panels = ["a", "b", "c"].map(panel).to_vec();
+            let mut panels = ["a", "b", "c"].map(Panel::new).to_vec();
             assert_eq!(rearrange(&mut panels, action).as_deref(), focus);
             assert_eq!(panels.iter().map(|panel| &*panel.report).collect::<String>(), order);
         }
@@ -261,9 +266,9 @@ mod tests {
     fn dashboard_passes_through_form_and_file_unchanged() {
         let body = "title=T%22&from=-7d&defaults.service=a%0Ab&panels.0.report=x&panels.1.report=y&panels.1.wide=true&panels.1.height=2&refresh=30s";
         let dashboard = dashboard_of(&Fields::posted(body));
-        assert_eq!(dashboard.panels, [panel("x"), Panel { wide: true, height: Some(2), ..panel("y") }]);
+        assert_eq!(dashboard.panels, [Panel::new("x"), Panel { wide: true, height: Some(2), ..Panel::new("y") }]);
         assert_eq!(dashboard_of(&fields_of(&Dashboard::read(&dashboard.text().unwrap()).unwrap())), dashboard);
-        let crowded = Dashboard { panels: vec![panel("x"); PANELS_MAX + 1], ..dashboard };
+        let crowded = Dashboard { panels: vec![Panel::new("x"); PANELS_MAX + 1], ..dashboard };
         assert_eq!(dashboard_of(&fields_of(&crowded)).text().unwrap_err(), ["panels: there can be at most 24"]);
     }
 }

@@ -4,13 +4,17 @@ use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
-use crate::view::reports::dashboard::{ADD_WITH, Dashboard};
+use crate::view::reports::dashboard::{ADD_WITH, Dashboard, menu};
 use crate::view::reports::draft::{edit_link, path, refusal, saved_by};
 use maud::{Markup, html};
 use metlog_reports::number::counted;
 use metlog_reports::saved::{Item, Kind, Library};
 
 pub(super) async fn show(library: Library, request: RequestContext) -> Page {
+    if request.get("add").is_some() && request.rights.can_edit() {
+        let form = request.link(NEW, &["add", ADD_WITH].map(|key| (key, request.get(key).unwrap_or_default())));
+        return menu(&request, &library, &form, html! {}, html! { a href=(form) { "New dashboard" } }).await;
+    }
     let items = match library.list(Kind::Dashboard).await {
         Ok(items) => items,
         Err(error) => return refusal(&request, &error),
@@ -26,10 +30,10 @@ pub(super) async fn show(library: Library, request: RequestContext) -> Page {
     valid.sort_by_cached_key(|(_, dashboard)| dashboard.title.to_lowercase());
     let advice =
         "A dashboard shows several reports with one time range and shared parameters. Editors can create them.";
-    let mut page = request.page(if is_adding(&request) { "Add to a dashboard" } else { "Dashboards" });
+    let mut page = request.page("Dashboards");
     page.now(html! {
         @if request.rights.can_edit() {
-            p.actions.top { a.button href=(request.link(NEW, &addition(&request))) { "New dashboard" } }
+            p.actions.top { a.button href=(request.link(NEW, &[])) { "New dashboard" } }
         }
         @for fault in faults { (fault) }
         @if items.is_empty() { (block::empty("No dashboards yet.", advice)) }
@@ -38,31 +42,11 @@ pub(super) async fn show(library: Library, request: RequestContext) -> Page {
     page
 }
 
-fn is_adding(request: &RequestContext) -> bool {
-    request.get("add").is_some() && request.rights.can_edit()
-}
-
-/// Returns the URL parameters for the report that is being added.
-fn addition(request: &RequestContext) -> [(&str, &str); 2] {
-    ["add", ADD_WITH].map(|key| (key, request.get(key).unwrap_or_default()))
-}
-
 fn entry(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Markup {
-    let own_path = path(Kind::Dashboard, &item.name);
-    let [report, parameters] = addition(request);
-    let adds_to_copy = is_adding(request) && !item.can_be_changed_by(&request.rights);
-    let link = if adds_to_copy {
-        request.link(NEW, &[("copy", &item.name), report, parameters])
-    } else if is_adding(request) {
-        request.link(&format!("{own_path}/edit"), &[report, parameters])
-    } else {
-        request.link(&own_path, &[])
-    };
     html! { li.card {
-        h2 { a href=(link) { (visible(&dashboard.title)) } }
+        h2 { a href=(request.link(&path(Kind::Dashboard, &item.name), &[])) { (visible(&dashboard.title)) } }
         p { (visible(&dashboard.answers)) }
         p.note { (counted(dashboard.panels.len() as u64, "report")) " · " (saved_by(item)) }
-        @if adds_to_copy { p.note { "You may not change it, so this adds to a copy." } }
     } }
 }
 

@@ -8,7 +8,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::dashboard::{Dashboard, PANELS_MAX, refresh_seconds};
-use crate::view::reports::draft::{copy_link, deleted, edit_link, not_found, refusal, saved_by};
+use crate::view::reports::draft::{copy_link, deleted, edit_link, not_found, refusal};
 use crate::view::reports::{choices, fields};
 use axum::extract::Path;
 use maud::{Markup, html};
@@ -54,15 +54,20 @@ async fn page(mut request: RequestContext, library: &Library, item: &Item, mut d
     let mut page = request.page(dashboard.title.clone());
     if is_editing {
         page.script("dashboard.js");
-    } else if let Some(seconds) = interval.and_then(refresh_seconds) {
-        page.refresh(seconds);
+    } else {
+        page.refresh_menu = Some(refresh_menu(&request, interval));
+        if let Some(seconds) = interval.and_then(refresh_seconds) {
+            page.refresh(seconds);
+        }
     }
     page.now(html! {
-        p.lead { (visible(&dashboard.answers)) }
         @if is_editing { (arrange::bar(&request, &dashboard, &catalog)) }
-        @else { (buttons(&request, item, &dashboard, interval)) }
+        @else { div.dashboard-bar {
+            p.lead { (visible(&dashboard.answers)) }
+            @if has_charts { (filter::form(&request)) }
+            (buttons(&request, item, &dashboard))
+        } }
         (block::restricted(&request))
-        @if has_charts && !is_editing { (filter::form(&request)) }
         (fields::form(&parameters, &request, &typed))
         @if dashboard.panels.is_empty() { (block::empty("This dashboard has no reports yet.", "")) }
     });
@@ -72,28 +77,33 @@ async fn page(mut request: RequestContext, library: &Library, item: &Item, mut d
     page
 }
 
-fn buttons(request: &RequestContext, item: &Item, dashboard: &Dashboard, interval: Option<&str>) -> Markup {
-    html! { div.actions.top {
-        @if item.can_be_changed_by(&request.rights) {
-            @if dashboard.panels.len() < PANELS_MAX {
-                a.button href=(dashboard.new_chart(request, &item.name)) { "Add a chart" }
+/// Renders Edit, and a menu of the other actions. An empty dashboard has the menu open, to show how to begin.
+fn buttons(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Markup {
+    let can_change = item.can_be_changed_by(&request.rights);
+    html! {
+        @if can_change { a.button href=(request.here_with(&[(arrange::VERSION, &item.version.to_string())])) { "Edit" } }
+        @if request.rights.can_edit() { details open[dashboard.panels.is_empty()] {
+            summary.button title="More actions" { "⋯" span.sr { " More actions" } }
+            div.menu {
+                @if can_change && dashboard.panels.len() < PANELS_MAX {
+                    a href=(dashboard.new_chart(request, &item.name)) { "Add a chart" }
+                }
+                (edit_link(request, Kind::Dashboard, item, "Settings"))
+                (copy_link(request, Kind::Dashboard, &item.name))
             }
-            a.button href=(request.here_with(&[(arrange::VERSION, &item.version.to_string())])) { "Edit" }
-        }
-        (edit_link(request, Kind::Dashboard, item, "Settings"))
-        (copy_link(request, Kind::Dashboard, &item.name))
-        span.note { (saved_by(item)) }
-        (refresh_switch(request, interval.unwrap_or(INTERVALS[0])))
-    } }
+        } }
+    }
 }
 
-fn refresh_switch(request: &RequestContext, chosen: &str) -> Markup {
-    let other = Some(chosen).filter(|chosen| !INTERVALS.contains(chosen));
-    html! { nav.switch.refresh aria-label="Refresh every" {
-        span.note { "Refresh" }
-        @for interval in INTERVALS.into_iter().chain(other) {
-            a href=(request.here_with(&[(REFRESH, interval)]))
-                aria-current=[(interval == chosen).then_some("true")] { (interval) }
+fn refresh_menu(request: &RequestContext, chosen: Option<&str>) -> Markup {
+    html! { details.refresh {
+        summary title="Refresh" { "↻" span.sr { " Refresh" } @if let Some(chosen) = chosen { " " (chosen) } }
+        div.menu {
+            a href=(request.here_with(&[])) { "Refresh now" }
+            @for interval in INTERVALS {
+                @let is_chosen = interval == chosen.unwrap_or(INTERVALS[0]);
+                a href=(request.here_with(&[(REFRESH, interval)])) aria-current=[is_chosen.then_some("true")] { (interval) }
+            }
         }
     } }
 }

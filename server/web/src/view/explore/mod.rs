@@ -75,9 +75,7 @@ fn editor(request: &RequestContext, Statement { language, text }: &Statement) ->
     let [start, end] = [request.range.start, request.range.end].map(|micros| micros / 1_000_000);
     html! {
         form.query method="get" action="/explore" data-start=(start) data-end=(end + 1) {
-            @for (key, value) in &request.parameters {
-                @if matches!(key.as_str(), "from" | "to" | "zone") { input type="hidden" name=(key) value=(value); }
-            }
+            (request.frame(&[]))
             textarea name=(language.key()) rows="9" spellcheck="false" autocapitalize="off" autocomplete="off" aria-label=(language.title()) { (if text.is_empty() { example } else { text }) }
             div.actions {
                 button.primary type="submit" title="Run all, or the selection (Ctrl+Enter)" { "Run" }

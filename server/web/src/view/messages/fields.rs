@@ -36,11 +36,16 @@ async fn lists(request: &RequestContext, search: &Search) -> Markup {
     );
     // Each message has exactly one service, so the total over services is the number of messages.
     let is_sample = !services.as_ref().is_ok_and(|all| !all.is_cut && all.total <= SAMPLE);
+    // In a few files, many columns are the same in every line.
+    let total = services.as_ref().map_or(0, |all| all.total);
+    let is_constant =
+        |facet: &Facet, rows: u64| request.site.watch.has_only_logs() && facet.distinct == 1 && facet.total == rows;
     let fields = fields.map(|(mut fields, count)| {
+        let constant = fields.extract_if(.., |field| is_constant(field, total.min(SAMPLE))).count();
         fields.sort_by_key(|field| is_added_by_library(&field.column));
-        (fields, count)
+        (fields, count - constant as u64)
     });
-    let exact = |facet: &Facet| list_of(request, search, facet, false);
+    let exact = |facet: &Facet| html! { @if !is_constant(facet, total) { (list_of(request, search, facet, false)) } };
     let parts = [
         services.map(|services| exact(&services)),
         fields.map(|(fields, count)| html! {

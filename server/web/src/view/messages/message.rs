@@ -1,4 +1,5 @@
 //! Reads messages from a query result, and renders their columns.
+use super::prefix::without_prefix;
 use crate::cell::{Cell, time};
 use crate::query::{ResultSet, ViewError};
 use crate::text::{block, cell, has_lines, headline, key_lines, line_break, visible, without_colours};
@@ -140,13 +141,18 @@ impl Message {
         } }
     }
 
-    /// Renders the content of a table cell, with search matches highlighted.
-    pub(super) fn show(&self, column: &str, filter: &Filter) -> Markup {
+    /// Renders the content of a table cell, with search matches highlighted. `has_severity` is true if the table has a
+    /// column for the severity.
+    pub(super) fn show(&self, column: &str, filter: &Filter, has_severity: bool) -> Markup {
         match column {
             "timestamp" => time(self.timestamp),
             "service" => cell(service::rules().of_message(&self.text("logger"), self.field(service::FIELD))),
             "severity" => severity(&self.text(column)),
-            "payload" => html! { (payload(&self.text(column), filter)) (self.exception()) },
+            "payload" => {
+                let shown = Severity::find(&self.text("severity")).filter(|_| has_severity);
+                let text = without_prefix(&without_colours(&self.text(column)), self.timestamp, shown);
+                html! { (payload(&text, filter)) (self.exception()) }
+            }
             "details" => self.details(),
             "tokens" => html! { @for token in &self.tokens { span.token { (visible(token)) } " " } },
             "fields" => {
@@ -187,7 +193,6 @@ pub(super) fn severity(number: &str) -> Markup {
 /// Renders a payload for a list. A multi-line payload is reduced to the key lines and the first line that matches the
 /// filter.
 fn payload(text: &str, filter: &Filter) -> Markup {
-    let text = &*without_colours(text);
     if !has_lines(text) {
         return found(text.trim_end_matches(['\r', '\n']), filter);
     }

@@ -10,6 +10,7 @@ mod lookup;
 mod message;
 pub(super) mod of_trace;
 mod patterns;
+mod prefix;
 mod row;
 mod rows;
 mod selection;

@@ -130,7 +130,11 @@ fn pages(request: &RequestContext, skip: usize, count: usize, has_more: bool) ->
 
 /// Renders a table of messages. `this` is the ID of the message to highlight.
 pub(super) fn table(request: &RequestContext, search: &Search, messages: &[Message], this: Option<&str>) -> Markup {
-    let columns = columns(request);
+    let mut columns = columns(request);
+    let has_severity = columns.contains(&"severity");
+    let cell = |message: &Message, column: &str| message.show(column, &search.filter, has_severity);
+    // An empty column leaves its room to the message.
+    columns.retain(|column| *column == "payload" || messages.iter().any(|message| !cell(message, column).0.is_empty()));
     html! {
         div.scroll tabindex="0" role="group" aria-label="Messages" {
             table.data.list {
@@ -142,7 +146,7 @@ pub(super) fn table(request: &RequestContext, search: &Search, messages: &[Messa
                     @let id = message.id();
                     tr class=[(this == Some(&id)).then_some("this")] {
                         td.t { a.row href=(address(request, search, message, &id)) { (time(message.timestamp)) } }
-                        @for column in &columns { td class=(class(column)) { (message.show(column, &search.filter)) } }
+                        @for column in &columns { td class=(class(column)) { (cell(message, column)) } }
                     }
                 } }
             }

@@ -1,37 +1,20 @@
-//! Shows a report's alert on the report's page: the condition, the current state, and the compared values over time.
+//! Shows a report's alert on the report's page: the current state, and the query for a chart with its threshold.
 use crate::cell::time;
 use crate::part::alert::{self, badge, labels};
 use crate::part::bars::link_to;
-use crate::part::block;
-use crate::part::chart::{Chart, Links, Series};
-use crate::part::marks::Marks;
-use crate::part::measure::pinned;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use arrow::array::RecordBatch;
-use futures::{StreamExt, stream};
 use maud::{Markup, html};
-use metlog_reports::alert::{Definition, Labels, Phase, Rule, values};
+use metlog_reports::alert::{Definition, Labels, Phase, Rule};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::chart::POINTS_MAX;
-use metlog_reports::exceptions;
-use metlog_reports::number::span;
 use metlog_reports::parameter::{Value, time_zone};
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::report::Report;
 use metlog_reports::statement::{Language, Prepared, Statement};
-use std::collections::BTreeMap;
-use std::time::Duration;
 
-/// Roughly the most evaluations for a chart of a rule's past values. Each evaluation is a query.
-const EVALUATIONS_MAX: i64 = 60;
-pub(super) const CONCURRENT_EVALUATIONS: usize = 2;
-/// The time limit for all evaluations of one chart. The newest run first, so a timeout drops the oldest.
-const TIME_MAX: Duration = Duration::from_secs(5);
-/// A rule's *window* is the span of time that one evaluation reads. If the time range covers only one window, as in a
-/// notification's link, the chart shows this many instead.
-const WINDOWS: i64 = 6;
 /// The most current alerts that are listed.
 const ALERTS_MAX: usize = 10;
 
@@ -45,22 +28,6 @@ pub(super) fn rule_of(report: &Report) -> Option<Rule> {
 pub(super) fn runbook(report: &Report) -> Markup {
     let definition = Definition::read(&report.name, &report.text).ok().flatten();
     alert::runbook(definition.as_ref().and_then(|it| it.details.runbook()))
-}
-
-/// Describes in words when a rule fires.
-pub(super) fn condition(rule: &Rule) -> Markup {
-    let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
-    html! {
-        (visible(rule.column.as_deref().unwrap_or("the value"))) " is "
-        @if rule.condition() == "any" { "returned at all" } @else { code { (rule.condition()) } }
-        @if rule.statement().language == Language::Sql { " over the last " (seconds(rule.window)) }
-        @if let Some(bucket) = rule.bucket_seconds() { ", with buckets of " (span(bucket as f64)) }
-        @if rule.hold > 0 { ", for " (seconds(rule.hold)) }
-    }
-}
-
-fn seconds(length: Micros) -> String {
-    span(length as f64 / 1e6)
 }
 
 /// Returns true if a chart of the range can use the rule's bucket length without having too many points.
@@ -137,69 +104,10 @@ pub(super) async fn rows(request: &RequestContext, rule: &Rule, at: Micros) -> R
     rule.rows(at, run).await
 }
 
-/// Renders a card with the values that the rule would have found over the time range.
-pub(super) async fn replay(request: RequestContext, rule: Rule) -> Markup {
-    let chart = async { past_values(&request, &rule).await.unwrap_or_else(|error| block::error(&error)) };
-    let chart = block::with_partial_banner(chart).await;
-    html! { section.card #alert-values { div.card-head { h2 { "What the alert compares" } } (chart) } }
-}
-
-async fn past_values(request: &RequestContext, rule: &Rule) -> Result<Markup, ViewError> {
-    let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
-    let Statement { language, text } = rule.statement();
-    if language == Language::Sql
-        && !language.names(&text).iter().any(|name| ["to", exceptions::PARAMETER].contains(name))
-    {
-        return Ok(
-            html! { p.note { "Its past cannot be shown, because the query does not end at " code { ":to" } "." } },
-        );
-    }
-    let end = request.range.end.min(request.now);
-    let is_one_window = end - request.range.start <= rule.window;
-    let range = pinned(if is_one_window { end - WINDOWS * rule.window } else { request.range.start }, end);
-    let step = rule.every.max((range.end - range.start) / EVALUATIONS_MAX);
-    let newest_first: Vec<Micros> = (0..=(range.end - range.start) / step).map(|back| end - back * step).collect();
-    let evaluations = stream::iter(newest_first.clone()).map(|at| rows(request, rule, at));
-    let found: Vec<_> =
-        evaluations.buffered(CONCURRENT_EVALUATIONS).take_until(tokio::time::sleep(TIME_MAX)).collect().await;
-    let times: Vec<Micros> = newest_first[..found.len()].iter().rev().copied().collect();
-    let mut lines: BTreeMap<Labels, Vec<Option<f64>>> = BTreeMap::new();
-    for (at, batches) in found.into_iter().rev().enumerate() {
-        for (labels, value) in values(rule, &batches?)? {
-            lines.entry(labels).or_insert_with(|| vec![None; times.len()])[at] = Some(value);
-        }
-    }
-    let is_breach = |value: &Option<f64>| value.is_some_and(|value| rule.comparison.holds(value, rule.threshold));
-    let breaches = lines.values().map(|values| {
-        times.iter().zip(values).filter(|(_, value)| is_breach(value)).map(|(at, _)| [*at, at + step]).collect()
-    });
-    // Extend the range by 1 µs, so that a breach in the newest evaluation is marked too.
-    let marks = Marks::new(rule, breaches, &pinned(range.start, end + 1));
-    let mut series: Vec<Series> =
-        lines.into_iter().map(|(labels, values)| Series { name: name(rule, &labels), values }).collect();
-    series.sort_by_key(|series| !series.values.iter().any(is_breach));
-    let caption = "The values that the alert compares".to_owned();
-    let chart = Chart { caption, times, series, range: Some((range.start, end)), ..Chart::default() };
-    Ok(html! {
-        p.note {
-            "Evaluated every " (seconds(step)) @if language == Language::Sql { ", over the " (seconds(rule.window)) " before" } "."
-            @if step > rule.every { " The alert is checked every " (seconds(rule.every)) ", so it can also fire in between." }
-        }
-        @if chart.times.len() < newest_first.len() {
-            p.banner.warn { "Only the last " (chart.times.len()) " of " (newest_first.len()) " evaluations were done in time." }
-        }
-        (chart.show_marked(chart.series.len(), &Links { bucket: step, ..Links::default() }, Some(&marks), &[]))
-    })
-}
-
-fn name(rule: &Rule, labels: &Labels) -> String {
-    let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    if labels.is_empty() { rule.column.clone().unwrap_or_else(|| "value".to_owned()) } else { labels.join(", ") }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::part::measure::pinned;
 
     #[test]
     fn the_range_in_a_chart_of_promql_is_the_window_of_its_rule() {

@@ -1,10 +1,11 @@
 //! A dashboard's TOML format: the panels in order, and the defaults of shared parameters. Also adds new panels from the
-//! report form.
+//! report form, or from the menu of dashboards.
 use super::catalog::ReportCatalog;
-use super::draft::{Fields, KEEP_RANGE, path};
+use super::draft::{Fields, KEEP_RANGE, path, refusal};
 use crate::part::save::{FOR_DASHBOARD, NEW_REPORT};
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
+use crate::view::page::Page;
 use axum::response::Redirect;
 use maud::{Markup, html};
 use metlog_model::duration::millis;
@@ -16,7 +17,9 @@ use std::collections::BTreeMap;
 /// The URL parameter that holds the fixed parameter values of a panel being added, as JSON.
 pub(in crate::view) const ADD_WITH: &str = "add-with";
 /// The field in a new panel's form that names the dashboard.
-pub(super) const CHOSEN: &str = "dashboard";
+pub(in crate::view) const CHOSEN: &str = "dashboard";
+/// The value of [`CHOSEN`] that asks for a new dashboard. No saved dashboard can have this name.
+pub(super) const NEW_ONE: &str = "-";
 /// The action that saves a new panel, and then opens the form for another.
 pub(super) const ANOTHER: &str = "save-and-add";
 /// The most panels in a dashboard, limited because each panel runs a query.
@@ -57,6 +60,10 @@ pub(in crate::view) struct Panel {
 }
 
 impl Panel {
+    pub(in crate::view) fn new(report: &str) -> Panel {
+        Panel { report: report.to_owned(), ..Panel::default() }
+    }
+
     /// Returns the panel's fixed parameters as JSON for a form or a URL, or an empty string if there are none.
     pub(in crate::view) fn parameters_json(&self) -> String {
         if self.parameters.is_empty() { String::new() } else { serde_json::json!(self.parameters).to_string() }
@@ -167,32 +174,53 @@ pub(super) async fn showing(request: &RequestContext, library: &Library, report:
     } } }
 }
 
-/// Renders the menu that chooses a new panel's dashboard, if the user may change any dashboard.
-pub(super) async fn choice(request: &RequestContext, library: &Library, fields: &Fields) -> Markup {
-    let items = library.list(Kind::Dashboard).await.unwrap_or_default();
+/// Returns a page with a button for each dashboard that the user may change. A button posts `inputs` and its dashboard
+/// to `address`. `last` is the entry for a new dashboard.
+pub(in crate::view) async fn menu(
+    request: &RequestContext,
+    library: &Library,
+    address: &str,
+    inputs: Markup,
+    last: Markup,
+) -> Page {
+    let items = match library.list(Kind::Dashboard).await {
+        Ok(items) => items,
+        Err(error) => return refusal(request, &error),
+    };
     let own = items.iter().filter(|item| item.can_be_changed_by(&request.rights));
-    let own = Vec::from_iter(
-        own.filter_map(|item| Some((&item.name, visible_plain(&Dashboard::from_item(item).ok()?.title)))),
-    );
-    let mut options = vec![("", "a new one, or choose later")];
-    options.extend(own.iter().map(|(name, title)| (name.as_str(), title.as_str())));
-    html! { @if !own.is_empty() { (fields.select("Dashboard", CHOSEN, &options)) } }
+    let mut own = Vec::from_iter(own.filter_map(|item| Some((&item.name, Dashboard::from_item(item).ok()?.title))));
+    own.sort_by_cached_key(|(_, title)| title.to_lowercase());
+    let mut page = request.page("Add to a dashboard");
+    page.now(html! { form.menu method="post" action=(address) {
+        // Enter in a field would otherwise choose the first dashboard.
+        button type="submit" disabled hidden {}
+        input type="hidden" name="action" value="save";
+        (inputs)
+        @for (name, title) in own { button type="submit" name=(CHOSEN) value=(name) { (visible(&title)) } }
+        (last)
+    } });
+    page
 }
 
-/// Adds a report to the dashboard selected in [`choice`], and redirects there. Without a selection, redirects to the
-/// list of dashboards.
-pub(super) async fn add_to_chosen(
+/// Adds a panel to the dashboard that the field [`CHOSEN`] names, and redirects there. Without that field, redirects to
+/// the [`menu`].
+pub(in crate::view) async fn add_to_chosen(
     request: &RequestContext,
     library: &Library,
     fields: &Fields,
-    report: &str,
+    panel: Panel,
 ) -> Redirect {
-    let Some(name) = fields.text(CHOSEN) else { return Redirect::to(&request.link("/dashboards", &[("add", report)])) };
+    let continue_at =
+        |path: &str| Redirect::to(&request.link(path, &[("add", &panel.report), (ADD_WITH, &panel.parameters_json())]));
+    let Some(name) = fields.text(CHOSEN) else { return continue_at("/dashboards") };
+    if name == NEW_ONE {
+        return continue_at("/dashboards/-/new");
+    }
     let page = path(Kind::Dashboard, &name);
     if let Ok(Some(item)) = library.get(Kind::Dashboard, &name).await
         && let Ok(mut dashboard) = Dashboard::from_item(&item)
     {
-        dashboard.panels.push(Panel { report: report.to_owned(), ..Panel::default() });
+        dashboard.panels.push(panel.clone());
         if let Ok(text) = dashboard.text()
             && library.change(Kind::Dashboard, &name, item.version, Some(&text), &request.rights).await.is_ok()
         {
@@ -205,5 +233,5 @@ pub(super) async fn add_to_chosen(
         }
     }
     // Adding failed. The dashboard's form lets the user retry, and reports the cause.
-    Redirect::to(&request.link(&format!("{page}/edit"), &[("add", report)]))
+    continue_at(&format!("{page}/edit"))
 }

@@ -55,6 +55,23 @@ impl Fields {
         self.set("to", if range.to == "now" { "" } else { &range.to });
     }
 
+    pub(super) fn title(&self, has_focus: bool) -> Markup {
+        let is_chart = self.find("query.kind").is_some();
+        html! { label {
+            "Title"
+            input name="title" value=(self.get("title")) required[!is_chart] placeholder=[is_chart.then_some("automatic")]
+                maxlength=(TITLE_MAX) autocomplete="off" autofocus[has_focus];
+        } }
+    }
+
+    /// Renders the field for the description, and if wanted those for the time range.
+    pub(in crate::view) fn description(&self, has_range: bool) -> Markup {
+        html! { div.row {
+            div.grow { (self.input("Description", "answers", "")) }
+            @if has_range { (self.input("From", "from", "-1h")) (self.input("To", "to", "now")) }
+        } }
+    }
+
     pub(in crate::view) fn input(&self, label: &str, name: &str, placeholder: &str) -> Markup {
         html! { label { (label) input name=(name) value=(self.get(name)) placeholder=(placeholder) autocomplete="off" spellcheck="false"; } }
     }
@@ -213,7 +230,7 @@ impl Draft {
         None
     }
 
-    /// Renders the form, with the common fields before `body`, and `buttons` after Save.
+    /// Renders the form, with the title before `body`, and `buttons` after Save.
     pub(in crate::view) fn form(&self, request: &RequestContext, body: Markup, buttons: Markup) -> Markup {
         let is_posted = !self.action().is_empty();
         let back = self.base().map_or_else(|| format!("/{}", self.kind.plural()), |(name, _)| path(self.kind, name));
@@ -227,18 +244,7 @@ impl Draft {
                 @if let Some(version) = request.get(EARLIER).filter(|_| !is_posted) {
                     p.banner.warn { "This is version " (visible(version)) ". Save it to make it the current one." }
                 }
-                @let is_chart = self.fields.find("query.kind").is_some();
-                label {
-                    "Title"
-                    input name="title" value=(self.fields.get("title")) required[!is_chart]
-                        placeholder=[is_chart.then_some("automatic")] maxlength=(TITLE_MAX) autocomplete="off"
-                        autofocus[!is_posted && self.failure.is_none()];
-                }
-                div.row {
-                    div.grow { (self.fields.input("Description", "answers", "")) }
-                    (self.fields.input("From", "from", "-1h"))
-                    (self.fields.input("To", "to", "now"))
-                }
+                (self.fields.title(!is_posted && self.failure.is_none()))
                 (body)
                 @if !self.history.is_empty() {
                     details.history { summary { "Earlier versions" } ul { @for (version, at) in &self.history { li {

@@ -1,6 +1,8 @@
 //! The handlers that create, copy, change and delete a saved report, with previews of the result and the alert.
 use super::catalog::ReportCatalog;
+use super::compared::{self, Values};
 use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
+use super::form::Purpose;
 use super::threshold::{self, SUGGEST};
 use super::{alert, choices, dashboard, fields, form, pasted};
 use crate::part::block;
@@ -15,8 +17,8 @@ use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use metlog_reports::alert::{DEFAULT_RECEIVER, Definition, Evaluation, RULES_MAX, Rule, compared_column, instances};
-use metlog_reports::chart::{Description, is_search, write_out};
-use metlog_reports::number::{counted, span};
+use metlog_reports::chart::{Column, Description, is_search, write_out};
+use metlog_reports::number::counted;
 use metlog_reports::range::{FROM, InvalidRange, Range};
 use metlog_reports::saved::{Error, Kind, Library};
 use metlog_reports::statement::Language;
@@ -58,7 +60,7 @@ pub(in crate::view) async fn new_alert(library: Library, mut request: RequestCon
     new(library, request).await
 }
 
-/// Shows the form for a new report, filled in from the URL.
+/// Shows the form for a new report, filled in from the URL. A chart that only lacks a dashboard gets a menu instead.
 pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     let mut fields = Fields(request.parameters.clone());
     fields.set_range(&request.range);
@@ -70,6 +72,14 @@ pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     }
     fields.set("action", "");
     let fields = as_meant(&request, fields);
+    let has_query = form::keys(&fields).is_some() || fields.text("sql").is_some();
+    let lacks_dashboard = request.get(FOR_DASHBOARD).is_some() && fields.find(dashboard::CHOSEN).is_none();
+    if has_query && lacks_dashboard && request.rights.can_edit() {
+        let inputs = form::with_the_rest(&fields, &fields.title(true));
+        let last =
+            html! { button type="submit" name=(dashboard::CHOSEN) value=(dashboard::NEW_ONE) { "New dashboard" } };
+        return dashboard::menu(&request, &library, &request.here_with(&[]), inputs, last).await.into_response();
+    }
     show(request, library, Draft::new(Kind::Report, None, fields)).await
 }
 
@@ -153,7 +163,9 @@ pub(in crate::view) async fn submit(
                 let _ = tokio::time::timeout(EVALUATION_WAIT, until_listed(&request, &draft)).await;
             }
             match (saved, draft.name.as_deref().filter(|_| request.get(FOR_DASHBOARD).is_some())) {
-                (Some(_), Some(name)) => Some(dashboard::add_to_chosen(&request, &library, &draft.fields, name).await),
+                (Some(_), Some(name)) => {
+                    Some(dashboard::add_to_chosen(&request, &library, &draft.fields, dashboard::Panel::new(name)).await)
+                }
                 (Some(_), None) if request.path == NEW_ALERT => Some(Redirect::to(&request.link("/alerts", &[]))),
                 (saved, _) => saved,
             }
@@ -212,7 +224,8 @@ pub(in crate::view) fn range_of(request: &RequestContext, fields: &Fields) -> Re
 /// Validates the form, and returns the TOML to save. An alert rule is evaluated once first, because a rule that fails
 /// would notify someone. A temporary failure does not prevent saving.
 async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft) -> Result<String, Vec<String>> {
-    let (report, definition) = form::read(&draft.fields)?;
+    let values = Values::from_fields(request, &draft.fields).await;
+    let (report, definition) = form::read(&values.in_numbers(&draft.fields)?)?;
     range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
     let Some(Definition { rule, receivers: named, .. }) = definition else {
         return if request.path == NEW_ALERT {
@@ -262,14 +275,22 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
+    let purpose = match request.get(FOR_DASHBOARD).or(request.get(AS_PANEL)) {
+        Some(_) => Purpose::Panel,
+        None if request.path == NEW_ALERT || form::has_alert(&draft.fields) => Purpose::Alert,
+        None => Purpose::Report,
+    };
+    // An alert's preview follows the page's own time range.
+    if let Some(range) = range_of(&request, &draft.fields).ok().filter(|_| purpose != Purpose::Alert) {
+        request.range = range;
+    }
     // Supply a title, so that a missing one does not prevent the preview.
     let mut titled = draft.fields.clone();
     titled.set("title", draft.fields.text("title").unwrap_or_else(|| "Preview".to_owned()));
-    let read = form::read(&titled);
-    if let Ok(range) = range_of(&request, &draft.fields) {
-        request.range = range;
-    }
+    let values = Values::from_fields(&request, &titled).await;
+    let read = values.in_numbers(&titled).and_then(|fields| form::read(&fields));
     let mut page = request.page(match draft.base() {
+        Some(_) if purpose == Purpose::Alert => "Edit alert",
         Some(_) => "Edit report",
         None if request.path == NEW_ALERT => "New alert",
         None if request.get(FOR_DASHBOARD).is_some() => "New panel",
@@ -292,10 +313,6 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     if let Some((name, _)) = draft.base() {
         draft.before_deleting = dashboard::showing(&request, &library, name).await;
     }
-    let dashboards = match request.get(FOR_DASHBOARD) {
-        Some(_) => dashboard::choice(&request, &library, &draft.fields).await,
-        None => html! {},
-    };
     if draft.fields.find(form::IS_EXAMPLE).is_some() && form::keys(&draft.fields).is_some() {
         page.now(html! { p.note {
             "Every chart in Logs, Traces and Metrics has a button for an alert. You can also "
@@ -303,18 +320,20 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         } });
     }
     page.begin("editing");
-    let is_panel = request.get(FOR_DASHBOARD).or(request.get(AS_PANEL)).is_some();
-    let body = form::show(&draft.fields, &receivers(&request), is_panel);
-    page.now(draft.form(&request, html! { (dashboards) (body) }, preview));
+    let body = form::show(&draft.fields, &values, &receivers(&request), purpose);
+    page.now(draft.form(&request, body, preview));
     page.begin("previews");
     match read {
-        Ok((mut report, definition)) => {
+        Ok((_, Some(Definition { rule, .. }))) if purpose == Purpose::Alert => {
+            let value = values.compared(rule.column.as_deref());
+            let preview = alert_preview(as_rule(&request, &library, &draft).await, rule, value);
+            page.card("Alert preview", block::extras("the alert"), preview);
+        }
+        Ok(_) if purpose == Purpose::Alert => page.now(block::empty("To see the chart, enter a threshold.", "")),
+        Ok((mut report, _)) => {
             choices::fill(&request, &mut report.parameters).await;
-            if let Some(Definition { rule, .. }) = definition {
-                page.later("Alert preview", alert_preview(as_rule(&request, &library, &draft).await, rule));
-            }
             match fields::read(&report.parameters, &[]).fill(&report) {
-                Ok(query) => super::add_result(&mut page, "Preview", &report, &request, query),
+                Ok(query) => super::add_result(&mut page, "Preview", &report, &request, query, None),
                 Err(error) => page.now(block::error(&error)),
             }
         }
@@ -331,21 +350,19 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     draft.respond(page)
 }
 
-async fn alert_preview(request: RequestContext, rule: Rule) -> Result<Markup, ViewError> {
+async fn alert_preview(request: RequestContext, rule: Rule, value: Column) -> Result<Markup, ViewError> {
     let Evaluation { breaches, worst } = evaluate(&request, &rule).await?;
+    let chart = compared::chart(&request, &rule, &value).await.unwrap_or_else(|error| block::error(&error));
     Ok(html! {
         p {
             @if breaches.is_empty() { span.badge.good { "normal" } } @else { span.badge.bad { (counted(breaches.len() as u64, "alert")) } }
-            @match rule.statement().language {
-                Language::Sql => { " Over the last " (span(rule.window as f64 / 1e6)) ", " }
-                Language::Promql => { " Now, " }
-            }
+            " It fires when " (compared::condition(&rule, &value)) ". Now "
             @match worst {
-                Some(worst) => { "the worst value is " strong { (rule.format_value(worst)) } "." }
-                None => { "the query returns no values, so nothing fires until it does." }
+                Some(worst) => { "the worst value is " strong { (compared::in_unit(&rule.format_value(worst), &value)) } "." }
+                None => { "there is no value, so nothing fires." }
             }
         }
-        p.note { "It fires when " (alert::condition(&rule)) "." }
+        (chart)
         @if let Some(loggers) = request.rights.loggers() {
             p.note { "The alert reads only these loggers: " @for logger in loggers { code { (visible(logger)) } " " } }
         }

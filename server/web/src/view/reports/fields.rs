@@ -108,9 +108,7 @@ pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, 
     html! {
         @if !parameters.is_empty() {
             form.fields method="get" action=(request.path) {
-                @for (key, value) in request.parameters.iter().filter(|(key, _)| matches!(key.as_str(), "from" | "to" | "zone") || key.contains('-')) {
-                    input type="hidden" name=(key) value=(value);
-                }
+                (request.hidden(|key| matches!(key, "from" | "to" | "zone") || key.contains('-')))
                 @for (parameter, text) in parameters.iter().zip(&typed.texts) {
                     (field(parameter, &parameter.name, text))
                 }

@@ -2,12 +2,14 @@
 //! keys in the file: `chart.type`, `alert.for`, `parameters.NAME.default`.
 //!
 //! A report has either the text of a query, or a *described chart*, which is defined by keys such as `kind` and `by`.
+use super::compared::Values;
+use super::dashboard::CHOSEN;
 use super::draft::{Fields, KEEP_RANGE};
-use crate::part::chart_kinds::controls;
+use crate::part::chart_kinds::controls::{self, Place};
 use crate::part::save::described::PREFIX;
 use maud::{Markup, html};
 use metlog_reports::alert::{DEFAULT_RECEIVER, Definition};
-use metlog_reports::chart::{Keys, MEASURE_KEYS, Template};
+use metlog_reports::chart::{Keys, Template};
 use metlog_reports::report::{CHART_KINDS, Parameter, ParameterType, Problem, Report, SUMMARIES, is_built_in};
 use metlog_reports::statement::Language;
 use serde::Serialize;
@@ -269,7 +271,7 @@ fn options<T: PartialEq + Default + Copy>(
     known.iter().map(|(_, value, words)| (name_in(known, *value), *words)).collect()
 }
 
-/// Renders the controls that choose among the configured receivers.
+/// Renders the menu of the alert's first receiver.
 fn notify(fields: &Fields, receivers: &[String]) -> Markup {
     let has_default = receivers.iter().any(|name| name == DEFAULT_RECEIVER);
     let mut choices = vec![("", if has_default { DEFAULT_RECEIVER } else { "nobody" })];
@@ -279,12 +281,15 @@ fn notify(fields: &Fields, receivers: &[String]) -> Markup {
     let unknown = Some(chosen).filter(|chosen| !chosen.is_empty() && receivers.iter().all(|name| name != chosen));
     let names = receivers.iter().map(String::as_str).chain(unknown).filter(|name| *name != DEFAULT_RECEIVER);
     choices.extend(names.map(|name| (name, name)));
+    fields.select("Notify", RECEIVER, &choices)
+}
+
+fn also_notify(fields: &Fields, receivers: &[String]) -> Markup {
     let further = Vec::from_iter(further_receivers(fields));
     let offered = BTreeSet::from_iter(receivers.iter().map(String::as_str).chain(further.iter().copied()));
     html! {
-        (fields.select("Notify", RECEIVER, &choices))
         @if offered.len() > 1 || !further.is_empty() { @for name in offered {
-            label.check { input type="checkbox" name=(ALSO) value=(name) checked[further.contains(&name)]; "and " (name) }
+            label.check { input type="checkbox" name=(ALSO) value=(name) checked[further.contains(&name)]; "Also notify " (name) }
         } }
     }
 }
@@ -305,20 +310,6 @@ fn query(fields: &Fields) -> Markup {
             "In PromQL, " code { "$__rate_interval" } " is a window that fits the step. You can also paste a Prometheus rule in YAML."
         }
         (parameters(fields, Some(language)))
-    }
-}
-
-/// Renders the controls of a described chart, and the fields for the chart's variables.
-fn chart(fields: &Fields, keys: &Keys) -> Markup {
-    html! {
-        fieldset { legend { "Chart" }
-            (controls::show(keys, PREFIX))
-            @if !matches!(keys.kind(), "exceptions" | "incidents") { p.note {
-                "A search such as " code { "service:${service}" } " has a variable, which readers fill in and a "
-                "dashboard's panels share. Preview shows its settings."
-            } }
-        }
-        (parameters(fields, None))
     }
 }
 
@@ -347,43 +338,96 @@ fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
     }
 }
 
-/// Renders the fields of the alert. `keys` is the chart's description, if the report has one.
-fn alert(fields: &Fields, keys: Option<&Keys>, receivers: &[String]) -> Markup {
-    let has_one_value = keys.is_some_and(|keys| MEASURE_KEYS[1..].iter().all(|it| keys.get(it[0]).is_none()));
-    html! {
-        fieldset { legend { "Alert" }
-            @if fields.find(IS_EXAMPLE).is_some() { input type="hidden" name=(IS_EXAMPLE) value="true"; }
-            div.row {
-                (fields.select("When a value is", "alert.comparison", &COMPARISONS))
-                (fields.input("Threshold", "alert.threshold", "no alert"))
-                @if !has_one_value || fields.text("alert.column").is_some() {
-                    (fields.input("Column", "alert.column", "last numeric"))
-                }
-                (fields.input("Over the last", "alert.window", "time range"))
-                (fields.input("Wait before firing", "alert.for", "0s"))
-                (fields.input("Check every", "alert.every", "60s"))
-                (fields.input("Severity", "alert.severity", "warning"))
-                (notify(fields, receivers))
-                (fields.input("Runbook", "alert.runbook", "https://…"))
-                (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
-            }
-            p.note {
-                @if keys.is_some_and(|keys| keys.kind() == "funnel") {
-                    "The value is the percentage who took all steps. A user counts once the time under “Within” has "
-                    "passed, so a shorter one alerts sooner."
-                }
-                @else if keys.is_some() { "Each group is measured over that whole time, and alerts by itself." }
-                @else { "Each row beyond the threshold is an alert, labelled by its text columns." }
-                " Receivers come from the server's configuration."
-            }
+/// Renders the alert's condition and receiver. `redraw.js` renews what depends on the chart's `values`.
+fn condition(fields: &Fields, values: &Values, receivers: &[String]) -> Markup {
+    let column = fields.text("alert.column");
+    let mut names = Vec::from_iter(values.names().map(|name| (name, name)));
+    // Without a column the rule compares the last value, which stays valid when the measures change.
+    match &column {
+        None => {
+            let last = names.pop();
+            names.extend(last.map(|(_, words)| ("", words)));
         }
+        Some(column) if values.names().all(|name| name != column) => names.push((column, column)),
+        Some(_) => {}
     }
+    let has_choice = keys(fields).is_some() && (names.len() > 1 || column.is_some());
+    let unit = values.compared(column.as_deref()).unit;
+    html! { div.row {
+        div data-follows="values" { @if has_choice { (fields.select("Value", "alert.column", &names)) } }
+        (fields.select("When it is", "alert.comparison", &COMPARISONS))
+        label {
+            span { "Threshold" span data-follows="unit" { @if !unit.is_empty() { " (" (unit) ")" } } }
+            input name="alert.threshold" value=(fields.get("alert.threshold")) placeholder="no alert" autocomplete="off";
+        }
+        (fields.input("Over the last", "alert.window", "time range"))
+        (notify(fields, receivers))
+    } }
 }
 
-/// Renders the fields that follow the title, description and time range. `receivers` names the configured receivers.
-/// The form for a panel has no alert fields, unless a threshold is already set.
-pub(super) fn show(fields: &Fields, receivers: &[String], is_panel: bool) -> Markup {
-    let mut fields = fields.clone();
+/// Renders the fields that few alerts need.
+fn alert_settings(fields: &Fields, receivers: &[String]) -> Markup {
+    html! { div.row {
+        @if keys(fields).is_none() { (fields.input("Column", "alert.column", "last numeric")) }
+        (fields.input("Wait before firing", "alert.for", "0s"))
+        (fields.input("Check every", "alert.every", "60s"))
+        (fields.input("Severity", "alert.severity", "warning"))
+        (fields.input("Runbook", "alert.runbook", "https://…"))
+        (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
+        (also_notify(fields, receivers))
+    } }
+}
+
+/// Renders the fields of `[chart]`. A described chart has controls of its own for all but the legend and the
+/// thresholds. It shows another field only if that is set, so that the user can clear it.
+fn chart_settings(fields: &Fields) -> Markup {
+    let is_offered = |name: &str| keys(fields).is_none() || fields.text(name).is_some();
+    let inputs = [
+        ("Unit", "chart.unit"),
+        ("Time column", "chart.time"),
+        ("Series name column", "chart.name"),
+        ("Heat map rows", "chart.rows"),
+        ("Heat map columns", "chart.columns"),
+    ];
+    html! { div.row {
+        @if is_offered("chart.type") { (fields.select("Chart type", "chart.type", &options(&CHART_KINDS))) }
+        (fields.input("Legend", "chart.legend", "{{label}}"))
+        (fields.input("Warning at", "chart.warning", "none"))
+        (fields.input("Critical at", "chart.critical", "none"))
+        @for (label, name) in inputs { @if is_offered(name) { (fields.input(label, name, "automatic")) } }
+        @if is_offered("chart.summary") { (fields.select("A big number is", "chart.summary", &options(&SUMMARIES))) }
+        @if is_offered("chart.values") { (fields.area("Value columns, one per line", "chart.values", 2)) }
+    } }
+}
+
+/// Appends a hidden input for each setting that has no control in `shown`, so that saving a form loses nothing.
+pub(super) fn with_the_rest(fields: &Fields, shown: &Markup) -> Markup {
+    let is_setting = |name: &str| {
+        ["alert.", "chart."].iter().any(|table| name.starts_with(table))
+            || ["from", "to", KEEP_RANGE, "sql", "language", IS_EXAMPLE, CHOSEN].contains(&name)
+    };
+    let mut rest = keys(fields).unwrap_or_default().to_fields(PREFIX);
+    rest.extend(fields.0.iter().filter(|(name, _)| is_setting(name)).cloned());
+    // Quotes in a user's text are escaped, so only an attribute can match.
+    rest.retain(|(name, _)| !shown.0.contains(&format!(" name=\"{name}\"")));
+    html! { (shown) @for (name, value) in rest { input type="hidden" name=(name) value=(value); } }
+}
+
+/// What a report is edited as, which decides the fields of its form.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    Report,
+    Panel,
+    Alert,
+}
+
+pub(super) fn has_alert(fields: &Fields) -> bool {
+    fields.text("alert.threshold").is_some() || fields.get("alert.comparison") == ANY
+}
+
+/// Renders the fields that follow the title. `receivers` names the configured receivers.
+pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpose: Purpose) -> Markup {
+    let mut fields = given.clone();
     // Without a default receiver, preselect the first one, so that a new alert reaches somebody.
     if fields.find(RECEIVER).is_none() && receivers.iter().all(|name| name != DEFAULT_RECEIVER) {
         fields.set(RECEIVER, receivers.first().cloned().unwrap_or_default());
@@ -392,30 +436,39 @@ pub(super) fn show(fields: &Fields, receivers: &[String], is_panel: bool) -> Mar
         fields.set("alert.window", WINDOW);
     }
     let keys = keys(&fields);
-    html! {
-        label.check {
-            input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
-            "Keep this time range on dashboards"
-        }
+    let place = if purpose == Purpose::Alert { Place::Alert } else { Place::Report };
+    let shown = html! {
         @match &keys {
-            Some(keys) => (chart(&fields, keys)),
+            Some(keys) => { (controls::show(keys, place)) (parameters(&fields, None)) }
             None => (query(&fields)),
         }
-        @if !is_panel || fields.text("alert.threshold").is_some() { (alert(&fields, keys.as_ref(), receivers)) }
-        details.chart-settings { summary { "Chart settings" } div.row {
-            (fields.select("Chart type", "chart.type", &options(&CHART_KINDS)))
-            (fields.area("Value columns, one per line", "chart.values", 2))
-            (fields.input("Time column", "chart.time", "automatic"))
-            (fields.input("Series name column", "chart.name", "automatic"))
-            (fields.input("Unit", "chart.unit", "ms, bytes, …"))
-            (fields.input("Legend", "chart.legend", "{{label}}"))
-            (fields.input("Warning at", "chart.warning", "none"))
-            (fields.input("Critical at", "chart.critical", "none"))
-            (fields.select("A big number is", "chart.summary", &options(&SUMMARIES)))
-            (fields.input("Heat map rows", "chart.rows", "automatic"))
-            (fields.input("Heat map columns", "chart.columns", "automatic"))
-        } }
-    }
+        @if purpose == Purpose::Alert {
+            (condition(&fields, values, receivers))
+            details.folded.alert-settings open[fields.get("action") == "save"] {
+                summary { "More settings" }
+                // "From" sets the buckets of SQL, and the window of a rule that has none.
+                (fields.description(keys.is_none() || fields.text("alert.window").is_none()))
+                (alert_settings(&fields, receivers))
+                @if keys.is_none() { (chart_settings(&fields)) }
+            }
+        } @else {
+            (fields.description(true))
+            label.check {
+                input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
+                "Keep this time range on dashboards"
+            }
+            details.folded.chart-settings {
+                summary { @if keys.is_some() { "Legend and thresholds" } @else { "Chart settings" } }
+                (chart_settings(&fields))
+            }
+            @if purpose == Purpose::Report || has_alert(&fields) { details.folded open[has_alert(&fields)] {
+                summary { "Alert" }
+                (condition(&fields, values, receivers))
+                (alert_settings(&fields, receivers))
+            } }
+        }
+    };
+    with_the_rest(given, &shown)
 }
 
 #[cfg(test)]

@@ -7,10 +7,11 @@
 //! | `draw`, `number` | show the result as a chart or as big numbers |
 //! | `edit`, `form`, `pasted` | the report form, which also takes a pasted Prometheus rule |
 //! | `draft`, `dashboard` | the code that is shared with dashboards |
-//! | `alert`, `threshold` | show a report's rule, and suggest a threshold |
+//! | `alert`, `compared`, `threshold` | show a report's rule and its value, and suggest a threshold |
 mod alert;
 pub(super) mod catalog;
 pub(super) mod choices;
+mod compared;
 pub(super) mod dashboard;
 pub(super) mod draft;
 mod draw;
@@ -36,11 +37,12 @@ use crate::view::page::Page;
 use crate::view::route::Route;
 use axum::extract::Path;
 use catalog::{Broken, ReportCatalog};
+use compared::Values;
 use dashboard::{ADD_WITH, Panel};
 use fields::ReportQuery;
 use maud::{Markup, html};
-use metlog_reports::alert::Details;
-use metlog_reports::chart::{self, Description};
+use metlog_reports::alert::{Details, Rule};
+use metlog_reports::chart::{self, Column, Description};
 use metlog_reports::exceptions;
 use metlog_reports::number::counted;
 use metlog_reports::report::{Chart, ChartKind, Report};
@@ -123,12 +125,17 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     let mut parameters = report.parameters.clone();
     choices::fill(&request, &mut parameters).await;
     let typed = fields::read(&parameters, &request.parameters);
+    let mut watched = None;
+    if let Some(rule) = alert::rule_of(report) {
+        let value = Values::from_report(&request, report).await.compared(rule.column.as_deref());
+        watched = Some((rule, value));
+    }
     page.now(html! {
         p.lead { (visible(&Details::in_general(&report.answers))) (alert::runbook(report)) }
-        (origin(&request, report))
+        (origin(&request, report, watched.as_ref()))
         (block::restricted(&request))
     });
-    if alert::rule_of(report).is_some() {
+    if watched.is_some() {
         page.when_ready(alert::status(request.clone(), report.name.clone(), report.answers.clone()));
     }
     page.now(fields::form(&parameters, &request, &typed));
@@ -143,7 +150,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
                 summary { (language.title()) }
                 pre { (visible_lines(text)) }
             } } };
-            add_result(&mut page, "Result", report, &request, query);
+            add_result(&mut page, "Result", report, &request, query, watched);
             if report.description.is_none() {
                 page.now(shown);
             }
@@ -154,11 +161,10 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
 }
 
 /// Renders who saved the report, and the condition of the report's alert.
-fn origin(request: &RequestContext, report: &Report) -> Markup {
-    let rule = alert::rule_of(report);
+fn origin(request: &RequestContext, report: &Report, rule: Option<&(Rule, Column)>) -> Markup {
     html! { @if report.saved.is_some() || rule.is_some() { p.note.origin {
         @if let Some(item) = &report.saved { (draft::saved_by(item)) @if rule.is_some() { " · " } }
-        @if let Some(rule) = &rule { a href=(request.link("/alerts", &[])) { "Alert" } " when " (alert::condition(rule)) }
+        @if let Some((rule, value)) = rule { a href=(request.link("/alerts", &[])) { "Alert" } " when " (compared::condition(rule, value)) }
     } } }
 }
 
@@ -182,7 +188,7 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Rep
             @if let Some(item) = &report.saved { (draft::edit_link(request, Kind::Report, item, "Edit")) }
             @if request.rights.can_edit() {
                 a.button href=(copy) { "Save a copy" }
-                a.button href=(request.link("/dashboards", &[("add", &report.name), (ADD_WITH, &panel.parameters_json())])) { "Add to dashboard" }
+                a.button href=(request.link("/dashboards", &[("add", &report.name), (ADD_WITH, &panel.parameters_json())])) data-menu { "Add to dashboard" }
             }
             @let in_editor = read.link_with_range("/explore", &[query.pair()]);
             @if let Some(chart) = chart {
@@ -196,13 +202,20 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Rep
     }
 }
 
-/// Adds the card with a report's chart and table. If the report has an alert that this chart does not mark, also adds a
-/// chart of the alert's values.
-fn add_result(page: &mut Page, title: &str, report: &Report, request: &RequestContext, query: ReportQuery) {
+/// Adds the card with a report's chart and table. If this chart does not mark the rule in `watched`, also adds a
+/// chart of the rule's value.
+fn add_result(
+    page: &mut Page,
+    title: &str,
+    report: &Report,
+    request: &RequestContext,
+    query: ReportQuery,
+    watched: Option<(Rule, Column)>,
+) {
     let (unmarked, is_unmarked) = tokio::sync::oneshot::channel();
     let shown = report.clone();
     let asking = request.clone();
-    page.later(title, async move {
+    page.card(title, block::extras(title), async move {
         let found = run(&shown, &asking, &query).await?;
         if !found.is_marked {
             // The receiver is gone if the report has no alert.
@@ -210,16 +223,18 @@ fn add_result(page: &mut Page, title: &str, report: &Report, request: &RequestCo
         }
         Ok(html! { (found.notes) @if let Some(chart) = found.chart { (chart) } (found.table) })
     });
-    if let Some(rule) = alert::rule_of(report) {
-        let card = alert::replay(request.clone(), rule);
-        page.when_ready(async move {
-            if is_unmarked.await.is_ok() {
-                card.await
-            } else {
-                html! {}
-            }
-        });
-    }
+    let Some((rule, value)) = watched else { return };
+    let request = request.clone();
+    page.when_ready(async move {
+        let chart =
+            async { compared::chart(&request, &rule, &value).await.unwrap_or_else(|error| block::error(&error)) };
+        let Ok(()) = is_unmarked.await else { return html! {} };
+        let chart = block::with_partial_banner(chart).await;
+        html! { section.card #alert-values {
+            div.card-head { h2 { "What the alert compares" } (block::extras("the alert")) }
+            (chart)
+        } }
+    });
 }
 
 /// Renders a report for a dashboard panel. If the chart omits rows or columns, the table is folded below the chart, or

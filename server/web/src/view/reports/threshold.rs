@@ -1,6 +1,7 @@
 //! Suggests a threshold for a new alert, from the *usual value*: the median of the worst values that the alert's query
 //! found over the last hour. The time range on screen is ignored.
 use super::alert;
+use super::compared::CONCURRENT_EVALUATIONS;
 use super::draft::Fields;
 use super::form;
 use crate::request::RequestContext;
@@ -44,7 +45,7 @@ pub(super) async fn suggested(request: &RequestContext, mut fields: Fields) -> O
     let rule = form::read(&fields).ok()?.1?.rule;
     let times = Vec::from_iter((0..EVALUATIONS).map(|back| request.now - back * HOUR / EVALUATIONS));
     let evaluations = stream::iter(times).map(|at| alert::rows(request, &rule, at));
-    let found: Vec<_> = evaluations.buffered(alert::CONCURRENT_EVALUATIONS).collect().await;
+    let found: Vec<_> = evaluations.buffered(CONCURRENT_EVALUATIONS).collect().await;
     // Ignore failed queries, since the form's preview shows the error.
     let mut values: Vec<f64> = found.iter().flatten().filter_map(|rows| instances(&rule, rows).ok()?.worst).collect();
     values.sort_by(f64::total_cmp);

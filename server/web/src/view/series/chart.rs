@@ -11,7 +11,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_read::filter::term;
-use metlog_reports::chart::{Description, Keys, Kind, Statistic};
+use metlog_reports::chart::{Description, Keys};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
 
@@ -25,12 +25,12 @@ async fn all(request: &RequestContext, choice: &Choice) -> Result<Markup, ViewEr
     let names = names::drawn(request, choice).await?;
     let tags = names::tags(request, &names).await.unwrap_or_default();
     let mut shown = Vec::new();
-    for keys in describe(request, choice, &names) {
+    for keys in describe(&choice.keys, &names) {
         // A chart that fails must not hide the others.
         shown.push(one(request, choice, &keys).await.unwrap_or_else(|error| block::error(&error)));
     }
     Ok(html! {
-        (choice.form(request, &tags))
+        (choice.form(request, &names, &tags))
         div.redrawn {
             @if names.is_empty() { (block::empty("Nothing to plot.", "Choose names from the list.")) }
             @else if choice.names.is_empty() {
@@ -42,21 +42,16 @@ async fn all(request: &RequestContext, choice: &Choice) -> Result<Markup, ViewEr
     })
 }
 
-fn describe(request: &RequestContext, choice: &Choice, names: &[Name]) -> Vec<Keys> {
-    let every = if request.get("every").is_some() { length(choice.every) } else { String::new() };
-    let statistics = Vec::from_iter(choice.statistics.iter().map(Statistic::name));
-    let given = ["find", "by", "gaps", "per", "milliseconds", "show", "previous"]
-        .map(|key| (key, request.get(key).unwrap_or_default()));
+fn describe(shared: &Keys, names: &[Name]) -> Vec<Keys> {
+    let statistics = Vec::from_iter(shared.all("stat").iter().flat_map(|names| names.split(',')));
     let (scraped, sent): (Vec<&Name>, Vec<&Name>) = names.iter().partition(|it| it.is_scraped);
     let mut all = Vec::new();
     for kind in BTreeSet::from_iter(sent.iter().map(|it| it.kind.as_str())) {
         let names = sent.iter().filter(|it| it.kind == kind).map(|it| ("name", it.name.as_str()));
-        let statistics = statistics.iter().map(|name| ("stat", name.as_str()));
-        let keys = Keys::new(given.into_iter().chain(names).chain(statistics));
-        all.push(keys.with("kind", "metric").with("type", kind).with("every", &every));
+        all.push(Keys::new(shared.pairs().chain(names)).with("kind", "metric").with("type", kind));
     }
     for Name { name, kind, .. } in scraped {
-        let keys = Keys::new(given).with("kind", "scraped").with("type", kind).with("name", name).with("every", &every);
+        let keys = shared.clone().with("kind", "scraped").with("type", kind).with("name", name);
         all.extend(statistics.iter().map(|statistic| keys.clone().with("stat", statistic)));
         all.extend(statistics.is_empty().then_some(keys));
     }
@@ -65,9 +60,8 @@ fn describe(request: &RequestContext, choice: &Choice, names: &[Name]) -> Vec<Ke
 
 async fn one(request: &RequestContext, choice: &Choice, keys: &Keys) -> Result<Markup, ViewError> {
     let chart = Description::from_keys(keys)?;
-    let is_per_interval = matches!(&chart.kind, Kind::Metric(metric) if metric.is_per_interval());
     // A total depends on the bucket length, so a saved report must fix the length that is on screen.
-    let shown = match is_per_interval {
+    let shown = match chart.is_per_interval() {
         true => Description::from_keys(&keys.clone().with("every", &length(choice.every)))?,
         false => chart.clone(),
     };

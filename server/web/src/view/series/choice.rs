@@ -1,13 +1,15 @@
 //! The selection on the Metrics page (names, statistics, grouping and bucket length): parses the selection from the
 //! URL, and renders the forms that change it.
 use super::PATH;
+use super::names::Name;
+use crate::part::chart_kinds::controls;
+use crate::part::save::described::borrowed;
 use crate::part::search::{bar, typed};
 use crate::request::{RequestContext, address};
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError};
-use metlog_reports::calendar::{MONTH_SECONDS, WEEK_SECONDS};
 use metlog_reports::chart::{Keys, Metric, Statistic};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
@@ -16,18 +18,8 @@ use std::collections::BTreeSet;
 pub(super) const NAMES_MAX: usize = 10;
 /// The most statistics that can be selected at once.
 const STATISTICS_MAX: usize = 6;
-/// The bucket lengths that the menu offers, in seconds, each with a label.
-const EVERY: [(i64, &str); 9] = [
-    (10, "10 s"),
-    (60, "1 min"),
-    (300, "5 min"),
-    (900, "15 min"),
-    (3_600, "1 h"),
-    (21_600, "6 h"),
-    (86_400, "1 d"),
-    (WEEK_SECONDS, "week"),
-    (MONTH_SECONDS, "month"),
-];
+/// The URL parameters that are keys of every chart on the page as they stand.
+const KEYS: [&str; 7] = ["find", "by", "gaps", "per", "milliseconds", "show", "previous"];
 
 /// The metrics that the user has selected, and how to draw them.
 #[derive(Debug, Clone)]
@@ -37,11 +29,10 @@ pub(super) struct Choice {
     pub(super) filter: Filter,
     pub(super) error: Option<FilterError>,
     pub(super) names: Vec<String>,
-    /// The statistics to draw. If empty, each kind's defaults are used.
-    pub(super) statistics: Vec<Statistic>,
+    /// The keys that all charts of the page share.
+    pub(super) keys: Keys,
+    /// The length of the buckets on screen, in seconds.
     pub(super) every: i64,
-    /// True if a bucket without a value is drawn as 0.
-    pub(super) is_filled: bool,
     /// The prefix of the names that the tree currently shows, such as `api.`.
     pub(super) under: String,
 }
@@ -54,19 +45,21 @@ impl Choice {
             Err(error) => (Filter::all(Table::Metrics), Some(error)),
         };
         let typed = request.get("percentile").map(|digits| format!("p{}", digits.trim().trim_start_matches('p')));
-        let named = request.all("stat").map(str::to_owned).chain(typed);
-        let mut statistics: Vec<Statistic> = named.filter_map(|name| Statistic::read(&name)).collect();
+        let given = Keys::from_fields(&request.parameters, "");
+        let mut statistics = Vec::from_iter(given.all("stat").iter().chain(&typed));
+        statistics.retain(|names| names.split(',').all(|name| Statistic::read(name).is_some()));
         statistics.dedup();
-        statistics.truncate(STATISTICS_MAX);
-        let every = Keys::from_fields(&request.parameters, "").every().unwrap_or_default();
+        let statistics = statistics.into_iter().take(STATISTICS_MAX).map(|names| ("stat", names.as_str()));
+        let every = Metric::bucket_seconds(&request.range, given.every().unwrap_or_default());
+        let chosen_length = given.get("every").map(|_| length(every)).unwrap_or_default();
+        let keys = Keys::new(given.only(&KEYS).pairs().chain(statistics)).with("every", &chosen_length);
         Choice {
             text,
             filter,
             error,
             names: request.all("name").take(NAMES_MAX).map(str::to_owned).collect(),
-            statistics,
-            every: Metric::bucket_seconds(&request.range, every),
-            is_filled: request.get("gaps") == Some("zero"),
+            keys,
+            every,
             under: request.get("under").unwrap_or_default().to_owned(),
         }
     }
@@ -87,12 +80,11 @@ impl Choice {
     }
 
     pub(super) fn search(&self, request: &RequestContext) -> Markup {
-        let kept = |key: &str| key != "find" && key != "under";
         html! {
             form.search method="get" action=(PATH) role="search" {
                 @let example = r#"part of a name, tags.host=web-1, kind=timer, name~"^api\.""#;
                 (bar::show("find", &self.text, example, self.error.as_ref().map(|_| "find-error")))
-                @for (key, value) in request.parameters.iter().filter(|(key, value)| kept(key) && !value.is_empty()) { input type="hidden" name=(key) value=(value); }
+                (request.hidden(|key| key != "find" && key != "under"))
                 (typed::marker(Table::Metrics))
             }
             (typed::hint(request, Table::Metrics, "find"))
@@ -105,59 +97,14 @@ impl Choice {
     }
 
     /// Renders the form for changing what is drawn. `tags` are the tag keys that the series can be grouped by.
-    pub(super) fn form(&self, request: &RequestContext, tags: &BTreeSet<String>) -> Markup {
-        let chosen = request.get("by").unwrap_or_default();
-        let by = |value: &str| value == chosen || (chosen != "host" && value.strip_prefix("tag:") == Some(chosen));
-        let is_every_offered = EVERY.iter().any(|(seconds, _)| *seconds == self.every);
-        let names: Vec<String> = self.statistics.iter().map(Statistic::name).collect();
-        let is_offered = |name: &String| Statistic::OFFERED.iter().any(|(offered, _)| offered == name);
-        let typed =
-            names.iter().find(|name| !is_offered(name)).map(|name| name.trim_start_matches('p')).unwrap_or_default();
-        html! {
-            form.drawing method="get" action=(PATH) data-redraws {
-                @for (key, value) in &request.parameters {
-                    @if matches!(key.as_str(), "from" | "to" | "zone" | "find" | "under" | "name" | "per" | "milliseconds") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
-                }
-                fieldset { legend { "Statistics" }
-                    @for (name, meaning) in Statistic::OFFERED {
-                        label.check title=(meaning) { input type="checkbox" name="stat" value=(name) checked[names.iter().any(|other| other == name)]; (name) }
-                    }
-                    label.check title="any percentile, such as 99.9" { "p" input.short name="percentile" value=(typed) inputmode="decimal" size="4" aria-label="Custom percentile"; }
-                }
-                label { "By"
-                    select name="by" {
-                        option value="" selected[by("")] { "name" }
-                        option value="host" selected[by("host")] { "name and host" }
-                        @for tag in tags { option value=(format!("tag:{tag}")) selected[by(&format!("tag:{tag}"))] { "name and tag " (visible_plain(tag)) } }
-                    }
-                }
-                label { "Show"
-                    select name="show" {
-                        option value="" { "over time" }
-                        option value="number" selected[request.get("show") == Some("number")] { "one number" }
-                    }
-                }
-                label { "Per"
-                    select name="every" {
-                        option value="" selected[request.get("every").is_none()] { "automatic" }
-                        @for (seconds, words) in EVERY { option value=(seconds) selected[request.get("every").is_some() && self.every == seconds] { (words) } }
-                        @if request.get("every").is_some() && !is_every_offered {
-                            option value=(self.every) selected { (length(self.every)) }
-                        }
-                    }
-                }
-                label { "Missing values"
-                    select name="gaps" {
-                        option value="" selected[!self.is_filled] { "gap" }
-                        option value="zero" selected[self.is_filled] { "0" }
-                    }
-                }
-                label.check {
-                    input type="checkbox" name="previous" value="true" checked[request.get("previous") == Some("true")];
-                    "Previous period"
-                }
-                button.without-script type="submit" { "Draw" }
-            }
-        }
+    pub(super) fn form(&self, request: &RequestContext, drawn: &[Name], tags: &BTreeSet<String>) -> Markup {
+        let types = Vec::from_iter(BTreeSet::from_iter(drawn.iter().map(|name| name.kind.as_str())));
+        let tags = Vec::from_iter(tags.iter().map(|tag| (format!("tag:{tag}"), format!("tag {}", visible_plain(tag)))));
+        let groups = [&[("", "nothing"), ("host", "host"), ("service", "service")], &borrowed(&tags)[..]].concat();
+        html! { form.drawing method="get" action=(PATH) data-redraws {
+            (request.frame(&["find", "under", "name", "per", "milliseconds", "gaps"]))
+            (controls::of_metrics(&self.keys, &types, &groups))
+            button.without-script type="submit" { "Draw" }
+        } }
     }
 }

@@ -26,10 +26,10 @@ pub(crate) fn routes() -> Vec<Route> {
 
 /// Renders the tabs of the Metrics view.
 pub(super) fn tabs(request: &RequestContext) -> Markup {
-    let tabs = [(PATH, "Search", ""), (CHART, "Ratio", "ratio"), (CARDINALITY, "Cardinality", "")];
-    html! { nav.tabs aria-label="Metrics" { @for (path, title, kind) in tabs {
+    let tabs = [(PATH, "Search"), (CHART, "Counters"), (CARDINALITY, "Cardinality")];
+    html! { nav.tabs aria-label="Metrics" { @for (path, title) in tabs {
         @let current = (request.path == path).then_some("page");
-        a href=(request.link(path, &[("kind", kind)])) aria-current=[current] { (title) }
+        a href=(request.link(path, &[])) aria-current=[current] { (title) }
     } } }
 }
 

@@ -21,7 +21,7 @@ pub(super) enum Subject {
 pub(super) fn links(request: &RequestContext, Forms { panel, alert }: Forms<'_>) -> Markup {
     html! { @if request.rights.can_edit() { p.offers {
         (save::alert_link(request, alert))
-        (save::link(request, "Add to dashboard", panel))
+        (save::panel_link(request, panel))
     } } }
 }
 

@@ -89,7 +89,7 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, View
 fn form(service: &Service, field: &str) -> Markup {
     html! {
         form.inline method="get" action={ (super::PATH) "#unique-users-per-day" } {
-            @for (key, value) in service.request.parameters.iter().filter(|(key, _)| key != "user") { input type="hidden" name=(key) value=(value); }
+            (service.request.hidden(|key| key != "user"))
             label { "User ID field" input name="user" value=(field) autocomplete="off" spellcheck="false"; }
             button type="submit" { "Count" }
         }

@@ -5,7 +5,6 @@ use super::{colour, duration_terms, format, scatter, searched, tabs, traces, wit
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
-use crate::part::chart_kinds::controls;
 use crate::part::save::described;
 use crate::part::search::empty::Searched;
 use crate::part::search::{bar, trace_limits, typed};
@@ -97,7 +96,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
         form.search id=(FORM) method="get" action="/traces" role="search" {
             @let example = "a trace ID, words, error:true, duration>500ms, trace.duration>2s";
             (bar::show("filter", &typed_search(&request), example, None))
-            (controls::frame(&request))
+            (request.frame(&[]))
             (typed::marker(Table::Spans))
         }
     });

@@ -55,7 +55,7 @@ pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<
     let total: u64 = groups.iter().map(|(_, group)| group.own).fold(0, u64::saturating_add);
     Ok(html! {
         form.inline method="get" action=(request.path) {
-            @for (key, value) in &request.parameters { @if key != "by" { input type="hidden" name=(key) value=(value); } }
+            (request.hidden(|key| key != "by"))
             label { "Group by" input name="by" value=(by) list="groups" spellcheck="false"; }
             datalist #groups { @for name in ["service", "name", "kind", "status", "http.route", "http.method", "db.system", "host.name"] { option value=(name) {} } }
             button type="submit" { "Show" }

@@ -24,7 +24,7 @@ pub(super) fn page(request: RequestContext) -> Page {
         form.search method="get" action=(super::PATH) role="search" {
             label.sr for="find" { "Find a service" }
             input #find name="find" type="search" value=[request.get("find")] autocomplete="off" spellcheck="false" placeholder="part of a name";
-            @for key in ["from", "to", "zone"] { @if let Some(value) = request.get(key) { input type="hidden" name=(key) value=(value); } }
+            (request.frame(&[]))
             button.primary type="submit" { "Find" }
         }
     });

@@ -1,0 +1,180 @@
+//! The one value that an alert compares: its name and unit, its condition in words, and its course over time.
+use super::alert::rows;
+use super::draft::Fields;
+use super::{fields, form};
+use crate::part::chart::{Chart, Links, Series};
+use crate::part::marks::Marks;
+use crate::part::measure::pinned;
+use crate::part::{block, chart_kinds};
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use futures::{StreamExt, stream};
+use maud::{Markup, html};
+use metlog_reports::alert::{Labels, Rule, values};
+use metlog_reports::chart::Column;
+use metlog_reports::number::span;
+use metlog_reports::range::Micros;
+use metlog_reports::report::Report;
+use metlog_reports::statement::{Language, Statement};
+use metlog_reports::{exceptions, unit};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Roughly the most evaluations for a chart of a rule's past values. Each evaluation is a query.
+const EVALUATIONS_MAX: i64 = 60;
+pub(super) const CONCURRENT_EVALUATIONS: usize = 2;
+/// The time limit for all evaluations of one chart. The newest run first, so a timeout drops the oldest.
+const TIME_MAX: Duration = Duration::from_secs(5);
+/// A rule's *window* is the span of time that one evaluation reads. If the time range covers only one window, as in a
+/// notification's link, the chart shows this many instead.
+const WINDOWS: i64 = 6;
+
+/// The values that a report's alert can compare.
+#[derive(Default)]
+pub(super) struct Values {
+    /// The columns of a described chart. Those of a query are unknown until it runs.
+    columns: Vec<Column>,
+    /// The unit that the report's `[chart]` gives.
+    unit: String,
+}
+
+impl Values {
+    pub(super) async fn from_report(request: &RequestContext, report: &Report) -> Values {
+        let unit = report.chart.clone().unwrap_or_default().unit;
+        // A type of chart can change the measure that is drawn, but not the one that is compared.
+        let query = fields::read(&report.parameters, &[]).fill(&Report { chart: None, ..report.clone() });
+        let columns = match query.ok().and_then(|query| query.chart) {
+            // The chart itself shows the error.
+            Some(chart) => chart_kinds::columns(request, &chart).await.unwrap_or_default(),
+            None => Vec::new(),
+        };
+        Values { columns, unit }
+    }
+
+    /// Finds the values of a form's report, whose title and thresholds need not be valid yet.
+    pub(super) async fn from_fields(request: &RequestContext, fields: &Fields) -> Values {
+        let mut fields = fields.clone();
+        fields.0.retain(|(name, _)| !name.starts_with("alert.") && name != "chart.warning" && name != "chart.critical");
+        fields.set("title", "Preview");
+        match form::read(&fields) {
+            Ok((report, _)) => Values::from_report(request, &report).await,
+            Err(_) => Values::default(),
+        }
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().map(|column| column.name.as_str())
+    }
+
+    /// Returns the value that a rule with this `column` compares.
+    pub(super) fn compared(&self, column: Option<&str>) -> Column {
+        match self.columns.iter().rfind(|it| column.is_none_or(|name| it.name == name)) {
+            Some(found) if self.unit.is_empty() || self.columns.len() > 1 => found.clone(),
+            Some(only) => Column::new(only.name.clone(), &self.unit),
+            None => Column::new(column.unwrap_or("value").to_owned(), &self.unit),
+        }
+    }
+
+    /// Returns the fields with each threshold as a plain number: `2s` becomes `2000` for a value in ms.
+    ///
+    /// # Errors
+    /// If a threshold's unit does not suit its value.
+    pub(super) fn in_numbers(&self, fields: &Fields) -> Result<Fields, Vec<String>> {
+        let compared = self.compared(fields.text("alert.column").as_deref());
+        // A chart's own thresholds are those of its first plot, which is the quotient if there is one.
+        let drawn = self.compared(self.names().next().filter(|_| fields.text("query.divide").is_none()));
+        let mut plain = fields.clone();
+        for (name, value) in [("alert.threshold", &compared), ("chart.warning", &drawn), ("chart.critical", &drawn)] {
+            // A program may send the comparison too, as in `> 5`.
+            let text = fields.get(name).trim();
+            if text.trim_start_matches(['-', '.']).starts_with(|c: char| c.is_ascii_digit())
+                && text.parse::<f64>().is_err()
+            {
+                plain.set(
+                    name,
+                    unit::read(text, &value.unit).map_err(|why| vec![format!("{name}: {why}")])?.to_string(),
+                );
+            }
+        }
+        Ok(plain)
+    }
+}
+
+/// Describes in words when a rule fires.
+pub(super) fn condition(rule: &Rule, value: &Column) -> Markup {
+    let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
+    let Statement { language, text } = rule.statement();
+    html! {
+        "the " (visible(&value.name)) " is "
+        @if rule.condition() == "any" { "returned at all" } @else { code { (in_unit(&rule.condition(), value)) } }
+        @if language == Language::Sql || text.contains("$__range") { " over the last " (seconds(rule.window)) }
+        @if let Some(bucket) = rule.bucket_seconds() { ", with buckets of " (span(bucket as f64)) }
+        @if rule.hold > 0 { ", for " (seconds(rule.hold)) }
+    }
+}
+
+/// Appends the value's unit to a number, which is not rounded again, since that could take it across the threshold.
+pub(super) fn in_unit(number: &str, value: &Column) -> Markup {
+    html! { (number) @if !matches!(value.unit.as_str(), "" | "ratio") { " " (visible(&value.unit)) } }
+}
+
+fn seconds(length: Micros) -> String {
+    span(length as f64 / 1e6)
+}
+
+/// Renders a chart of the values that the rule would have found over the time range.
+pub(super) async fn chart(request: &RequestContext, rule: &Rule, value: &Column) -> Result<Markup, ViewError> {
+    let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
+    let Statement { language, text } = rule.statement();
+    if language == Language::Sql
+        && !language.names(&text).iter().any(|name| ["to", exceptions::PARAMETER].contains(name))
+    {
+        return Ok(
+            html! { p.note { "Its past cannot be shown, because the query does not end at " code { ":to" } "." } },
+        );
+    }
+    let end = request.range.end.min(request.now);
+    let is_one_window = end - request.range.start <= rule.window;
+    let range = pinned(if is_one_window { end - WINDOWS * rule.window } else { request.range.start }, end);
+    let step = rule.every.max((range.end - range.start) / EVALUATIONS_MAX);
+    let newest_first: Vec<Micros> = (0..=(range.end - range.start) / step).map(|back| end - back * step).collect();
+    let evaluations = stream::iter(newest_first.clone()).map(|at| rows(request, rule, at));
+    let found: Vec<_> =
+        evaluations.buffered(CONCURRENT_EVALUATIONS).take_until(tokio::time::sleep(TIME_MAX)).collect().await;
+    let times: Vec<Micros> = newest_first[..found.len()].iter().rev().copied().collect();
+    let mut lines: BTreeMap<Labels, Vec<Option<f64>>> = BTreeMap::new();
+    for (at, batches) in found.into_iter().rev().enumerate() {
+        for (labels, value) in values(rule, &batches?)? {
+            lines.entry(labels).or_insert_with(|| vec![None; times.len()])[at] = Some(value);
+        }
+    }
+    let is_breach = |value: &Option<f64>| value.is_some_and(|value| rule.comparison.holds(value, rule.threshold));
+    let breaches = lines.values().map(|values| {
+        times.iter().zip(values).filter(|(_, value)| is_breach(value)).map(|(at, _)| [*at, at + step]).collect()
+    });
+    // Extend the range by 1 µs, so that a breach in the newest evaluation is marked too.
+    let marks = Marks::new(rule, breaches, &pinned(range.start, end + 1));
+    let is_ungrouped = lines.keys().all(Labels::is_empty);
+    let mut series: Vec<Series> =
+        lines.into_iter().map(|(labels, values)| Series { name: name(value, &labels), values }).collect();
+    series.sort_by_key(|series| !series.values.iter().any(is_breach));
+    let caption = "The values that the alert compares".to_owned();
+    let unit = value.unit.clone();
+    let chart = Chart { caption, unit, times, series, range: Some((range.start, end)), ..Chart::default() };
+    Ok(html! { div.ungrouped[is_ungrouped] {
+        @if chart.times.len() < newest_first.len() {
+            p.banner.warn { "Only the last " (chart.times.len()) " of " (newest_first.len()) " evaluations were done in time." }
+        }
+        (chart.show_marked(chart.series.len(), &Links { bucket: step, ..Links::default() }, Some(&marks), &[]))
+        (block::footnotes(html! { p.note {
+            "Evaluated every " (seconds(step)) "."
+            @if step > rule.every { " The alert is checked every " (seconds(rule.every)) ", so it can also fire in between." }
+        } }))
+    } })
+}
+
+fn name(value: &Column, labels: &Labels) -> String {
+    let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    if labels.is_empty() { value.name.clone() } else { labels.join(", ") }
+}
