@@ -1,11 +1,12 @@
 //! The reference of functions and aggregations that the web UI shows.
 
 /// Groups of related functions, each as space-separated names and a description.
-pub const FUNCTIONS: [(&str, &str); 23] = [
+pub const FUNCTIONS: [(&str, &str); 24] = [
     (
         "rate increase irate",
         "A counter's growth over a range: per second, in total, or per second between its last two samples.",
     ),
+    ("rate_within increase_within", "Only in metlog: growth in a range's last seconds, from the sample before them."),
     ("sum avg min max count group stddev stdvar", "Across series, optionally by or without some labels."),
     ("topk bottomk", "The k series with the greatest or least values."),
     ("quantile", "A quantile across series."),

@@ -80,7 +80,9 @@ fn vector_bound(vector: &Vector) -> Bound {
 
 fn over_time(function: &str, samples: Bound) -> Bound {
     match function {
-        "rate" | "irate" | "increase" | "changes" | "resets" => samples.either_way().and(Bound::Lower),
+        "rate" | "irate" | "increase" | "rate_within" | "increase_within" | "changes" | "resets" => {
+            samples.either_way().and(Bound::Lower)
+        }
         "count_over_time" | "sum_over_time" | "max_over_time" => samples.and(Bound::Lower),
         "min_over_time" => samples.and(Bound::Upper),
         "avg_over_time" | "last_over_time" | "quantile_over_time" => samples,

@@ -27,7 +27,7 @@ impl Selection<'_> {
     /// Returns whether the function computes a counter's growth. Growth can be computed for each [`Track`] separately,
     /// and then summed.
     pub(crate) fn wants_tracks(&self) -> bool {
-        matches!(self.function, Some("rate" | "increase" | "irate"))
+        matches!(self.function, Some("rate" | "increase" | "irate" | "rate_within" | "increase_within"))
     }
 
     pub(crate) fn accepts(&self, labels: &Labels) -> bool {

@@ -19,6 +19,7 @@ pub mod saved;
 mod state_file;
 pub mod statement;
 pub mod telling;
+pub mod unit;
 pub mod window;
 
 pub use metlog_incidents::version;

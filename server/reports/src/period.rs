@@ -59,6 +59,11 @@ impl Shift {
         Shift { length: range.start - shift.earlier(range.start), ..shift }
     }
 
+    /// Returns the shift to the same local time, `days` days earlier.
+    pub(crate) fn from_days(days: i64, calendar: Calendar, now: Micros) -> Shift {
+        Shift { calendar, distance: Distance::Days(days), length: days * DAY_SECONDS * SECOND, now }
+    }
+
     /// Rounds the shift up to whole buckets, so that a chart over time cuts both periods into buckets alike. For
     /// example, a shift of 90 minutes becomes 2 hours for buckets of an hour.
     #[must_use]

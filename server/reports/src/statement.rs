@@ -102,6 +102,11 @@ impl Statement {
         self.prepare(range, Timing::instant(range.end / 1_000))
     }
 
+    /// Prepares PromQL for evaluation every `step` ms, from the start of `ends` up to and including its end.
+    pub(crate) fn in_steps(&self, ends: &Range, step: i64) -> Prepared {
+        self.prepare(ends, Timing::range(ends.start / 1_000, ends.end / 1_000, step))
+    }
+
     fn prepare(&self, range: &Range, timing: Result<Timing, Error>) -> Prepared {
         let timing = (self.language == Language::Promql).then_some(timing);
         Prepared { filled: self.fill(&of_range(range)), timing, range: range.clone(), round: None, as_of: None }

@@ -8,12 +8,14 @@
 //! **Invariant.** Writing out a filter that is already written out changes nothing.
 mod groups;
 mod loki;
+mod missing;
 mod suggest;
 mod terms;
 #[cfg(test)]
 mod tests;
 mod units;
 
+pub use missing::missing_names;
 pub use suggest::{Alternative, Difference, Hint, alternatives, hint, pasted_id, with_longer_names};
 
 use super::FILTER_BYTES_MAX;
@@ -23,6 +25,7 @@ use super::parse::resolved;
 use super::text::term;
 use crate::has_case;
 use crate::nearest::called_elsewhere;
+use crate::places::{self, LONGER_NAMES_MAX};
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use metlog_search::fields::is_id;
@@ -34,11 +37,6 @@ const TRACE_DIGITS: usize = 32;
 const SPAN_DIGITS: usize = 16;
 /// The number of digits to which the web UI shortens a trace ID in lists.
 const LISTED_DIGITS: usize = 8;
-/// The maximum number of known fields that a partial name, such as `version`, is expanded to.
-const LONGER_NAMES_MAX: usize = 5;
-/// The prefixes of OpenTelemetry's resource attributes. A message stores these attributes as `fields.resource.…`.
-const OF_RESOURCE: [&str; 9] =
-    ["service.", "deployment.", "host.", "k8s.", "container.", "cloud.", "process.", "os.", "telemetry."];
 const DURATION: &str = "duration_nanos";
 
 /// Translates typed text into a filter. Text that is not understood is left unchanged, so that the parser reports the
@@ -168,7 +166,7 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
             term("severity", reversed(operator), &value.text())
         }
         (None, Some(ours @ ("logger" | "hostname"))) => in_fields(table, comparison, Some(ours), known)?,
-        (None, _) if name == "host.name" && table == Table::Messages => {
+        (None, _) if name == "host.name" && resolved(table, "hostname").is_some() => {
             in_fields(table, comparison, Some("hostname"), known)?
         }
         (None, _) if name != ANY_FIELD && (!is_misspelled(table, name) || is_known(name, known)) => {
@@ -204,23 +202,7 @@ fn is_known(name: &str, known: &[String]) -> bool {
 /// Returns the full field names that a name without a prefix could stand for, such as `fields.user` for `user`. `known`
 /// lists fields that are known to exist.
 pub fn fields_named(table: Table, name: &str, known: &[String]) -> Vec<String> {
-    // For spans, the first two maps are the span's and the resource's attributes. The instrumentation library's
-    // attributes are left out.
-    let mut fields: Vec<String> = column::maps(table).into_iter().take(2).map(|map| format!("{map}.{name}")).collect();
-    let of_resource = format!("fields.resource.{name}");
-    let is_of_resource = OF_RESOURCE.iter().any(|start| name.starts_with(start)) || known.contains(&of_resource);
-    if table == Table::Messages && is_of_resource {
-        fields.push(of_resource);
-    }
-    if let Some(key) = name.strip_prefix("resource.").filter(|_| table == Table::Spans) {
-        fields.push(format!("resource_attributes.{key}"));
-    }
-    if !fields.iter().any(|field| known.contains(field)) {
-        let ending = format!(".{name}");
-        let longer = known.iter().filter(|field| field.ends_with(&ending));
-        fields.extend(longer.take(LONGER_NAMES_MAX).cloned());
-    }
-    fields
+    places::of(table, name, known).into_iter().filter(|place| place.contains('.')).collect()
 }
 
 /// Returns whether a name looks like a misspelled column. Such a name is left for the parser to reject with a

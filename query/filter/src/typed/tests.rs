@@ -270,3 +270,39 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn standard_names_find_what_each_sender_calls_them() {
+    for (table, name, field) in [
+        (Table::Spans, "host", "resource_attributes.host.name"),
+        (Table::Spans, "hostname", "resource_attributes.host.name"),
+        (Table::Spans, "env", "resource_attributes.deployment.environment.name"),
+        (Table::Messages, "environment", "fields.env"),
+        (Table::Messages, "version", "fields.service_version"),
+        (Table::Metrics, "version", "tags.service_version"),
+    ] {
+        // The field is found whether or not anybody has looked at the rows.
+        for known in [vec![field.to_owned()], Vec::new()] {
+            let written = write_out_among(table, &format!("{name}:a"), &known);
+            assert!(written.split(" or ").any(|term| term == format!("{field}=a")), "{written}");
+        }
+    }
+}
+
+#[test]
+fn names_that_the_rows_lack_are_found_and_get_a_suggestion() {
+    let known =
+        ["attributes.http.route", "attributes.user", "resource_attributes.telemetry.sdk.version"].map(String::from);
+    for (typed, expected) in [
+        ("timeout route:/ -user:(a OR b) service:shop duration>1s error:true", &[][..]),
+        ("attributes.user=a or resource_attributes.user=a", &[]),
+        ("severity<=error country:(DE OR FR) version:1", &["severity", "country", "version"]),
+        ("user:a attributes.plan=pro", &["attributes.plan"]),
+    ] {
+        assert_eq!(missing_names(Table::Spans, typed, &known), expected, "{typed}");
+    }
+    let meant =
+        ["rout", "attributes.usr", "srvice", "colour"].map(|name| places::suggestion(Table::Spans, name, &known));
+    assert_eq!(meant.map(Option::unwrap_or_default), ["route", "user", "service", ""]);
+    assert_eq!(places::full_name(Table::Spans, "route", &known).unwrap(), "http.route");
+}

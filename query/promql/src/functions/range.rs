@@ -114,13 +114,16 @@ pub(crate) static PRESENCE: RangeFunction = plain("absent_over_time", |_| Some(1
 
 pub(crate) const QUANTILE: &str = "quantile_over_time";
 
-static FUNCTIONS: [RangeFunction; 20] = [
+static FUNCTIONS: [RangeFunction; 22] = [
     plain("rate", |window| change(window, Change::Rate))
         .of_counter()
         .or_histograms(|window, all| change_of_histograms(window, all, Change::Rate)),
     plain("increase", |window| change(window, Change::Increase))
         .of_counter()
         .or_histograms(|window, all| change_of_histograms(window, all, Change::Increase)),
+    RangeFunction { scalar_at: Some(1), ..plain("rate_within", |window| within(window, Change::Rate)) }.of_counter(),
+    RangeFunction { scalar_at: Some(1), ..plain("increase_within", |window| within(window, Change::Increase)) }
+        .of_counter(),
     plain("delta", |window| change(window, Change::Delta))
         .or_histograms(|window, all| change_of_histograms(window, all, Change::Delta)),
     plain("resets", |window| Some(resets(window).len() as f64)).of_counter().or_counts(),
@@ -203,6 +206,34 @@ fn change(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
     let &[first, .., last] = window.values else { return None };
     let change = resets(window).iter().fold(last - first, |change, (_, lost)| change + lost);
     Some(change * factor(window, change, of)?)
+}
+
+/// Returns a counter's increase or rate in the last `argument` seconds of the window, counted from the last sample before
+/// those seconds. The increases of adjacent buckets therefore add up exactly, whereas `increase` misses whatever happens
+/// between the last sample of one bucket and the first of the next.
+fn within(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
+    let length = Some((window.argument * 1e3).round() as i64).filter(|length| *length > 0)?;
+    let start = window.end.saturating_sub(length).max(window.start);
+    let earlier = window.times.partition_point(|time| *time <= start);
+    let from = |first: usize| {
+        let starts = window.starts.get(first..).unwrap_or_default();
+        RangeSamples { times: &window.times[first..], values: &window.values[first..], starts, start, ..*window }
+    };
+    let last_time = *window.times.last()?;
+    // Half an interval allows for a late scrape.
+    let goes_on = window.last_interval().is_some_and(|(interval, _)| seconds(window.end - last_time) < 1.5 * interval);
+    if last_time <= start {
+        // The bucket lies between two samples, unless the series has ended.
+        return if of == Change::Rate { instant_rate(window) } else { Some(0.0) }.filter(|_| goes_on);
+    }
+    if window.are_increments() {
+        return change(&from(earlier), of);
+    }
+    let read = from(earlier.saturating_sub(1));
+    let growth = resets(&read).iter().fold(read.values.last()? - read.values[0], |growth, (_, lost)| growth + lost);
+    // A series that begins or ends in the bucket is idle for the rest, so that its successor's rate can be added.
+    let end = if goes_on { last_time } else { window.end };
+    Some(if of == Change::Rate { growth / seconds(end - read.times[0].min(start)) } else { growth })
 }
 
 fn change_of_histograms(window: &RangeSamples<'_>, all: &[Native], of: Change) -> Option<Native> {

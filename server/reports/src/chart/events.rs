@@ -30,6 +30,11 @@ pub(super) fn fitting(chosen: Option<i64>, range: &Range) -> Option<i64> {
     chosen.filter(|every| (range.end - range.start) / SECOND / every <= POINTS_MAX as i64)
 }
 
+/// Returns the bucket length of a heat map: the chosen one, unless the map's cells would be too narrow to see.
+pub(super) fn of_heat_map(chosen: Option<i64>, range: &Range) -> i64 {
+    chosen.filter(|every| *every >= range.bucket_seconds(400)).unwrap_or(range.bucket_seconds(60))
+}
+
 /// The kind of rows that a chart counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
@@ -184,7 +189,7 @@ pub fn all_of(searches: impl IntoIterator<Item = String>) -> String {
 }
 
 /// Splits a search that is a single text comparison into its column, operator and value.
-pub(super) fn single_term(text: &str) -> Option<(String, &'static str, String)> {
+fn single_term(text: &str) -> Option<(String, &'static str, String)> {
     let (column, rest) = text.split_at(text.find(['=', '!', '~'])?);
     let operator = ["!=", "!~", "=", "~"].into_iter().find(|operator| rest.starts_with(operator))?;
     let value = &rest[operator.len()..];

@@ -1,9 +1,10 @@
 //! Resolves the name of a column or field, as typed in a search box, to the SQL that a chart measures or groups by.
+use super::events::all_of;
 use arrow::datatypes::DataType;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
-use metlog_read::error::nearest::{called_elsewhere, nearest};
-use metlog_read::filter::{self, term, typed};
+use metlog_read::filter::{self, term};
+use metlog_read::places;
 use metlog_read::service::OF_MESSAGE;
 
 /// A value that a chart reads from each row: a column, a computed value, or an entry of a map such as `fields`.
@@ -26,7 +27,7 @@ enum Place {
     Duration,
     /// A list, and the SQL that reads the list. A row counts once for each item.
     Items(&'static str),
-    /// Map entries such as `fields.user`. The first entry that a row has supplies the value.
+    /// Map entries such as `fields.user`, or columns of text. The first that a row has supplies the value.
     Entries(Vec<String>),
 }
 
@@ -41,7 +42,7 @@ impl Field {
         let place = match (name, entry) {
             (_, Some((map, key))) => Place::Entries(vec![format!("{map}.{}", unquoted(key))]),
             ("duration", _) if table == Table::Spans => Place::Duration,
-            _ if columns.iter().all(|column| column != name) => Place::Entries(typed::fields_named(table, name, &[])),
+            _ if columns.iter().all(|column| column != name) => Place::Entries(places::of(table, name, &[])),
             ("token", _) => Place::Items("array_distinct(tokens)"),
             ("service", _) if table == Table::Metrics => Place::Items("services_of(name, tags)"),
             ("service", _) if table == Table::Messages => Place::Text(OF_MESSAGE.to_owned()),
@@ -59,25 +60,17 @@ impl Field {
         matches!(self.place, Place::Items(_))
     }
 
-    /// Returns the column that the user may have meant by the name of a field, such as `hostname` for `host`.
-    pub fn similar_column(&self, table: Table) -> Option<String> {
-        matches!(self.place, Place::Entries(_)).then_some(())?;
-        let names = filter::names(table);
-        let columns = || names.iter().map(String::as_str).filter(|name| !name.contains('.'));
-        let synonym = called_elsewhere(&self.name).filter(|ours| columns().any(|column| column == *ours));
-        synonym.or_else(|| nearest(&self.name, columns())).map(str::to_owned)
+    /// Returns a name that stands for the same value among the `known` fields, or `None` if no row has the value.
+    pub fn full_name(&self, table: Table, known: &[String]) -> Option<String> {
+        match &self.place {
+            Place::Entries(entries) if !known.contains(&entries[0]) => places::full_name(table, &self.name, known),
+            _ => Some(self.name.clone()),
+        }
     }
 
     /// Returns the unit that the name implies, as in `duration_ms`, or the empty string.
     pub(super) fn unit(&self) -> &'static str {
-        match self.name.rsplit(['_', '.']).next() {
-            _ if matches!(self.place, Place::Duration) => "ms",
-            Some("ms") => "ms",
-            Some("nanos") => "ns",
-            Some("seconds") => "s",
-            Some("bytes") => "bytes",
-            _ => "",
-        }
+        if matches!(self.place, Place::Duration) { "ms" } else { crate::unit::of_name(&self.name) }
     }
 
     /// Returns the SQL for the value, for use in a select list.
@@ -88,14 +81,18 @@ impl Field {
             Place::Duration => "duration_nanos / 1e6".to_owned(),
             Place::Items(list) => format!("unnest({list})"),
             Place::Entries(entries) => {
-                let each = entries.iter().filter_map(|entry| entry.split_once('.'));
-                let each = Vec::from_iter(each.map(|(map, key)| format!("{map}[{}]", string(key)))).join(", ");
+                let read = |entry: &String| match entry.split_once('.') {
+                    Some((map, key)) => format!("{map}[{}]", string(key)),
+                    None => entry.clone(),
+                };
+                let each = Vec::from_iter(entries.iter().map(read)).join(", ");
                 if entries.len() == 1 { each } else { format!("coalesce({each})") }
             }
         }
     }
 
-    pub(super) fn text(&self) -> String {
+    /// Returns the SQL for the value as text.
+    pub fn text(&self) -> String {
         match self.place {
             Place::Number | Place::Duration => format!("cast({} as varchar)", self.value()),
             _ => self.value(),
@@ -141,8 +138,12 @@ impl Field {
         match (&self.place, value) {
             (Place::Entries(entries), None) => Vec::from_iter(entries.iter().map(lacks)).join(" "),
             (Place::Entries(entries), Some(value)) => {
-                let is_first = |at: usize| entries[..at].iter().map(lacks).chain([term(&entries[at], "=", value)]);
-                Vec::from_iter((0..entries.len()).map(|at| Vec::from_iter(is_first(at)).join(" "))).join(" or ")
+                // `a=1 or (a!~"" and (b=1 or …))` needs few terms, of which a filter may have only so many.
+                let from_last = entries.iter().rev().map(|entry| (entry, term(entry, "=", value)));
+                from_last.fold(String::new(), |later, (entry, is_here)| match later.is_empty() {
+                    true => is_here,
+                    false => format!("{is_here} or {}", all_of([lacks(entry), later])),
+                })
             }
             (Place::Duration, Some(ms)) => format!("duration_nanos={:.0}", 1e6 * ms.parse::<f64>().unwrap_or_default()),
             (Place::Duration, None) => "not duration_nanos>=0".to_owned(),

@@ -35,8 +35,8 @@ pub struct Funnel {
     pub steps: Vec<Filter>,
     /// The most seconds that may pass between the first step and any later step.
     pub within: i64,
-    /// True if the previous period is shown too.
-    pub has_previous: bool,
+    /// The name of the earlier period that is shown too, if any.
+    pub previous: Option<&'static str>,
     /// The field to group users by. A user belongs to the value that the field has at the user's first step.
     pub by: Option<Field>,
     /// If set, the chart lists the users who left after this step, counted from 1.
@@ -62,7 +62,7 @@ impl Funnel {
         // over from another kind of chart, and is ignored.
         let by = keys.get("by").map(|name| Field::new(table, name)).filter(|by| !by.is_list());
         Ok(Funnel {
-            has_previous: keys.is_set("previous")?,
+            previous: keys.previous()?,
             left: keys.number("left", steps.len() - 1)?,
             group: keys.get("group").filter(|_| by.is_some()).map(str::to_owned),
             events,

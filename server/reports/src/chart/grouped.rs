@@ -33,7 +33,7 @@ const TOP_MAX: usize = 100;
 const ONLY_PART: &str = " filter (where is_part)";
 
 /// A result column: one of the values that each group of a chart has.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Column {
     /// The column's heading.
     pub name: String,
@@ -41,8 +41,10 @@ pub struct Column {
     pub unit: String,
     /// True if the value is 0 without rows, rather than unknown.
     pub is_total: bool,
-    /// True if the values of several buckets or groups can be added to get the value of all their rows.
+    /// True if the values of several groups can be added to get the value of all their rows, and so can be stacked.
     pub adds_up: bool,
+    /// True if a bucket has no value until the bucket is over.
+    pub waits_for_bucket: bool,
     /// True if the values are times, in µs.
     pub is_time: bool,
     /// The search that narrows the chart's rows to this column's rows. Empty if the column uses all rows.
@@ -52,14 +54,14 @@ pub struct Column {
 impl Column {
     /// Creates a column for a value such as a mean or a ratio, which is unknown without rows and cannot be added up.
     pub fn new(name: String, unit: &str) -> Column {
-        Column { name, unit: unit.to_owned(), is_total: false, adds_up: false, is_time: false, search: String::new() }
+        Column { name, unit: unit.to_owned(), ..Column::default() }
     }
 }
 
 /// A group's value for each field. `None` stands for the rows that lack the field.
 pub type Group = Vec<Option<String>>;
 
-/// How a grouped chart is displayed.
+/// How a chart is displayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Show {
     /// As a series over time.
@@ -68,6 +70,8 @@ pub enum Show {
     Top,
     /// As one number for each group.
     Number,
+    /// As a heat map: how many numbers of each size each bucket has.
+    Heat,
 }
 
 /// The two searches of a ratio. The rows of `part` need not be a subset of the rows of `whole`.
@@ -94,8 +98,8 @@ pub struct Grouped {
     pub every: Option<i64>,
     /// How many groups are shown by name.
     pub top: usize,
-    /// True if the previous period is shown too.
-    pub has_previous: bool,
+    /// The name of the earlier period that is shown too, if any.
+    pub previous: Option<&'static str>,
     /// True if a span also counts for the spans that sampling dropped.
     pub is_scaled: bool,
     /// The unit of the quotient if there is one, and otherwise of the first measure.
@@ -131,7 +135,7 @@ impl Grouped {
         let usual_top = if show == Show::Time { 8 } else { 10 };
         let mut grouped = Grouped {
             every: keys.every()?,
-            has_previous: keys.is_set("previous")?,
+            previous: keys.previous()?,
             is_scaled: keys.is_set("scaled")?,
             unit: keys.get("unit").map(str::to_owned),
             top: keys.number("top", TOP_MAX)?.unwrap_or(usual_top),
@@ -165,7 +169,7 @@ impl Grouped {
             }
             columns.extend(names.into_iter().map(|name| Column {
                 is_total: measure.is_total(),
-                adds_up: matches!(measure, Measure::Count | Measure::Sum(_)),
+                adds_up: matches!(measure, Measure::Count | Measure::Rate | Measure::Sum(_)),
                 is_time: matches!(measure, Measure::Min(it) | Measure::Max(it) | Measure::Mean(it) if it.is_time),
                 search: measured.only.to_string(),
                 ..Column::new(name, measure.unit())

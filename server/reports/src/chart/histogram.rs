@@ -1,9 +1,12 @@
-//! The chart kind `histogram`, which counts the values of a numeric field in bins of equal width.
-use super::events::Events;
+//! The chart kind `histogram`, which counts the values of a numeric field in bins of equal width. As a heat map, it
+//! has the same bins for each bucket of time.
+use super::events::{Events, of_heat_map};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
+use crate::calendar::interval;
+use crate::range::Range;
 
-pub(super) const KEYS: &[&str] = &["of", "filter", "field", "width", "scaled", "unit"];
+pub(super) const KEYS: &[&str] = &["of", "filter", "field", "width", "scaled", "unit", "show", "every"];
 /// About how many bins there are, unless their width is chosen.
 const BINS: usize = 25;
 /// The most bins if the user chooses the width. One extra bin at each end holds the remaining numbers.
@@ -22,6 +25,8 @@ pub struct Histogram {
     pub is_scaled: bool,
     /// The unit of the numbers, or the empty string.
     pub unit: String,
+    is_heat_map: bool,
+    every: Option<i64>,
 }
 
 impl Histogram {
@@ -34,7 +39,15 @@ impl Histogram {
             Some(_) => return Err(InvalidChart::new("width", "must be a positive number, such as 10 or 0.5")),
         };
         let unit = keys.get("unit").unwrap_or(field.unit()).to_owned();
-        Ok(Histogram { events, field, width, is_scaled: keys.is_set("scaled")?, unit })
+        // Any other `show` is left over from another kind of chart.
+        let is_heat_map = keys.get("show") == Some("heat");
+        let every = if is_heat_map { keys.every()? } else { None };
+        Ok(Histogram { events, field, width, is_scaled: keys.is_set("scaled")?, unit, is_heat_map, every })
+    }
+
+    /// Returns the bucket length in seconds for `range`, or `None` unless the chart is a heat map.
+    pub fn buckets(&self, range: &Range) -> Option<i64> {
+        self.is_heat_map.then(|| of_heat_map(self.every, range))
     }
 
     /// Returns a title that names the field and the search.
@@ -44,7 +57,10 @@ impl Histogram {
 
     /// Returns the query with the columns `at_least`, `below` and `count` for each bin that is not empty. The first and
     /// the last bin may be open-ended, since a few extreme numbers would otherwise squeeze the rest into one bin.
-    pub(super) fn sql(&self) -> String {
+    /// A heat map has the column `time` first.
+    pub(super) fn sql(&self, range: &Range) -> String {
+        let bucket = self.buckets(range).map(|seconds| format!("{} as time, ", self.events.bucket(&interval(seconds))));
+        let time = if bucket.is_some() { "time, " } else { "" };
         let weight = self.events.weight(self.is_scaled).unwrap_or("1");
         let round_width = "power_of_ten * case when least_width <= power_of_ten then 1 \
                            when least_width <= 2 * power_of_ten then 2 \
@@ -56,7 +72,8 @@ impl Histogram {
         // The small offset puts 0.3 into the right bin. In floating point, 0.3 / 0.1 is slightly less than 3.
         let bin = |number: &str| format!("floor({number} / width + 1e-9)");
         format!(
-            "with numbers as (\n  select * from (select {number} as x, {weight} as weight\n      from {rows})\n  \
+            "with numbers as (\n  select * from (select {bucket}{number} as x, {weight} as weight\n      \
+               from {rows})\n  \
                where x is not null),\n\
              ends as (\n  select min(x) as minimum, max(x) as highest, binned_quantile(x, 0.99, 1) as p99,\n         \
                binned_quantile(x, 0.01, 1) as p1, bool_and(x = floor(x)) as are_whole from numbers),\n\
@@ -68,12 +85,13 @@ impl Histogram {
                from (select *, power(10.0, floor(log10(least_width))) as power_of_ten\n        \
                from (select *, greatest((usual_end - lowest) / {BINS}, \
                  case when are_whole or usual_end = lowest then 1 else 1e-6 end) as least_width from extent)))\n\
-             select case when bin >= first_bin then round(bin * width, 9) end as at_least,\n       \
+             select {time}case when bin >= first_bin then round(bin * width, 9) end as at_least,\n       \
                case when bin <= last_bin then round((bin + 1) * width, 9) end as below, sum(weight) as count\n\
-             from (select greatest(least({of_number}, {of_last} + 1), {of_first} - 1) as bin,\n        \
+             from (select {time}greatest(least({of_number}, {of_last} + 1), {of_first} - 1) as bin,\n        \
                {of_first} as first_bin, {of_last} as last_bin, width, weight\n      \
                from scale cross join numbers)\n\
-             group by bin, first_bin, last_bin, width\norder by 1 nulls first",
+             group by {time}bin, first_bin, last_bin, width\norder by {time}at_least nulls first",
+            bucket = bucket.unwrap_or_default(),
             number = self.field.finite_number(),
             rows = self.events.since(":from"),
             of_number = bin("x"),

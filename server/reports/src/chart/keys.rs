@@ -19,6 +19,15 @@ pub const MEASURE_KEYS: [[&str; 3]; 6] = [
     ["measure6", "field6", "only6"],
 ];
 
+/// The values of the key `previous`, each with the name of the period that the time range is compared with.
+pub const COMPARISONS: [(&str, &str); 5] = [
+    ("", "nothing"),
+    ("true", "previous period"),
+    ("1d", "a day earlier"),
+    ("7d", "a week earlier"),
+    ("28d", "four weeks earlier"),
+];
+
 /// What is wrong with one key.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{key}: {message}")]
@@ -149,6 +158,12 @@ impl Keys {
 
     pub(super) fn is_set(&self, key: &str) -> Result<bool, InvalidChart> {
         self.one_of(key, &[("false", false), ("true", true)])
+    }
+
+    /// Returns the name of the period that the key `previous` compares with, if any.
+    pub(super) fn previous(&self) -> Result<Option<&'static str>, InvalidChart> {
+        let is_compared = self.get("previous").is_some_and(|value| value != "false");
+        is_compared.then(|| self.one_of("previous", &COMPARISONS[1..])).transpose()
     }
 
     /// Parses a key as a whole number from 1 to `most`.

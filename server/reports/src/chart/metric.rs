@@ -1,15 +1,19 @@
-//! The chart kind `metric`: statistics of the statsd and OTLP metrics in the table `metrics`.
+//! The chart kind `metric`: statistics of the statsd and OTLP metrics in the table `metrics`. A scraped metric has
+//! the same settings and columns, and differs only in its query.
 //!
 //! A *series* is one metric name from one host with one set of tags. A *line* of the chart combines one or more series,
 //! although the result's column that names the line is called `series`. A *bucket* is the time that one point covers.
-use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, fitting, service_label};
+use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, fitting, of_heat_map, service_label};
+use super::field::Field;
+use super::grouped::{Column, Show};
 use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
 use crate::range::{Micros, Range};
+use crate::unit;
 use crate::window::Windows;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
-use metlog_read::filter::Filter;
+use metlog_read::filter::{self, Filter};
 
 pub(super) const KEYS: &[&str] =
     &["type", "name", "stat", "find", "by", "every", "gaps", "milliseconds", "show", "previous"];
@@ -17,6 +21,10 @@ pub(super) const KEYS: &[&str] =
 pub const ROWS_MAX: usize = 100_000;
 /// The shortest automatic bucket, in seconds: the default length of a statsd window.
 pub(super) const EVERY_MIN: i64 = 10;
+/// The same for a scraped metric: Prometheus's default time between scrapes.
+const SCRAPED_EVERY_MIN: i64 = 60;
+/// The same for a scraped count, which is uneven if some buckets have one scrape and others two.
+const SCRAPED_COUNT_EVERY_MIN: i64 = 300;
 /// Buckets per chart, unless their length is chosen.
 const BUCKETS: i64 = 120;
 /// The SQL for the factor that converts a line's values to ms, such as 1,000 if they are in seconds. The factor is null
@@ -25,64 +33,63 @@ const UNIT_MS: &str =
     "case when min(unit_ms(tags['unit'])) = max(unit_ms(tags['unit'])) then max(unit_ms(tags['unit'])) end";
 /// The SQL expressions that together identify a series.
 const SERIES: &str = "name, hostname, array_to_string(map_keys(tags), ','), array_to_string(map_values(tags), ',')";
-
-/// How the series with one name are split into the lines of a chart.
-#[derive(Debug, Clone)]
-pub(super) enum By {
-    Nothing,
-    Host,
-    Tag(String),
-}
-
-impl By {
-    pub(super) fn from_keys(keys: &Keys) -> Result<By, InvalidChart> {
-        Ok(match keys.at_most("by", 1)?.first().map(String::as_str) {
-            None => By::Nothing,
-            Some("host") => By::Host,
-            Some(tag) => By::Tag(tag.strip_prefix("tag:").unwrap_or(tag).to_owned()),
-        })
-    }
-}
+/// The SQL for the one service by which a series is grouped, out of all that a search finds it under.
+const SERVICE: &str = "coalesce(tags['service'], tags['service.name'], tags['logger'], split_part(name, '.', 1))";
 
 /// The settings of a chart of one or more metrics with the same type.
 #[derive(Debug, Clone)]
 pub struct Metric {
     /// The metrics' type, such as `counter`. The key is called `type`, and the table's column `kind`.
     pub kind: String,
-    names: Vec<String>,
+    /// The metrics' names. There is at least one.
+    pub names: Vec<String>,
     /// The statistics to show. There is at least one.
     pub statistics: Vec<Statistic>,
-    filter: Filter,
-    by: By,
+    pub(super) filter: Filter,
+    /// The field that splits the series of a name into lines.
+    pub by: Option<Field>,
     /// The length of a bucket in seconds, or `None` if the length follows the time range.
     pub every: Option<i64>,
     /// True if a bucket without a value is shown as 0 instead of as a gap.
-    pub is_filled: bool,
+    is_filled: bool,
     /// True if a timer's values are converted from the timer's own unit to milliseconds.
     pub is_in_ms: bool,
-    /// True if each line is shown as one number for the whole time range.
-    pub is_number: bool,
-    /// True if the previous period is shown too.
-    pub has_previous: bool,
+    /// Whether the chart is a series, plain numbers or a heat map.
+    pub show: Show,
+    /// The name of the earlier period that is shown too, if any.
+    pub previous: Option<&'static str>,
+    is_scraped: bool,
 }
 
 impl Metric {
     pub(super) fn from_keys(keys: &Keys) -> Result<Metric, InvalidChart> {
         keys.required("name", "the name of a metric")?;
         let kind = keys.required("type", "the metric's type: counter, gauge, timer or set")?;
-        let chosen = Statistic::from_keys(keys)?;
+        let show = keys.one_of("show", &[("time", Show::Time), ("number", Show::Number), ("heat", Show::Heat)])?;
+        if show == Show::Heat && !["timer", "histogram"].contains(&kind) {
+            return Err(InvalidChart::new("show", "a heat map needs a timer or a histogram"));
+        }
         Ok(Metric {
             kind: kind.to_owned(),
             names: keys.all("name").to_vec(),
-            statistics: if chosen.is_empty() { Statistic::usual(kind) } else { chosen },
+            statistics: Statistic::from_keys(keys, kind)?,
             filter: keys.filter("find", Table::Metrics)?,
-            by: By::from_keys(keys)?,
+            by: keys.at_most("by", 1)?.first().filter(|_| show != Show::Heat).map(|name| Metric::field(name)),
             every: keys.every()?,
             is_filled: keys.one_of("gaps", &[("gap", false), ("zero", true)])?,
             is_in_ms: keys.is_set("milliseconds")?,
-            is_number: keys.one_of("show", &[("time", false), ("number", true)])?,
-            has_previous: keys.is_set("previous")?,
+            show,
+            previous: keys.previous()?.filter(|_| show != Show::Heat),
+            is_scraped: keys.kind() == "scraped",
         })
+    }
+
+    /// Resolves the value of `by`. A name such as `kind` is a tag here, although `metrics` also has such a column.
+    pub fn field(by: &str) -> Field {
+        let is_column =
+            !["service", "hostname"].contains(&by) && filter::names(Table::Metrics).iter().any(|it| it == by);
+        let tag = by.strip_prefix("tag:").or(is_column.then_some(by));
+        Field::new(Table::Metrics, &tag.map_or(by.to_owned(), |tag| format!("tags.{tag}")))
     }
 
     /// Returns the bucket length in seconds for `range`. The `chosen` length is used unless it gives too many buckets.
@@ -92,23 +99,59 @@ impl Metric {
 
     /// Returns the bucket length in seconds for `range`, or `None` if the chart shows plain numbers.
     pub fn buckets(&self, range: &Range) -> Option<i64> {
-        (!self.is_number).then(|| Metric::bucket_seconds(range, self.every))
+        let least = match self.is_scraped {
+            true if self.is_per_interval() => SCRAPED_COUNT_EVERY_MIN,
+            true => SCRAPED_EVERY_MIN,
+            false => EVERY_MIN,
+        };
+        match self.show {
+            Show::Time => Some(fitting(self.every, range).unwrap_or(range.bucket_seconds(BUCKETS).max(least))),
+            Show::Heat => Some(of_heat_map(self.every, range).max(least)),
+            Show::Top | Show::Number => None,
+        }
     }
 
-    /// Returns the names of the statistics, which are also the names of the result's columns.
-    pub fn columns(&self) -> Vec<String> {
-        self.statistics.iter().map(Statistic::name).collect()
+    /// Returns the unit of a metric's samples, given the unit that the sender `declared` in OTLP, which may be empty.
+    pub fn sample_unit(&self, name: &str, declared: &str) -> String {
+        let is_timer = self.kind == "timer";
+        match (unit::of_otlp(declared), unit::of_name(name)) {
+            _ if self.is_in_ms && is_timer => "ms",
+            ("", "") if is_timer && declared.is_empty() => "ms",
+            ("", implied) => implied,
+            (declared, _) => declared,
+        }
+        .to_owned()
+    }
+
+    /// Returns a column for each statistic, for samples in `unit`.
+    pub fn columns(&self, unit: &str) -> Vec<Column> {
+        let is_counter = self.kind == "counter";
+        let column = |statistic: &Statistic| {
+            let unit = match statistic {
+                Statistic::Rate => unit::per_second(if is_counter { unit } else { "" }),
+                Statistic::Count if !is_counter => String::new(),
+                _ => unit.to_owned(),
+            };
+            Column {
+                is_total: self.is_filled || self.kind == "set" || (self.kind != "gauge" && statistic.is_total()),
+                adds_up: statistic.is_total(),
+                waits_for_bucket: *statistic == Statistic::Rate && !self.is_scraped,
+                ..Column::new(statistic.name(), &unit)
+            }
+        };
+        self.statistics.iter().map(column).collect()
     }
 
     /// Returns a title that lists the metrics and the statistics.
     pub fn title(&self) -> String {
-        format!("{}: {}", self.names.join(", "), self.columns().join(", "))
+        let statistics = Vec::from_iter(self.statistics.iter().map(Statistic::name)).join(", ");
+        format!("{}: {}", self.names.join(", "), if self.show == Show::Heat { "distribution" } else { &statistics })
     }
 
     /// True if a value depends on the length of its bucket.
     pub fn is_per_interval(&self) -> bool {
         let is_total = |statistic: &Statistic| matches!(statistic, Statistic::Count | Statistic::Sum);
-        !self.is_number && self.kind != "gauge" && self.statistics.iter().any(is_total)
+        self.show == Show::Time && self.kind != "gauge" && self.statistics.iter().any(is_total)
     }
 
     /// Returns true if the chart sums gauges. Such a sum adds up the mean of each series, not every sample: if one host
@@ -118,11 +161,13 @@ impl Metric {
     }
 
     fn line_name(&self) -> String {
-        match &self.by {
-            By::Nothing => "name".to_owned(),
-            By::Host => "concat(name, ' ', hostname)".to_owned(),
-            By::Tag(tag) => format!("concat(name, ' ', coalesce(tags[{}], '(none)'))", string(tag)),
-        }
+        let Some(by) = &self.by else { return "name".to_owned() };
+        let value = match by.name.as_str() {
+            "service" => SERVICE.to_owned(),
+            "hostname" => "tags['hostname'], hostname".to_owned(),
+            _ => by.text(),
+        };
+        format!("concat(name, ' ', coalesce({value}, '(none)'))")
     }
 
     fn name_list(&self) -> String {
@@ -141,7 +186,15 @@ impl Metric {
     /// Returns a select list with a column for each statistic. The column of a rate holds a count, which `table_sql`
     /// then divides by the seconds covered.
     fn values(&self) -> String {
+        if self.show == Show::Heat {
+            let sketch = if self.is_in_ms { "sketch_scale(sketch, unit_ms(tags['unit']))" } else { "sketch" };
+            return format!("sketch_merge({sketch}) as sketch");
+        }
         let value = |statistic: &Statistic| match statistic {
+            Statistic::Deviation if self.kind == "gauge" => "stddev_pop(value)".to_owned(),
+            Statistic::Percentile(_) if self.kind == "gauge" => {
+                format!("binned_quantile(value, {:?}, 1)", statistic.percent().unwrap_or_default() / 100.0)
+            }
             Statistic::Rate | Statistic::Count => statistic.sql(),
             Statistic::Sum if self.sums_gauges() => "sum(share)".to_owned(),
             _ if self.is_in_ms => format!("{} * {UNIT_MS}", statistic.sql()),
@@ -168,7 +221,7 @@ impl Metric {
     fn table_sql(&self, windows: &Windows, bucket_seconds: Option<i64>) -> String {
         let buckets = bucket_seconds.map(Buckets::from_seconds);
         let start = buckets.as_ref().map(|it| format!("calendar_bucket({}, {LAST_INSTANT}, :time_zone)", it.length));
-        if !self.statistics.contains(&Statistic::Rate) {
+        if self.show == Show::Heat || !self.statistics.contains(&Statistic::Rate) {
             return self.select(&windows.condition, start.as_deref(), &self.values());
         }
         let values = format!("{}, cast(max(window_seconds) as double) as window_seconds", self.values());
@@ -193,25 +246,26 @@ impl Metric {
         format!("{}\norder by {order}", self.table_sql(&Windows::new(range, now), bucket_seconds))
     }
 
-    /// Returns the query for up to two units of the chart's timers, which is enough to detect a mix. A timer is in ms
-    /// unless its tag `unit` names another unit, as in OpenTelemetry.
-    pub fn units_sql(&self, within: &str) -> String {
-        let unit = "coalesce(nullif(tags['unit'], ''), 'ms')";
-        format!("select distinct {unit} as unit from metrics where {within} and {} limit 2", self.condition(None))
+    /// Returns the query for each `name` and declared `unit` of the chart's metrics, with the mean length of their
+    /// windows as `seconds`.
+    pub fn survey_sql(&self, within: &str) -> String {
+        format!(
+            "select name, tags['unit'] as unit, avg(window_seconds) as seconds from metrics \
+             where {within} and {} group by 1, 2 order by 1, 2 limit 100",
+            self.condition(None)
+        )
     }
 
-    /// Returns the query for an alert. For a rate, a count or a sum, an idle line gets the value 0 instead of
-    /// disappearing. The same holds for any statistic of a set, but never for a gauge.
+    /// Returns the query for an alert. In a column of totals, an idle line gets the value 0 instead of disappearing.
     pub(super) fn alert_sql(&self) -> String {
         let service = service_label(&self.filter);
         let measured = self.table_sql(&Windows::until_present(), None);
-        let is_zero_if_idle =
-            |statistic: &Statistic| self.kind == "set" || (self.kind != "gauge" && statistic.is_total());
-        if !self.statistics.iter().any(is_zero_if_idle) {
+        let columns = self.columns("");
+        if !columns.iter().any(|column| column.is_total) {
             return format!("select {service}* from ({measured})");
         }
         let expected = match self.by {
-            By::Nothing => format!("select unnest([{}]) as series", self.name_list()),
+            None => format!("select unnest([{}]) as series", self.name_list()),
             _ => format!(
                 "select {} as series from metrics\n  \
                  where timestamp > {SEEN_SINCE} and timestamp <= :to and {}\n  group by 1",
@@ -219,9 +273,9 @@ impl Metric {
                 self.condition(None)
             ),
         };
-        let columns = self.statistics.iter().map(|statistic| match is_zero_if_idle(statistic) {
-            true => format!("coalesce(\"{0}\", 0) as \"{0}\"", statistic.name()),
-            false => format!("\"{}\"", statistic.name()),
+        let columns = columns.iter().map(|column| match column.is_total {
+            true => format!("coalesce(\"{0}\", 0) as \"{0}\"", column.name),
+            false => format!("\"{}\"", column.name),
         });
         format!(
             "with measured as (\n  {measured}),\nexpected as (\n  {expected})\n\

@@ -36,7 +36,7 @@ pub use funnel::{Funnel, STEPS_MAX};
 pub use grouped::{Column, Group, Grouped, Show};
 pub use histogram::{BINS_MAX, Histogram};
 pub use incidents::Incidents;
-pub use keys::{InvalidChart, Keys, MEASURE_KEYS, is_search};
+pub use keys::{COMPARISONS, InvalidChart, Keys, MEASURE_KEYS, is_search};
 pub use list::List;
 pub use measure::{MEASURES, Measure, Measured};
 pub use metric::{Metric, ROWS_MAX};
@@ -46,9 +46,11 @@ pub use statistic::Statistic;
 pub use template::{Template, write_out};
 
 use crate::calendar::{Calendar, DAY_SECONDS, MONTH_SECONDS, is_whole_days};
-use crate::number::iso;
+use crate::number::{iso, length};
+use crate::period::Shift;
 use crate::range::{Micros, Range, is_relative};
 use crate::statement::{Language, Statement};
+use metlog_read::filter::Filter;
 
 /// The table of a report's file that holds a description.
 pub const TABLE: &str = "query";
@@ -134,18 +136,70 @@ impl Description {
         Description::from_keys(&self.keys.clone().with(key, value))
     }
 
-    /// Returns the same chart, limited to the rows that also match the text of a search box. Returns `None` if this
-    /// kind of chart has no search.
+    /// Returns the key of the search that selects the chart's rows, or `None` if this kind of chart has no search.
+    pub fn search_key(&self) -> Option<&'static str> {
+        ["filter", "find"].into_iter().find(|key| self.kind.keys().contains(key))
+    }
+
+    /// Returns the same chart, limited to the rows that also match `more`. Returns `None` if the chart cannot apply such
+    /// a filter.
+    pub fn narrowed(&self, more: Filter) -> Option<Description> {
+        let key = self.search_key()?;
+        self.with(key, &self.keys.filter(key, more.table()).ok()?.and(more).to_string()).ok()
+    }
+
+    /// Returns the settings of a chart of metrics, whether they were sent or scraped.
+    pub fn metric(&self) -> Option<&Metric> {
+        match &self.kind {
+            Kind::Metric(metric) => Some(metric),
+            Kind::Scraped(scraped) => Some(&scraped.metric),
+            _ => None,
+        }
+    }
+
+    /// Returns the values that an alert can compare, with the units that their names imply.
+    pub fn columns(&self) -> Vec<Column> {
+        match &self.kind {
+            Kind::Grouped(grouped) => grouped.columns(),
+            Kind::Metric(metric) => metric.columns(&metric.sample_unit(&metric.names[0], "")),
+            Kind::Scraped(scraped) => vec![scraped.column()],
+            Kind::Funnel(_) => vec![Column::new("percent".to_owned(), "%")],
+            Kind::List(_) => vec![Column::new("messages".to_owned(), "")],
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the bucket length in seconds for `range`, or `None` if the chart is not over time.
+    pub fn buckets(&self, range: &Range) -> Option<i64> {
+        match &self.kind {
+            Kind::Grouped(grouped) => grouped.buckets(range),
+            Kind::Histogram(histogram) => histogram.buckets(range),
+            _ => self.metric()?.buckets(range),
+        }
+    }
+
+    /// True if the chart is a heat map over time.
+    pub fn is_heat_map(&self) -> bool {
+        self.keys.get("show") == Some("heat")
+    }
+
+    /// True if the chart is of metrics, and a value depends on the length of its bucket.
+    pub fn is_per_interval(&self) -> bool {
+        self.metric().is_some_and(Metric::is_per_interval)
+    }
+
+    /// Returns the way back from the `chosen` time range to the period that the chart compares it with.
     ///
     /// # Errors
-    /// If the search is invalid for the chart's table.
-    pub fn narrowed(&self, typed: &str) -> Result<Option<Description>, InvalidChart> {
-        let Some(key) = ["filter", "find"].into_iter().find(|key| self.kind.keys().contains(key)) else {
-            return Ok(None);
-        };
-        let table = self.keys.table();
-        let more = Keys::new([(key, write_out(table, typed).as_str())]).filter(key, table)?;
-        self.with(key, &self.keys.filter(key, table)?.and(more).to_string()).map(Some)
+    /// If no bucket begins so many days before another, as with weeks and "a day earlier".
+    pub fn shift(&self, chosen: &Range, calendar: Calendar, now: Micros) -> Result<Shift, InvalidChart> {
+        let Ok(Some(back)) = self.keys.seconds("previous") else { return Ok(Shift::new(chosen, calendar, now)) };
+        if let Some(every) = self.buckets(chosen).filter(|every| back % every != 0) {
+            let message =
+                format!("buckets of {} cannot be moved by {}; choose days or hours", length(every), length(back));
+            return Err(InvalidChart::new("previous", message));
+        }
+        Ok(Shift::from_days(back / DAY_SECONDS, calendar, now))
     }
 
     /// Returns a title that describes the chart.
@@ -170,9 +224,8 @@ impl Description {
     pub fn range(&self, chosen: &Range, calendar: Calendar, now: Micros) -> Range {
         let mut range = chosen.clone();
         let every = match &self.kind {
-            Kind::Grouped(grouped) if grouped.show == Show::Time => grouped.every,
             Kind::Retention(retention) => Some(retention.every),
-            _ => None,
+            _ => self.buckets(chosen).and(self.keys.every().unwrap_or_default()),
         };
         if let Some(every) = every.filter(|every| is_relative(&chosen.from) && is_whole_days(*every)) {
             range.start = calendar.start(every, chosen.start);
@@ -192,14 +245,17 @@ impl Description {
     pub fn statement(&self, range: &Range, now: Micros) -> Statement {
         let (language, text) = match &self.kind {
             Kind::Grouped(grouped) => (Language::Sql, grouped.sql(range, grouped.buckets(range))),
-            Kind::Histogram(histogram) => (Language::Sql, histogram.sql()),
+            Kind::Histogram(histogram) => (Language::Sql, histogram.sql(range)),
             Kind::Funnel(funnel) => (Language::Sql, funnel.sql()),
             Kind::Retention(retention) => (Language::Sql, retention.sql()),
             Kind::List(list) => (Language::Sql, list.sql(list::ROWS_SHOWN)),
             Kind::Metric(metric) => (Language::Sql, metric.sql(range, now, metric.buckets(range))),
             Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
             Kind::Incidents(incidents) => (Language::Sql, incidents.sql()),
-            Kind::Scraped(scraped) => (Language::Promql, scraped.promql()),
+            Kind::Scraped(scraped) => {
+                let window = self.buckets(range).map(|seconds| format!("{seconds}s"));
+                (Language::Promql, scraped.promql(window.as_deref().unwrap_or(scraped::WHOLE_RANGE)))
+            }
         };
         Statement { language, text }
     }
@@ -218,6 +274,9 @@ impl Description {
     /// If this kind of chart has no single value to compare.
     pub fn alert_statement(&self, is_zero_a_breach: bool) -> Result<Statement, InvalidChart> {
         let (language, text) = match &self.kind {
+            _ if self.is_heat_map() => {
+                return Err(InvalidChart::new("alert", "a heat map has no single value to compare"));
+            }
             Kind::Grouped(grouped) => (Language::Sql, grouped.alert_sql(is_zero_a_breach)),
             Kind::Funnel(funnel) => (Language::Sql, funnel.alert_sql()),
             Kind::Retention(_) | Kind::Histogram(_) => {
@@ -238,9 +297,7 @@ impl Description {
         let seconds = match &self.kind {
             Kind::Grouped(grouped) => grouped.every.filter(|_| grouped.show == Show::Time),
             Kind::Funnel(funnel) => Some(funnel.within),
-            Kind::Metric(metric) => metric.every.filter(|_| metric.is_per_interval()),
-            Kind::Scraped(scraped) => Some(scraped.increase_seconds),
-            Kind::Histogram(_) | Kind::Retention(_) | Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => None,
+            _ => self.metric().filter(|metric| metric.is_per_interval()).and_then(|metric| metric.every),
         };
         seconds.map(|seconds| if seconds == MONTH_SECONDS { 30 * DAY_SECONDS } else { seconds.max(60) })
     }

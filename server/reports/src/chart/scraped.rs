@@ -1,76 +1,53 @@
 //! The chart kind `scraped`, for a metric that was scraped or sent by remote write. The counters of such metrics are
 //! running totals, so the chart is translated to PromQL instead of SQL.
-use super::events::{WORD, single_term};
+//!
+//! Each series is first reduced over the whole bucket, and then the series of a line are combined. The maximum of an
+//! hour is `max(max_over_time(queue[1h]))`, evaluated at the end of that hour.
+use super::grouped::{Column, Show};
 use super::keys::{InvalidChart, Keys};
-use super::metric::By;
+use super::metric::Metric;
 use super::statistic::Statistic;
-use crate::number::span;
 use crate::parameter::Value;
-use crate::statement::{Language, Statement};
+use crate::range::{Micros, Range};
+use crate::statement::{Language, Prepared, Statement};
+use crate::unit;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
-use regex::Regex;
-use std::sync::LazyLock;
+use metlog_read::labels::{self, Condition, Matcher};
 
 pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every", "per", "show", "previous"];
-/// The seconds over which a counter's increase is taken, unless an interval is chosen.
-const INCREASE_SECONDS: i64 = 300;
+/// How long before a bucket the sample may lie from which a counter's increase is counted.
+const LOOKBACK: &str = "10m";
+/// The window of one number and of an alert: the whole time range.
+pub(super) const WHOLE_RANGE: &str = "$__range";
 
-/// Matches a quoted text, so as to skip it, or a comparison, whose column is captured.
-static COLUMN: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*"|([\w.]*)[=!~<>]+"#).expect("a constant pattern is valid"));
-
-/// A condition on a label.
-#[derive(Debug, Clone)]
-struct Matcher {
-    label: String,
-    /// The operator in the spelling that filters and SQL share: `=`, `!=`, `~` or `!~`.
-    operator: &'static str,
-    value: String,
+fn sql(condition: &Condition) -> String {
+    match condition {
+        Condition::Is(Matcher { label, operator, value }) => {
+            format!("coalesce(json_get_str(labels, {}), '') {operator} {}", string(label), string(value))
+        }
+        Condition::All(parts) => parts.iter().fold("true".to_owned(), |all, part| format!("{all} and {}", sql(part))),
+        Condition::Any(parts) => format!("({})", Vec::from_iter(parts.iter().map(sql)).join(" or ")),
+    }
 }
 
-impl Matcher {
-    /// Converts a search to a matcher. The search must be one comparison, or several alternatives for the same label.
-    fn from_search(search: &str) -> Option<Matcher> {
-        let mut terms = WORD.find_iter(search).map(|word| word.as_str()).filter(|word| *word != "or");
-        let first = Matcher::from_term(terms.next()?)?;
-        terms.try_fold(first, |one, term| {
-            let other = Matcher::from_term(term).filter(|other| other.label == one.label)?;
-            Some(Matcher { operator: "~", value: format!("{}|{}", one.pattern()?, other.pattern()?), ..other })
-        })
-    }
-
-    /// Returns a regular expression for the accepted values, or `None` if the matcher is negated.
-    fn pattern(&self) -> Option<String> {
-        match self.operator {
-            "=" => Some(format!("^{}$", regex::escape(&self.value))),
-            // The parentheses keep a flag such as `(?i)` from affecting the next alternative.
-            "~" if self.value.contains("(?") => Some(format!("({})", self.value)),
-            "~" => Some(self.value.clone()),
-            _ => None,
-        }
-    }
-
-    fn from_term(term: &str) -> Option<Matcher> {
-        let (column, operator, value) = single_term(term)?;
-        let label = match column.as_str() {
-            "service" => "job",
-            "hostname" => "instance",
-            other => other.strip_prefix("tags.")?,
-        };
-        Some(Matcher { label: label.to_owned(), operator, value })
-    }
-
-    fn sql(&self) -> String {
-        format!("coalesce(json_get_str(labels, {}), '') {} {}", string(&self.label), self.operator, string(&self.value))
-    }
-
-    fn promql(&self) -> String {
+/// Returns the PromQL for `read` of each series that meets `condition` and the `matchers`. A selector cannot say "or",
+/// so each alternative is read apart: `read({a="1"}) or read({b="1"})`.
+fn select(condition: &Condition, matchers: &str, read: &dyn Fn(&str) -> String) -> String {
+    let parts = if let Condition::All(parts) = condition { parts.as_slice() } else { std::slice::from_ref(condition) };
+    let mut matchers = matchers.to_owned();
+    for part in parts {
+        let Condition::Is(Matcher { label: name, operator, value }) = part else { continue };
         // A filter's pattern matches any part of a value, while a PromQL pattern must match the whole value.
-        let value = if self.operator.ends_with('~') { format!(".*(?:{}).*", self.value) } else { self.value.clone() };
-        format!("{}{}{}", label(&self.label), if self.operator == "~" { "=~" } else { self.operator }, text(&value))
+        let value = if operator.ends_with('~') { format!(".*(?:{value}).*") } else { value.clone() };
+        matchers += &format!(", {}{}{}", label(name), if *operator == "~" { "=~" } else { operator }, text(&value));
     }
+    let unions = parts.iter().filter_map(|part| {
+        let Condition::Any(alternatives) = part else { return None };
+        Some(format!("({})", Vec::from_iter(alternatives.iter().map(|it| select(it, &matchers, read))).join(" or ")))
+    });
+    unions.reduce(|one, two| format!("({one} and {two})")).unwrap_or_else(|| read(&format!("{{{matchers}}}")))
 }
 
 fn text(value: &str) -> String {
@@ -82,22 +59,14 @@ fn label(name: &str) -> String {
     if is_plain { name.to_owned() } else { text(name) }
 }
 
-/// Splits a search from the Metrics page into a filter that chooses names, and matchers that choose among a name's
+/// Splits a search from the Metrics page into a filter that chooses names, and a condition that chooses among a name's
 /// series.
-fn split(filter: &Filter) -> Result<(Filter, Vec<Matcher>), InvalidChart> {
-    let mut of_names = Filter::all(Table::Metrics);
-    let mut matchers = Vec::new();
-    for part in filter.parts().iter().flat_map(Filter::parts) {
-        let written = part.to_string();
-        let mut columns = COLUMN.captures_iter(&written).filter_map(|found| found.get(1));
-        if columns.all(|column| ["name", "text", "kind"].contains(&column.as_str())) {
-            of_names = of_names.and(part);
-        } else {
-            let message = format!("scraped metrics take conditions such as tags.mode~\"idle|user\", not `{written}`");
-            matchers.push(Matcher::from_search(&written).ok_or_else(|| InvalidChart::new("find", message))?);
-        }
-    }
-    Ok((of_names, matchers))
+fn split(filter: &Filter) -> Result<(Filter, Condition), InvalidChart> {
+    let parts: (Vec<_>, Vec<_>) = filter.parts().iter().flat_map(Filter::parts).partition(labels::is_of_names);
+    let [of_names, of_series] =
+        [parts.0, parts.1].map(|it| it.into_iter().fold(Filter::all(Table::Metrics), Filter::and));
+    let message = format!("scraped metrics take conditions such as tags.mode~\"idle|user\", not `{of_series}`");
+    Ok((of_names, Condition::from_filter(&of_series).ok_or_else(|| InvalidChart::new("find", message))?))
 }
 
 /// Returns the SQL for the `name` and `kind` of the scraped metrics in the time range that match a search. The kind
@@ -106,8 +75,8 @@ fn split(filter: &Filter) -> Result<(Filter, Vec<Matcher>), InvalidChart> {
 /// # Errors
 /// If the search has a condition that does not apply to scraped metrics.
 pub fn scraped_names(filter: &Filter, sees_metadata: bool) -> Result<String, InvalidChart> {
-    let (of_names, matchers) = split(filter)?;
-    let labelled = String::from_iter(matchers.iter().map(|matcher| format!(" and {}", matcher.sql())));
+    let (of_names, condition) = split(filter)?;
+    let labelled = sql(&condition);
     let declared = match sees_metadata {
         true => {
             "select name as family, min(type) as type from sample_metadata \
@@ -118,27 +87,25 @@ pub fn scraped_names(filter: &Filter, sees_metadata: bool) -> Result<String, Inv
     Ok(format!(
         "select * from (select name, coalesce(type, case when ends_with(name, '_bucket') then 'histogram' \
            when name ~ '_(total|count|sum)$' then 'counter' else 'gauge' end) as kind \
-         from (select name from sample_series where timestamp >= :from and timestamp < :to{labelled} group by 1) \
+         from (select name from sample_series where timestamp >= :from and timestamp < :to and {labelled} group by 1) \
          left join ({declared}) on name = family) where ({})",
         of_names.to_sql()
     ))
 }
 
 /// Returns a query that finds which of `names` have a series that matches `search`. The result has one series for each
-/// such name, with the label `__name__`.
+/// such name, with the label `__name__`. The search must not have alternatives for different labels.
 ///
 /// # Errors
 /// If the search is invalid, or has a condition that does not apply to scraped metrics.
 pub fn scraped_among(names: &[&str], search: &str) -> Result<Statement, InvalidChart> {
-    let (_, matchers) = split(&Keys::new([("find", search)]).filter("find", Table::Metrics)?)?;
+    let (_, condition) = split(&Keys::new([("find", search)]).filter("find", Table::Metrics)?)?;
     let names = Vec::from_iter(names.iter().copied().map(regex::escape)).join("|");
-    let text = format!("count by (__name__) ({})", selector("=~", &names, &matchers));
-    Ok(Statement { language: Language::Promql, text })
-}
-
-fn selector(operator: &str, name: &str, matchers: &[Matcher]) -> String {
-    let matchers = String::from_iter(matchers.iter().map(|matcher| format!(", {}", matcher.promql())));
-    format!("{{__name__{operator}{}{matchers}}}", text(name))
+    let read = |selector: &str| format!("count by (__name__) ({selector})");
+    Ok(Statement {
+        language: Language::Promql,
+        text: select(&condition, &format!("__name__=~{}", text(&names)), &read),
+    })
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,19 +118,14 @@ enum Type {
 /// The settings of a chart of one statistic of one scraped metric.
 #[derive(Debug, Clone)]
 pub struct Scraped {
+    /// The settings that all metrics have, with one name and one statistic.
+    pub metric: Metric,
     kind: Type,
-    name: String,
     /// If set, the value is shown as a percentage of this other metric.
     per: Option<String>,
-    statistic: Statistic,
-    matchers: Vec<Matcher>,
-    /// The label that splits the chart into lines.
-    pub by: Option<String>,
-    pub(super) increase_seconds: i64,
-    /// True if each line is shown as one number.
-    pub is_number: bool,
-    /// True if the previous period is shown too.
-    pub has_previous: bool,
+    condition: Condition,
+    /// The labels that split the chart into lines. The first that a series has counts, under the name of the first.
+    pub by: Vec<String>,
 }
 
 impl Scraped {
@@ -171,149 +133,165 @@ impl Scraped {
         let types = [("gauge", Type::Gauge), ("counter", Type::Counter), ("histogram", Type::Histogram)];
         let kind = keys.one_of("type", &types)?;
         keys.at_most("name", 1)?;
-        keys.at_most("stat", 1)?;
-        let statistic = match (Statistic::from_keys(keys)?.pop(), kind) {
-            (Some(Statistic::Min | Statistic::Max | Statistic::Deviation | Statistic::Last), Type::Histogram) => {
-                return Err(InvalidChart::new("stat", "a histogram has only a rate, count, sum, mean and percentiles"));
+        let own = keys.only(KEYS).with("kind", "scraped").with("type", keys.get("type").unwrap_or("gauge"));
+        let metric = Metric::from_keys(&own)?;
+        match (&metric.statistics[..], kind) {
+            ([Statistic::Min | Statistic::Max | Statistic::Deviation | Statistic::Last], Type::Histogram) => {
+                Err(InvalidChart::new("stat", "a histogram has only a rate, count, sum, mean and percentiles"))
             }
-            (Some(chosen), _) => chosen,
-            (None, Type::Gauge) => Statistic::Mean,
-            (None, Type::Counter) => Statistic::Rate,
-            (None, Type::Histogram) => Statistic::Percentile("95".to_owned()),
-        };
-        let by = match By::from_keys(keys)? {
-            By::Nothing => None,
-            By::Host => Some("instance".to_owned()),
-            By::Tag(label) => Some(label),
-        };
-        Ok(Scraped {
-            kind,
-            name: keys.required("name", "the name of a metric")?.to_owned(),
-            per: keys.get("per").map(str::to_owned),
-            statistic,
-            matchers: split(&keys.filter("find", Table::Metrics)?)?.1,
-            by,
-            increase_seconds: keys.every()?.unwrap_or(INCREASE_SECONDS),
-            is_number: keys.one_of("show", &[("time", false), ("number", true)])?,
-            has_previous: keys.is_set("previous")?,
-        })
+            ([_], _) => Ok(Scraped {
+                per: keys.get("per").filter(|_| metric.show != Show::Heat).map(str::to_owned),
+                condition: split(&metric.filter)?.1,
+                by: metric.by.as_ref().map(|by| labels::named(&by.name)).unwrap_or_default(),
+                kind,
+                metric,
+            }),
+            _ => Err(InvalidChart::new("stat", "a chart of a scraped metric has one statistic")),
+        }
+    }
+
+    fn statistic(&self) -> &Statistic {
+        &self.metric.statistics[0]
+    }
+
+    /// Returns true if the statistic compares the rates of a counter's series, as their maximum does.
+    fn is_of_rates(&self) -> bool {
+        self.kind == Type::Counter && !self.statistic().is_total() && *self.statistic() != Statistic::Last
     }
 
     /// Returns a title that names the metric and the statistic.
     pub fn title(&self) -> String {
-        let statistic = self.statistic.name();
-        let what = match (self.kind, &self.statistic) {
-            (_, Statistic::Last) => "sum of the last values".to_owned(),
-            (Type::Gauge, Statistic::Count) => "number of series".to_owned(),
-            (Type::Gauge, _) | (_, Statistic::Rate) => statistic,
-            (_, Statistic::Count | Statistic::Sum) if self.is_number => statistic,
-            (_, Statistic::Count | Statistic::Sum) => format!("{statistic} in {}", span(self.increase_seconds as f64)),
-            (Type::Counter, _) => format!("{statistic} of the rates"),
-            (Type::Histogram, _) => statistic,
+        let name = &self.metric.names[0];
+        let title = match (self.kind, self.statistic()) {
+            (_, Statistic::Last) => format!("{name}: sum of the last values"),
+            (Type::Gauge, Statistic::Count) => format!("{name}: number of series"),
+            _ if self.is_of_rates() => format!("{} of the rates", self.metric.title()),
+            _ => self.metric.title(),
         };
-        let per = self.per.as_ref().map(|per| format!(" in % of {per}")).unwrap_or_default();
-        format!("{}: {what}{per}", self.name)
-    }
-
-    /// Returns true if the values are estimates rather than the samples themselves. PromQL extrapolates rates, and
-    /// interpolates within histogram buckets.
-    pub fn is_estimate(&self) -> bool {
-        self.statistic == Statistic::Rate || (self.kind != Type::Gauge && self.statistic != Statistic::Last)
-    }
-
-    /// Returns true if the chart shows one number that covers the whole time range. A gauge shown as a number has its
-    /// latest value instead.
-    pub fn is_of_range(&self) -> bool {
-        self.is_number && self.is_estimate()
+        title + &self.per.as_ref().map(|per| format!(" in % of {per}")).unwrap_or_default()
     }
 
     /// Returns true if the chart shows a count per second.
     pub fn is_rate(&self) -> bool {
-        self.statistic == Statistic::Rate && self.kind != Type::Gauge && self.per.is_none()
+        *self.statistic() == Statistic::Rate && self.kind != Type::Gauge && self.per.is_none()
     }
 
-    /// Returns the unit that the statistic and the metric's name imply, or the empty string.
-    pub fn unit(&self) -> &'static str {
-        match self.name.trim_end_matches("_bucket").rsplit('_').next() {
-            _ if self.per.is_some() => "%",
-            // Seconds per second have no unit.
-            _ if self.statistic == Statistic::Rate && self.name.ends_with("_seconds_total") => "",
-            _ if self.statistic == Statistic::Rate => "/s",
-            _ if self.statistic == Statistic::Count => "",
-            Some("seconds") => "s",
-            Some("bytes") => "bytes",
-            _ => "",
+    pub(super) fn column(&self) -> Column {
+        let name = "value".to_owned();
+        let unit = unit::of_name(&self.metric.names[0]);
+        match self.per {
+            Some(_) => Column::new(name, "%"),
+            None if self.is_of_rates() => Column::new(name, &unit::per_second(unit)),
+            None => Column { name, ..self.metric.columns(unit).remove(0) },
         }
     }
 
-    fn selector(&self, name: &str) -> String {
-        selector("=", name, &self.matchers)
+    /// Returns the PromQL for `read` of each of the chart's series in the metric `name`.
+    fn each(&self, name: &str, read: &dyn Fn(&str) -> String) -> String {
+        let series = select(&self.condition, &format!("__name__={}", text(name)), read);
+        let [first, _, ..] = &self.by[..] else { return series };
+        // PromQL has no `coalesce`, so join the labels' values, and take the first that is not empty.
+        let all = Vec::from_iter(self.by.iter().map(|name| text(name))).join(", ");
+        let joined = format!(r#"label_join({series}, "__all", "\n", {all})"#);
+        format!(r#"label_replace({joined}, {}, {}, "__all", "\n*([^\n]*).*")"#, text(first), text("$1"))
     }
 
     fn across(&self, function: &str, argument: &str) -> String {
-        match &self.by {
+        match self.by.first() {
             Some(by) => format!("{function} by ({}) ({argument})", label(by)),
             None => format!("{function}({argument})"),
         }
     }
 
-    /// Returns the PromQL for the statistic of the metric `name`, with rates over `window` and increases over
-    /// `interval`.
-    fn measured(&self, name: &str, window: &str, interval: &str) -> String {
+    /// Returns the PromQL for the statistic of the metric `name`, over all samples in `window`.
+    fn measured(&self, name: &str, window: &str) -> String {
         let family = name.strip_suffix("_bucket").filter(|_| self.kind == Type::Histogram);
-        let series = |ending: &str| self.selector(&family.map_or(name.to_owned(), |it| format!("{it}{ending}")));
-        let rate = |ending: &str| format!("rate({}[{window}])", series(ending));
-        let increase = |ending: &str| format!("increase({}[{interval}])", series(ending));
-        let each = if self.kind == Type::Gauge { series("") } else { rate("") };
-        let q = self.statistic.percent().unwrap_or_default() / 100.0;
-        match (&self.statistic, self.kind) {
-            (Statistic::Rate, _) => self.across("sum", &rate("_count")),
-            (Statistic::Count, Type::Gauge) => self.across("count", &each),
-            (Statistic::Count, _) => self.across("sum", &increase("_count")),
-            (Statistic::Sum, Type::Gauge) | (Statistic::Last, _) => self.across("sum", &series("")),
-            (Statistic::Sum, _) => self.across("sum", &increase("_sum")),
-            (Statistic::Mean, Type::Histogram) => {
-                format!("{} / {}", self.across("sum", &rate("_sum")), self.across("sum", &rate("_count")))
+        let growth = |function: &str, ending: &str| {
+            let name = family.map_or(name.to_owned(), |family| format!("{family}{ending}"));
+            self.each(&name, &|series| format!("{function}_within({series}[{window} + {LOOKBACK}], {window})"))
+        };
+        let over_time = |function: &str| self.each(name, &|series| format!("{function}_over_time({series}[{window}])"));
+        let each = |function: &str| if self.kind == Type::Gauge { over_time(function) } else { growth("rate", "") };
+        let latest = self.each(name, &str::to_owned);
+        let sum = |series: String| self.across("sum", &series);
+        let mean = |sums: String| format!("({} / {})", sum(sums), sum(over_time("count")));
+        let by = self.by.first().map(|by| format!(", {}", label(by))).unwrap_or_default();
+        let bins = format!("sum by (le{by}) ({})", growth("increase", "_bucket"));
+        let q = self.statistic().percent().unwrap_or_default() / 100.0;
+        match (self.statistic(), self.kind) {
+            _ if self.metric.show == Show::Heat => bins,
+            (Statistic::Rate, _) => sum(growth("rate", "_count")),
+            // A short bucket can lie between two scrapes of a series, which then counts with its latest value.
+            (Statistic::Count, Type::Gauge) => self.across("count", &format!("{} or {latest}", over_time("avg"))),
+            (Statistic::Sum, Type::Gauge) => sum(format!("{} or {latest}", over_time("avg"))),
+            // A series that has ended must not be added to its successor.
+            (Statistic::Last, _) => format!("({} or {})", sum(latest), sum(over_time("last"))),
+            (Statistic::Count, _) => sum(growth("increase", "_count")),
+            (Statistic::Sum, _) => sum(growth("increase", "_sum")),
+            (Statistic::Mean, Type::Gauge) => mean(over_time("sum")),
+            (Statistic::Mean, Type::Counter) => self.across("avg", &each("avg")),
+            (Statistic::Mean, _) => {
+                format!("({} / {})", sum(growth("increase", "_sum")), sum(growth("increase", "_count")))
             }
-            (Statistic::Mean, _) => self.across("avg", &each),
-            (Statistic::Min, _) => self.across("min", &each),
-            (Statistic::Max, _) => self.across("max", &each),
-            (Statistic::Deviation, _) => self.across("stddev", &each),
-            (Statistic::Percentile(_), Type::Histogram) => {
-                let by = self.by.as_ref().map(|by| format!(", {}", label(by))).unwrap_or_default();
-                format!("histogram_quantile({q}, sum by (le{by}) ({}))", rate("_bucket"))
+            (Statistic::Min, _) => self.across("min", &each("min")),
+            (Statistic::Max, _) => self.across("max", &each("max")),
+            (Statistic::Deviation, Type::Gauge) => {
+                let squares = format!("{} * ({} + {} ^ 2)", over_time("count"), over_time("stdvar"), over_time("avg"));
+                format!("sqrt(abs({} - {} ^ 2))", mean(squares), mean(over_time("sum")))
             }
-            (Statistic::Percentile(_), _) => self.across("quantile", &format!("{q}, {each}")),
+            (Statistic::Deviation, _) => self.across("stddev", &each("stddev")),
+            (Statistic::Percentile(_), Type::Histogram) => format!("histogram_quantile({q}, {bins})"),
+            (Statistic::Percentile(_), Type::Counter) => {
+                self.across("quantile", &format!("{q}, {}", growth("rate", "")))
+            }
+            (Statistic::Percentile(_), Type::Gauge) => {
+                let own = self.each(name, &|series| format!("quantile_over_time({q}, {series}[{window}])"));
+                self.across("quantile", &format!("{q}, {own}"))
+            }
         }
     }
 
-    fn expression(&self, window: &str, interval: &str) -> String {
-        let part = self.measured(&self.name, window, interval);
-        let Some(whole) = self.per.as_ref().map(|per| self.measured(per, window, interval)) else { return part };
+    /// Returns the PromQL for the value of the bucket that ends at the time of evaluation. `window` is its length.
+    pub(super) fn promql(&self, window: &str) -> String {
+        let part = self.measured(&self.metric.names[0], window);
+        let Some(whole) = self.per.as_ref().map(|per| self.measured(per, window)) else { return part };
         // A counter of failures often has no series until the first one.
         format!("100 * ({part} or 0 * {whole}) / ({whole} != 0)")
     }
 
-    pub(super) fn promql(&self) -> String {
-        if self.is_of_range() {
-            return self.expression("$__range", "$__range");
-        }
-        self.expression("$__rate_interval", &format!("{}s", self.increase_seconds))
+    /// Returns the queries for the buckets between `edges`, whose rows have a bucket's end as their `time`. PromQL's
+    /// steps are even, so each run of equally long buckets needs a query.
+    pub fn queries(&self, edges: &[Micros]) -> Vec<Prepared> {
+        let buckets = edges.windows(2).map(|pair| (pair[1] / 1_000 - pair[0] / 1_000, pair[1]));
+        let buckets = Vec::from_iter(buckets.filter(|(length, _)| *length > 0));
+        let query = |run: &[(i64, Micros)]| {
+            let (length, first_end) = run[0];
+            let statement = Statement { language: Language::Promql, text: self.promql(&format!("{length}ms")) };
+            statement.in_steps(&Range::from_instants(first_end, run[run.len() - 1].1), length)
+        };
+        buckets.chunk_by(|one, next| one.0 == next.0).map(query).collect()
+    }
+
+    /// Returns a query whose result has a column for each label of the chart's series, followed by a value.
+    pub fn labels(&self, range: &Range) -> Prepared {
+        let text = self.each(&self.metric.names[0], &|series| format!("count_over_time({series}[{WHOLE_RANGE}])"));
+        Statement { language: Language::Promql, text }.at_end_of(range)
     }
 
     /// Returns the PromQL for an alert. If `is_zero_a_breach`, a count whose series have ended gets the value 0. A
     /// ratio of counts whose whole is 0 or missing is 100 % if the part is above 0, and otherwise 0.
     pub(super) fn alert_promql(&self, is_zero_a_breach: bool) -> String {
-        let mut value = self.expression("$__range", "$__range");
-        let is_count = self.kind != Type::Gauge && self.statistic.is_total();
+        let name = &self.metric.names[0];
+        let mut value = self.promql(WHOLE_RANGE);
+        let is_count = self.kind != Type::Gauge && self.statistic().is_total();
         if is_count && self.per.is_some() {
-            value = format!("{value} or 100 * ({} > bool 0)", self.measured(&self.name, "$__range", "$__range"));
+            value = format!("{value} or 100 * ({} > bool 0)", self.measured(name, WHOLE_RANGE));
         }
         if !is_count || !is_zero_a_breach {
             return value;
         }
-        let name = self.per.as_ref().unwrap_or(&self.name);
-        let seen = self.across("group", &format!("last_over_time({}[1d])", self.selector(name)));
-        if self.by.is_some() { format!("{value} or 0 * {seen}") } else { format!("{value} or vector(0)") }
+        let seen = self.each(self.per.as_ref().unwrap_or(name), &|series| format!("last_over_time({series}[1d])"));
+        let seen = self.across("group", &seen);
+        if self.by.is_empty() { format!("{value} or vector(0)") } else { format!("{value} or 0 * {seen}") }
     }
 }

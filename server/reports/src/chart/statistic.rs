@@ -4,6 +4,7 @@
 //! Percentiles come from merged sketches, which are compact summaries of all values. Unlike percentiles of percentiles,
 //! they are therefore valid across hours and hosts.
 use super::keys::{InvalidChart, Keys};
+use super::measure::MEASURES;
 
 /// Maximum length of a percentile's number, in characters.
 const DIGITS_MAX: usize = 8;
@@ -32,20 +33,33 @@ pub enum Statistic {
 }
 
 impl Statistic {
-    /// The statistics that the form offers, each with its name and label.
-    pub const OFFERED: [(&str, &str); 11] = [
-        ("rate", "per second"),
-        ("count", "number of values"),
-        ("sum", "sum of the values"),
-        ("mean", "mean of the values"),
-        ("min", "smallest"),
-        ("max", "largest"),
-        ("std", "standard deviation"),
-        ("last", "last value"),
-        ("p50", "median"),
-        ("p95", "95th percentile"),
-        ("p99", "99th percentile"),
-    ];
+    /// Returns the values of the key `stat` that suit a type of metric, each with its label. The first is the default.
+    pub fn suited(kind: &str) -> Vec<(&'static str, &'static str)> {
+        let names: &[&str] = match kind {
+            "counter" => &["rate", "count"],
+            "timer" => &[
+                "p50,p95,p99",
+                "p50",
+                "p75",
+                "p90",
+                "p95",
+                "p99",
+                "p99.9",
+                "mean",
+                "min",
+                "max",
+                "std",
+                "sum",
+                "count",
+                "rate",
+            ],
+            "histogram" => &["p95", "p50", "p75", "p90", "p99", "p99.9", "mean", "sum", "count", "rate"],
+            "set" => &["max", "min"],
+            _ => &["mean", "min", "max", "sum", "last"],
+        };
+        let labels = MEASURES.into_iter().chain([("std", "standard deviation"), ("last", "last value")]);
+        names.iter().filter_map(|name| labels.clone().find(|(other, _)| other == name)).collect()
+    }
 
     /// Parses a name: `mean`, `p99`, `p99.9`.
     pub fn read(name: &str) -> Option<Statistic> {
@@ -68,10 +82,12 @@ impl Statistic {
         })
     }
 
-    /// Parses the values of the key `stat`, and drops duplicates.
-    pub(super) fn from_keys(keys: &Keys) -> Result<Vec<Statistic>, InvalidChart> {
+    /// Parses the values of the key `stat`, and drops duplicates. The default depends on the `kind` of metric.
+    pub(super) fn from_keys(keys: &Keys, kind: &str) -> Result<Vec<Statistic>, InvalidChart> {
         let mut all = Vec::new();
-        for name in keys.all("stat") {
+        let chosen = keys.all("stat").join(",");
+        let names = if chosen.is_empty() { Statistic::suited(kind)[0].0 } else { &chosen };
+        for name in names.split(',') {
             let unknown = || InvalidChart::new("stat", format!("`{name}` is no statistic, as rate, mean and p95 are"));
             let statistic = Statistic::read(name).ok_or_else(unknown)?;
             if !all.contains(&statistic) {
@@ -107,16 +123,6 @@ impl Statistic {
         matches!(self, Statistic::Rate | Statistic::Count | Statistic::Sum)
     }
 
-    /// Returns the default statistics for a kind of series.
-    pub(super) fn usual(kind: &str) -> Vec<Statistic> {
-        match kind {
-            "counter" => vec![Statistic::Rate],
-            "timer" => ["50", "95", "99"].map(|digits| Statistic::Percentile(digits.to_owned())).to_vec(),
-            "set" => vec![Statistic::Max],
-            _ => vec![Statistic::Mean],
-        }
-    }
-
     /// Returns the SQL aggregate over a bucket's rows, which is null where the statistic is undefined. A rate is
     /// returned as a count, which the caller divides by the time.
     pub(super) fn sql(&self) -> String {
@@ -146,7 +152,7 @@ mod tests {
 
     #[test]
     fn every_name_is_read_again() {
-        for (name, _) in Statistic::OFFERED {
+        for name in ["timer", "gauge"].into_iter().flat_map(Statistic::suited).flat_map(|(names, _)| names.split(',')) {
             assert_eq!(Statistic::read(name).unwrap().name(), name);
         }
         assert_eq!(

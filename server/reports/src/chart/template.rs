@@ -84,8 +84,9 @@ impl Keys {
     }
 }
 
-/// Expands the text of a search box to a full filter. Variables are protected, so that they do not end up in quotes.
-pub fn write_out(table: Table, text: &str) -> String {
+/// Expands the text of a search box to a full filter, for rows with the `known` fields. Variables are protected, so
+/// that they do not end up in quotes.
+pub fn write_out(table: Table, text: &str, known: &[String]) -> String {
     let mut hidden = Vec::new();
     let masked = WORD.replace_all(text, |word: &Captures<'_>| {
         let Some(reference) = Reference::from_term(&word[0]) else { return word[0].to_owned() };
@@ -93,7 +94,7 @@ pub fn write_out(table: Table, text: &str) -> String {
         hidden.push((stand_in.clone(), word[0][reference.comparison.len()..].to_owned()));
         format!("{}{stand_in}", reference.comparison)
     });
-    let written = typed::write_out(table, &masked);
+    let written = typed::write_out_among(table, &masked, known);
     hidden.iter().fold(written, |written, (stand_in, variable)| written.replace(stand_in, variable))
 }
 

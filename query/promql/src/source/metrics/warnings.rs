@@ -1,8 +1,8 @@
 //! The warnings that a response carries when its numbers may differ from what Prometheus would return.
 
 /// The functions whose results do not depend on where a counter starts.
-pub(super) const OF_DIFFERENCES: [&str; 8] =
-    ["rate", "increase", "irate", "delta", "idelta", "deriv", "changes", "resets"];
+pub(super) const OF_DIFFERENCES: [&str; 10] =
+    ["rate", "increase", "irate", "delta", "idelta", "deriv", "changes", "resets", "rate_within", "increase_within"];
 
 pub(in crate::source) const RUNNING_TOTALS: &str = "these counters were sent or stored as increments, so their totals here \
     start at 0 shortly before the queried range: use rate() or increase()";

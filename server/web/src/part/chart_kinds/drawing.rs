@@ -2,14 +2,14 @@
 //!
 //! A *line* is the table's entry for one group, such as one service, and a *column* is one measure, such as a count.
 //! Each pair of a line and a column becomes a series or a big number.
-use super::table::{Buckets, CURRENT, ChartTable, Line, OF_PREVIOUS, PREVIOUS};
+use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::{Cell, time};
 use crate::part::bars::{link_to, track};
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series, Shape};
 use crate::part::colour;
 use crate::part::measure::change;
-use crate::part::style::{Style, Summary, temporal_comparison, temporal_tile};
+use crate::part::style::{Style, Summary, promql_label, temporal_comparison, temporal_tile};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -48,6 +48,9 @@ pub(super) struct Order {
     pub(super) links: Vec<String>,
 }
 
+/// A line, and the index of one of its columns.
+pub(super) type Pair<'p> = (&'p Line, usize);
+
 pub(super) struct Drawing<'d> {
     request: &'d RequestContext,
     table: &'d ChartTable,
@@ -72,14 +75,10 @@ impl<'d> Drawing<'d> {
         Ok(Drawing { request, table, look, shown: if named.is_empty() { usual.collect() } else { named } })
     }
 
-    pub(super) fn shown(&self) -> &[usize] {
-        &self.shown
-    }
-
     /// Returns the pairs of a line and a column that have values to draw. A column of totals always has values.
-    pub(super) fn pairs(&self, columns: &[usize]) -> Vec<(&'d Line, usize)> {
+    pub(super) fn pairs(&self) -> Vec<Pair<'d>> {
         let table = self.table;
-        let all = table.lines.iter().flat_map(|line| columns.iter().map(move |&column| (line, column)));
+        let all = table.lines.iter().flat_map(|line| self.shown.iter().map(move |&column| (line, column)));
         let has_value = |line: &Line, column: usize| {
             line.cells.iter().flat_map(|cells| cells.values()).any(|values| values[column].is_some())
         };
@@ -100,13 +99,17 @@ impl<'d> Drawing<'d> {
         if line.group.is_empty() && !self.table.keys.is_empty() {
             return own.to_owned();
         }
-        self.look.style.name(own, |wanted| line.group[self.table.keys.iter().position(|key| key == wanted)?].clone())
+        self.look.style.name(own, |wanted| match self.table.keys.iter().position(|key| key == wanted) {
+            Some(_) if wanted == "series" => Some(line.label.clone()),
+            Some(at) => line.group[at].clone(),
+            None => promql_label(line.group.first()?.as_ref()?, wanted),
+        })
     }
 
-    /// Returns the style of a column's values. The report's thresholds apply only to columns with the same unit as the
+    /// Returns the style of a pair's values. The report's thresholds apply only to values with the same unit as the
     /// first shown column.
-    fn style(&self, column: usize) -> Style {
-        let unit = self.table.columns[column].unit.clone();
+    fn style(&self, (line, column): Pair<'_>) -> Style {
+        let unit = self.table.unit(line, column).to_owned();
         let is_first = unit == self.table.columns[self.shown[0]].unit;
         if is_first { Style { unit, ..self.look.style.clone() } } else { Style { unit, ..Style::default() } }
     }
@@ -116,43 +119,52 @@ impl<'d> Drawing<'d> {
         block::cut_ends(self.request, self.request.range.start, &buckets.starts, buckets.seconds)
     }
 
-    /// Renders a time series chart for each run of adjacent columns with the same unit. A column of times gets a
-    /// warning instead. `can_stack` allows stacked bars if the sum of the series is meaningful.
+    /// Returns the pairs of each plot: one plot for each unit, in the order of the columns. Times make no plot.
+    pub(super) fn plots(&self) -> Vec<Vec<Pair<'d>>> {
+        let unit = |&(line, column): &Pair<'d>| self.table.unit(line, column);
+        let mut pairs = self.pairs();
+        pairs.retain(|(_, column)| !self.table.columns[*column].is_time);
+        pairs.sort_by_key(|pair| (self.shown.iter().position(|at| unit(&(pair.0, *at)) == unit(pair)), unit(pair)));
+        pairs.chunk_by(|one, two| unit(one) == unit(two)).map(<[_]>::to_vec).collect()
+    }
+
+    /// Renders the plots, and a warning for a column of times. With `can_stack`, sums are stacked by default.
     pub(super) fn over_time(&self, buckets: &Buckets, can_stack: bool) -> Markup {
-        let has_same_unit = |one: &usize, two: &usize| self.table.columns[*one].unit == self.table.columns[*two].unit;
-        let (times, numbers): (Vec<usize>, Vec<usize>) =
-            self.shown.iter().copied().partition(|column| self.table.columns[*column].is_time);
         html! {
-            @for column in times { p.banner.warn {
-                code { (visible(&self.table.columns[column].name)) }
-                " is a time, so it makes no line. Show it as a number or in a top list."
+            @for column in self.shown.iter().map(|at| &self.table.columns[*at]).filter(|it| it.is_time) { p.banner.warn {
+                code { (visible(&column.name)) } " is a time, so it makes no line. Show it as a number or in a top list."
             } }
-            @for columns in numbers.chunk_by(has_same_unit) {
-                @let (chart, current, links) = self.plot(buckets, columns, can_stack);
-                (chart.show_buckets(current, &links, &self.style(columns[0]).levels(), self.cut(buckets)))
+            @for pairs in self.plots() {
+                @let (chart, links) = self.plot(buckets, &pairs, can_stack);
+                (chart.show_buckets(pairs.len(), &links, &self.style(pairs[0]).levels(), self.cut(buckets)))
             }
         }
     }
 
-    /// Returns a chart of some columns, the number of series that belong to the current period, and the links to the
-    /// rows.
-    pub(super) fn plot(&self, buckets: &Buckets, columns: &[usize], can_stack: bool) -> (Chart, usize, Links) {
+    /// Returns the chart of one of the [plots](Drawing::plots), and the links to its rows.
+    pub(super) fn plot(&self, buckets: &Buckets, pairs: &[Pair<'_>], can_stack: bool) -> (Chart, Links) {
         let table = self.table;
-        let pairs = self.pairs(columns);
-        let series_of = |period: usize, suffix: &str| {
-            let each =
-                pairs.iter().map(|&(line, column)| (self.name(line, column), table.course(line, period, column)));
-            Vec::from_iter(each.map(|(name, values)| Series { name: name + suffix, values }))
+        let columns = Vec::from_iter(self.shown.iter().copied().filter(|at| pairs.iter().any(|pair| pair.1 == *at)));
+        let series_of = |period: usize| {
+            Vec::from_iter(pairs.iter().map(|&(line, column)| Series {
+                name: table.in_period(&self.name(line, column), period),
+                values: table.course(line, period, column),
+            }))
         };
-        let mut series = series_of(CURRENT, "");
+        let mut series = series_of(CURRENT);
+        let has_sum = pairs.len() == 1 || columns.iter().all(|column| table.columns[*column].adds_up);
         let shape = match self.look.form {
-            Form::OverTime(shape) => shape,
-            _ if can_stack && self.stacks_by_itself(columns, &series) => Shape::Stack,
+            Form::OverTime(shape) if has_sum => shape,
+            _ if has_sum && can_stack && self.stacks_by_itself(&columns, &series) => Shape::Stack,
             _ => Shape::Line,
         };
         if table.previous.is_some() {
-            let earlier = series_of(PREVIOUS, OF_PREVIOUS);
-            series.extend(if shape == Shape::Stack && earlier.len() > 1 { vec![sum_of(&earlier)] } else { earlier });
+            let earlier = series_of(PREVIOUS);
+            // A stack of bars is compared with one line, for the sum.
+            let sum = |bucket: usize| earlier.iter().filter_map(|it| it.values[bucket]).reduce(|one, two| one + two);
+            let all =
+                Series { name: table.in_period("all", PREVIOUS), values: (0..buckets.starts.len()).map(sum).collect() };
+            series.extend(if shape == Shape::Stack && earlier.len() > 1 { vec![all] } else { earlier });
         }
         let mut links = Links { bucket: buckets.seconds * SECOND, all: table.link.clone(), series: Vec::new() };
         if !table.keys.is_empty() || columns.iter().any(|column| !table.columns[*column].search.is_empty()) {
@@ -162,13 +174,13 @@ impl<'d> Drawing<'d> {
         let names = Vec::from_iter(columns.iter().map(|column| table.columns[*column].name.as_str()));
         let chart = Chart {
             caption: if columns == self.shown { table.title.clone() } else { names.join(", ") },
-            unit: table.columns[columns[0]].unit.clone(),
+            unit: self.style(pairs[0]).unit,
             shape,
             times: buckets.starts.clone(),
             series,
             range: Some((range.start, range.end)),
         };
-        (chart, pairs.len(), links)
+        (chart, links)
     }
 
     /// Returns true if the series should be stacked by default. Distinct counts become bars only without groups,
@@ -176,7 +188,7 @@ impl<'d> Drawing<'d> {
     fn stacks_by_itself(&self, columns: &[usize], series: &[Series]) -> bool {
         let [column] = columns else { return false };
         let column = &self.table.columns[*column];
-        let is_summable = column.adds_up || (column.is_total && column.unit != "/s" && self.table.keys.is_empty());
+        let is_summable = column.is_total && column.unit != "/s" && (column.adds_up || self.table.keys.is_empty());
         let is_positive = series.iter().flat_map(|it| it.values.iter().flatten()).all(|value| *value >= 0.0);
         is_summable && is_positive && self.table.previous.is_none()
     }
@@ -202,7 +214,7 @@ impl<'d> Drawing<'d> {
         let most = table.lines.iter().filter_map(size).fold(0.0, f64::max);
         let subject = if self.shown.len() == 1 { &table.title } else { &table.columns[barred].name };
         let colour = colour::of_chart(subject, &[""], true).concat();
-        let mut lines = Vec::from_iter(self.pairs(&self.shown).into_iter().map(|(line, _)| line));
+        let mut lines = Vec::from_iter(self.pairs().into_iter().map(|(line, _)| line));
         lines.dedup_by(|one, two| std::ptr::eq(*one, *two));
         html! { div.scroll tabindex="0" role="group" aria-label=(table.title) { table.bars.ranked.(colour) {
             thead { tr {
@@ -226,12 +238,14 @@ impl<'d> Drawing<'d> {
             th.n scope="col" aria-sort=[(column == order.column).then_some(direction)] {
                 (link_to(order.links.get(column).cloned(), visible(&self.table.columns[column].name)))
             }
-            @if self.table.previous.is_some() { th.n scope="col" { "previous period" } th.n scope="col" { "change" } }
+            @if self.table.previous.is_some() {
+                th.n scope="col" { (self.table.previous_name) } th.n scope="col" { "change" }
+            }
         }
     }
 
     fn cells(&self, line: &Line, column: usize) -> Markup {
-        let style = self.style(column);
+        let style = self.style((line, column));
         let values = [CURRENT, PREVIOUS].map(|period| self.table.value(line, period, 0, column));
         let own_rows = line.link(column).filter(|_| !self.table.columns[column].search.is_empty());
         let is_time = self.table.columns[column].is_time;
@@ -251,7 +265,7 @@ impl<'d> Drawing<'d> {
 
     /// Renders a big number for each group and column, over the whole time range.
     pub(super) fn numbers(&self) -> Markup {
-        html! { div.big-numbers { @for (line, column) in self.pairs(&self.shown) { (self.number(line, column)) } } }
+        html! { div.big-numbers { @for (line, column) in self.pairs() { (self.number(line, column)) } } }
     }
 
     fn number(&self, line: &Line, column: usize) -> Markup {
@@ -267,7 +281,7 @@ impl<'d> Drawing<'d> {
             let [current, previous] = values.map(time_cell);
             return temporal_tile(&name, &current, below(temporal_comparison(&previous)));
         }
-        let style = self.style(column);
+        let style = self.style((line, column));
         style.tile(&name, values[CURRENT], below(style.comparison(values)))
     }
 
@@ -285,17 +299,23 @@ impl<'d> Drawing<'d> {
         };
         let end = self.request.range.end.min(self.request.now);
         let mut tiles = Vec::new();
-        for (line, at) in self.pairs(&self.shown).into_iter().take(SUMMARIES_MAX) {
+        for (line, at) in self.pairs().into_iter().take(SUMMARIES_MAX) {
             let column = &self.table.columns[at];
             let course = self.table.course(line, CURRENT, at);
             if column.is_time {
                 tiles.push(summary_of_times(summary, &self.name(line, at), &course));
                 continue;
             }
-            let is_narrowed = needs_complete && (column.is_total || column.adds_up) && !complete.is_empty();
+            let is_narrowed = needs_complete && column.is_total && !complete.is_empty();
             let within = if is_narrowed { complete.clone() } else { 0..course.len() };
             let points = Vec::from_iter(within.map(|bucket| (buckets.starts[bucket], course[bucket])));
-            tiles.extend(self.style(at).summary(summary, &self.name(line, at), &points, buckets.seconds * SECOND, end));
+            tiles.extend(self.style((line, at)).summary(
+                summary,
+                &self.name(line, at),
+                &points,
+                buckets.seconds * SECOND,
+                end,
+            ));
         }
         html! { div.big-numbers { @for tile in tiles { (tile) } } }
     }
@@ -321,10 +341,4 @@ fn summary_of_times(summary: Summary, name: &str, course: &[Option<f64>]) -> Mar
 pub(super) fn period_note(previous: &Range) -> Markup {
     let [start, end] = [previous.start, previous.end].map(|at| time(at - at.rem_euclid(SECOND)));
     html! { p.note { "The previous period is " (start) " to " (end) "." } }
-}
-
-/// Adds up the series of the previous period into one, for comparison with a stack of bars.
-fn sum_of(series: &[Series]) -> Series {
-    let sum = |bucket: usize| series.iter().filter_map(|it| it.values[bucket]).reduce(|one, two| one + two);
-    Series { name: format!("all{OF_PREVIOUS}"), values: (0..series[0].values.len()).map(sum).collect() }
 }

@@ -50,7 +50,7 @@ pub(super) async fn draw(
     let users = drawing.sum(&groups);
     let before = shift.period(&request.range);
     let mut previous = None;
-    if funnel.has_previous {
+    if funnel.previous.is_some() {
         previous = Some(drawing.sum(&drawing.steps_of(&previous_rows(request, funnel, shift).await?)));
     }
     if users[0] == 0 && previous.as_ref().is_none_or(|users| users[0] == 0) {
@@ -67,8 +67,8 @@ pub(super) async fn draw(
             }
             p.note { "A step leads to all matches of its search, and a loss to the users." }
             @if previous.is_some() { (period_note(&before)) }
+            (drawing.caveats())
         }))
-        (drawing.caveats())
     } })
 }
 
@@ -126,7 +126,7 @@ impl Drawing<'_> {
             thead { tr {
                 th scope="col" { "step" }
                 @for head in ["users", "of the first", "of the one before", "left"] { th.n scope="col" { (head) } }
-                @if previous.is_some() { th.n scope="col" { "previous period" } }
+                @if let Some(period) = self.funnel.previous { th.n scope="col" { (period) } }
                 th aria-hidden="true" {}
             } }
             tbody { @for (at, step) in self.funnel.steps.iter().enumerate() { tr {
@@ -191,7 +191,7 @@ impl Drawing<'_> {
         Ok(html! {
             p.note { a href=(back) { "← The whole funnel" } }
             (Table::new(&rows, funnel.title()).link(history).show())
-            (self.caveats())
+            (block::footnotes(self.caveats()))
         })
     }
 

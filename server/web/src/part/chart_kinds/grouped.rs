@@ -6,6 +6,7 @@ use super::table::ChartTable;
 use crate::part::block;
 use crate::part::chart::SERIES_MAX;
 use crate::part::save::described;
+use crate::part::search::names;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -30,13 +31,17 @@ pub(super) async fn draw(
     let count = chart.names().len();
     // If one measure is divided by another, only a table shows both as well. Other charts show just the quotient.
     let shown = if chart.has_quotient() && chart.show != Show::Top { count - 1..count } else { 0..count };
-    let groups_max = (SERIES_MAX / (shown.len() * (1 + usize::from(chart.has_previous)))).saturating_sub(1).max(1);
+    let groups_max =
+        (SERIES_MAX / (shown.len() * (1 + usize::from(chart.previous.is_some())))).saturating_sub(1).max(1);
     let top = if chart.show == Show::Time { chart.top.min(groups_max) } else { chart.top };
     let table = Reader { request, chart, shift }.leading(top).await?;
     let drawing = Drawing::new(request, &table, look, shown)?;
-    if drawing.pairs(drawing.shown()).is_empty() {
+    let lacks_group = |at: usize| table.lines.iter().all(|line| line.group.get(at) == Some(&None));
+    let may_lack_field = !table.lines.iter().any(|line| table.has_data(line)) || (0..chart.by.len()).any(lacks_group);
+    let missing = if may_lack_field { names::missing_fields(request, keys).await } else { Markup::default() };
+    if drawing.pairs().is_empty() {
         let advice = "Check the filter and the field, or choose a longer range.";
-        return Ok(block::empty("No data in this time range.", advice));
+        return Ok(html! { (missing) (block::empty("No data in this time range.", advice)) });
     }
     let drawn = match (&table.buckets, look.form) {
         (Some(buckets), Form::Number(summary)) => drawing.summaries(buckets, summary, false),
@@ -44,11 +49,10 @@ pub(super) async fn draw(
         (None, _) if chart.show == Show::Top && !chart.by.is_empty() => drawing.ranked(&order(request, chart, keys)),
         (None, _) => drawing.numbers(),
     };
-    Ok(html! { div.grouped {
-        (missing_fields(chart, &table))
+    Ok(html! { div.grouped.ungrouped[chart.by.is_empty()] {
+        (missing)
         (drawn)
-        (block::footnotes(html! { (drawing.notes()) (notes(chart, &table)) }))
-        (sampling_note(chart))
+        (block::footnotes(html! { (drawing.notes()) (notes(chart, &table)) (sampling_note(chart)) }))
     } })
 }
 
@@ -60,17 +64,6 @@ fn order(request: &RequestContext, chart: &Grouped, keys: &Keys) -> Order {
         described::address(request, &keys.clone().with("sort", &(column + 1).to_string()).with("order", direction))
     };
     Order { column: chart.sort, is_ascending: chart.is_ascending, links: (0..chart.names().len()).map(link).collect() }
-}
-
-/// Renders a warning for each grouping field that no row has.
-fn missing_fields(chart: &Grouped, table: &ChartTable) -> Markup {
-    let is_missing = |at: usize| table.lines.iter().all(|line| line.group.get(at) == Some(&None));
-    html! { @for (at, field) in chart.by.iter().enumerate() { @if is_missing(at) { p.banner.warn {
-        "None of these rows has the field " code { (visible(&field.name)) } "."
-        @if let Some(column) = field.similar_column(chart.events.source.table()) {
-            " Did you mean " code { (column) } "?"
-        }
-    } } } }
 }
 
 fn notes(chart: &Grouped, table: &ChartTable) -> Markup {

@@ -1,6 +1,6 @@
 //! Runs the queries for a chart of measures or of a ratio. A page gets the top groups and one line (an entry of the
 //! [`ChartTable`]) for the rest, and a download gets every group.
-use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
+use super::table::{CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::Cell;
 use crate::part::colour::severity_label;
 use crate::part::save::described;
@@ -46,10 +46,8 @@ impl Reader<'_> {
             for row in rows.iter() {
                 let (time, rest) = row.split_at(usize::from(table.buckets.is_some()));
                 let (keys, values) = rest.split_at(table.keys.len());
-                let rank = *ranks.entry(group_of(keys)).or_insert(table.lines.len());
-                if rank == table.lines.len() {
-                    table.lines.push(Line { group: group_of(keys), ..Line::default() });
-                }
+                let line = |group: &Group| Line { group: group.clone(), ..Line::default() };
+                let rank = table.line_of(&mut ranks, group_of(keys), line);
                 table.insert(
                     rank,
                     period,
@@ -82,12 +80,8 @@ impl Reader<'_> {
 
     fn empty_table(&self) -> ChartTable {
         let Reader { request, chart, shift } = *self;
-        let seconds = chart.buckets(&request.range);
-        let shift = seconds.map_or(shift, |seconds| shift.in_buckets(seconds));
-        let previous = chart.has_previous.then(|| shift.period(&request.range));
-        let buckets = seconds.map(|it| Buckets::new(it, request.bucket_starts(it), shift, previous.as_ref()));
-        let keys = chart.key_names();
-        ChartTable { title: chart.title(), keys, columns: chart.columns(), buckets, previous, ..ChartTable::default() }
+        let empty = ChartTable::new(request, chart.buckets(&request.range), chart.previous, shift);
+        ChartTable { title: chart.title(), keys: chart.key_names(), columns: chart.columns(), ..empty }
     }
 
     /// Reads the current values of the top groups and of a line for the rest. With `needs_field`, a chart of one

@@ -3,28 +3,50 @@ use super::ONLY_STORED;
 use crate::part::bars::link_to;
 use crate::part::block;
 use crate::part::save::described;
+use crate::part::search::names;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::chart::{BINS_MAX, Description, Histogram, Source, all_of};
 use metlog_reports::number::with_unit;
+use metlog_reports::range::Micros;
 use serde::Deserialize;
 
 /// The most labels on the horizontal axis.
 const LABELS_MAX: usize = 6;
 
-#[derive(Deserialize)]
-struct Bin {
+#[derive(Clone, Copy, Deserialize)]
+pub(super) struct Bin {
+    /// The start of the bucket, in a heat map.
+    pub(super) time: Option<Micros>,
     /// The lower bound, or `None` for a first bin that collects all smaller numbers.
-    at_least: Option<f64>,
+    pub(super) at_least: Option<f64>,
     /// The upper bound, or `None` for a last bin that collects all greater numbers.
-    below: Option<f64>,
-    count: f64,
+    pub(super) below: Option<f64>,
+    pub(super) count: f64,
+}
+
+impl Bin {
+    /// Describes the bounds. They are not rounded, because rounding would make the bounds of narrow bins equal.
+    pub(super) fn bounds(&self, unit: &str) -> String {
+        let exact = |bound: f64| format!("{bound} {unit}").trim_end().to_owned();
+        match (self.at_least.map(exact), self.below.map(exact)) {
+            (Some(start), Some(end)) => format!("{start} to under {end}"),
+            (Some(start), None) => format!("{start} or more"),
+            (None, end) => format!("under {}", end.unwrap_or_default()),
+        }
+    }
+
+    /// Returns the URL of the bin's rows.
+    pub(super) fn link(&self, request: &RequestContext, Histogram { events, field, .. }: &Histogram) -> Option<String> {
+        let search = all_of([events.filter.to_string(), field.search_between(self.at_least, self.below)]);
+        described::rows(request, events.source, &search)
+    }
 }
 
 /// Inserts the empty bins, which the query does not return.
-fn filled(found: Vec<Bin>) -> Vec<Bin> {
+pub(super) fn filled(found: Vec<Bin>) -> Vec<Bin> {
     let width = found.iter().find_map(|bin| Some(bin.below? - bin.at_least?));
     let mut all: Vec<Bin> = Vec::new();
     for bin in found {
@@ -38,6 +60,7 @@ fn filled(found: Vec<Bin>) -> Vec<Bin> {
                 at_least: Some(bound(step)),
                 below: Some(bound(step + 1)),
                 count: 0.0,
+                ..bin
             }));
         }
         all.push(bin);
@@ -53,23 +76,11 @@ pub(super) async fn draw(
 ) -> Result<Markup, ViewError> {
     let bins = filled(request.run(&described::prepared(request, chart)).await?.parse()?);
     if bins.is_empty() {
-        let advice = "Check the filter and the field, or choose a longer range.";
-        return Ok(block::empty("No numbers in this time range.", advice));
+        return Ok(empty(request, chart).await);
     }
-    let Histogram { events, field, .. } = histogram;
     let total: f64 = bins.iter().map(|bin| bin.count).sum();
     let most = bins.iter().map(|bin| bin.count).fold(0.0, f64::max);
-    // Show the bounds unrounded, because rounding would make the bounds of narrow bins equal.
-    let exact = |bound: f64| format!("{bound} {unit}").trim_end().to_owned();
-    let bounds = |bin: &Bin| match (bin.at_least.map(exact), bin.below.map(exact)) {
-        (Some(start), Some(end)) => format!("{start} to under {end}"),
-        (Some(start), None) => format!("{start} or more"),
-        (None, end) => format!("under {}", end.unwrap_or_default()),
-    };
-    let link = |bin: &Bin| {
-        let search = all_of([events.filter.to_string(), field.search_between(bin.at_least, bin.below)]);
-        described::rows(request, events.source, &search)
-    };
+    let link = |bin: &Bin| bin.link(request, histogram);
     let share = |bin: &Bin| with_unit(100.0 * bin.count / total, "%");
     Ok(html! { div.grouped {
         figure.histogram {
@@ -77,7 +88,7 @@ pub(super) async fn draw(
             // The table has the same numbers and links, for keyboards and screen readers.
             ol aria-hidden="true" { @for (at, bin) in bins.iter().enumerate() { li.rest[bin.at_least.and(bin.below).is_none()] {
                 @let height = 100.0 * bin.count / most;
-                @let tip = format!("{}: {} ({})", bounds(bin), with_unit(bin.count, ""), share(bin));
+                @let tip = format!("{}: {} ({})", bin.bounds(unit), with_unit(bin.count, ""), share(bin));
                 a href=[link(bin)] tabindex="-1" title=(tip) {
                     svg viewBox="0 0 1 100" preserveAspectRatio="none" {
                         @if bin.count > 0.0 { rect y=(100.0 - height.max(0.7)) width="1" height="100" {} }
@@ -91,11 +102,11 @@ pub(super) async fn draw(
                 summary { "Data table" }
                 div.scroll tabindex="0" role="group" aria-label=(histogram.title()) { table.data {
                     thead { tr {
-                        th scope="col" { (visible(&field.name)) }
+                        th scope="col" { (visible(&histogram.field.name)) }
                         @for head in ["count", "share"] { th.n scope="col" { (head) } }
                     } }
                     tbody { @for bin in &bins { tr {
-                        th scope="row" { (link_to(link(bin), html! { (bounds(bin)) })) }
+                        th scope="row" { (link_to(link(bin), html! { (bin.bounds(unit)) })) }
                         td.n title=(bin.count) { (with_unit(bin.count, "")) }
                         td.n { (share(bin)) }
                     } } }
@@ -103,16 +114,28 @@ pub(super) async fn draw(
             }
         }
         (block::footnotes(html! {
-            p.note { "Rows without a number in " code { (visible(&field.name)) } " are left out." }
+            (notes(histogram))
             @if let Some(first) = bins.first().filter(|bin| bin.at_least.is_none()) {
-                p.note { "The first column has " (bounds(first)) "." }
+                p.note { "The first column has " (first.bounds(unit)) "." }
             }
             @if let Some(last) = bins.last().filter(|bin| bin.below.is_none()) {
-                p.note { "The last column has " (bounds(last)) "." }
+                p.note { "The last column has " (last.bounds(unit)) "." }
             }
         }))
-        @if events.source == Source::Spans { p.note {
+    } })
+}
+
+pub(super) async fn empty(request: &RequestContext, chart: &Description) -> Markup {
+    let missing = names::missing_fields(request, &chart.keys).await;
+    let advice = "Check the filter and the field, or choose a longer range.";
+    html! { (missing) (block::empty("No numbers in this time range.", advice)) }
+}
+
+pub(super) fn notes(histogram: &Histogram) -> Markup {
+    html! {
+        p.note { "Rows without a number in " code { (visible(&histogram.field.name)) } " are left out." }
+        @if histogram.events.source == Source::Spans { p.note {
             @if histogram.is_scaled { "These are estimates, scaled by sampling probability." } @else { (ONLY_STORED) }
         } }
-    } })
+    }
 }

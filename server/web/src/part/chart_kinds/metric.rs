@@ -1,75 +1,77 @@
-//! Draws metrics of statsd or OTLP over time, with a table of each line's value over the whole range.
+//! Draws metrics, whether they were sent or scraped: over time, as bars or as big numbers.
 use super::drawing::{Drawing, Form, Look, Order};
+use super::points::{self, Point, Survey};
 use super::table::{Buckets, CURRENT, ChartTable, Line};
 use crate::part::block;
 use crate::part::chart::SERIES_MAX;
+use crate::part::search::names;
 use crate::part::source::in_explore;
+use crate::part::style::promql_label;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::text::{visible, visible_plain};
+use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::table::Table;
-use metlog_reports::chart::{Column, Metric, ROWS_MAX, Statistic};
+use metlog_reports::chart::{Column, Description, Kind, Metric, ROWS_MAX, Statistic};
 use metlog_reports::number::with_unit;
 use metlog_reports::period::Shift;
-use metlog_reports::range::Range;
-use metlog_reports::window::overlapping;
-use serde::Deserialize;
 use std::collections::{BTreeSet, HashMap};
 
-/// The series and bucket that a row of [`Metric::sql`] belongs to.
-#[derive(Deserialize)]
-struct Point {
-    series: String,
-    time: Option<i64>,
+/// Returns the values that an alert on the chart can compare, with the units that the senders declared.
+pub(crate) async fn columns(request: &RequestContext, chart: &Description) -> Result<Vec<Column>, ViewError> {
+    let Kind::Metric(metric) = &chart.kind else { return Ok(chart.columns()) };
+    Ok(metric.columns(&Survey::read(request, chart).await?.unit(metric, &metric.names).unwrap_or_default()))
 }
 
-/// Draws the metric. `shift` maps the time range to the previous period.
+/// Draws the chart of `metric`. `shift` maps the time range to the previous period.
 pub(super) async fn draw(
     request: &RequestContext,
+    chart: &Description,
     metric: &Metric,
     look: &Look,
     shift: Shift,
 ) -> Result<Markup, ViewError> {
-    let every = metric.buckets(&request.range);
-    let has_ends = every.is_some() && look.form == Form::Auto;
-    let of_range = async { if has_ends { read(request, metric, None, shift).await.map(Some) } else { Ok(None) } };
-    let within = overlapping(&request.range, request.now);
-    let ((mut table, is_truncated), whole, units) =
-        futures::try_join!(read(request, metric, every, shift), of_range, units(request, metric, &within))?;
-    if table.lines.is_empty() {
-        return Ok(block::empty("No data in this time range.", ""));
-    }
-    let unit = look.style.or_unit(if let [unit] = units.as_slice() { unit } else { "" }).unit;
-    for column in &mut table.columns {
-        column.unit.clone_from(&unit);
-    }
+    let survey = Survey::read(request, chart).await?;
+    let every = survey.buckets(metric, &request.range);
+    let is_sent = matches!(chart.kind, Kind::Metric(_));
+    let has_ends = is_sent && every.is_some() && look.form == Form::Auto;
+    let of_range =
+        async { if has_ends { read(request, chart, metric, None, shift).await.map(Some) } else { Ok(None) } };
+    let (Read { mut table, is_truncated, warnings }, whole) =
+        futures::try_join!(read(request, chart, metric, every, shift), of_range)?;
+    set_units(&mut table, chart, &survey, &look.style.unit);
     let drawing = Drawing::new(request, &table, look, 0..table.columns.len())?;
+    let warnings = html! { @for warning in warnings { p.banner.warn { (visible(&warning)) } } };
+    if drawing.pairs().is_empty() {
+        return Ok(html! { (warnings) (block::empty("No data in this time range.", "")) });
+    }
+    let may_lack_field = table.lines.iter().all(|line| line.label.ends_with("(none)"));
+    let missing = if may_lack_field { names::missing_fields(request, &chart.keys).await } else { Markup::default() };
     Ok(html! {
-        @if units.len() > 1 { p.banner.warn {
-            "These series have different units. Choose one with a filter such as " code { "tags.unit=s" } "."
-        } }
+        (warnings) (missing)
+        @if metric.names.chunks(1).any(|name| survey.unit(metric, name).is_none()) { p.banner.warn { (points::MIXED_UNITS) } }
         @if is_truncated { (block::truncated(ROWS_MAX, None)) }
-        div.grouped {
+        div.grouped.ungrouped[metric.by.is_none() && metric.names.len() == 1] {
             @match (&table.buckets, look.form) {
                 (None, Form::Bars) => (drawing.ranked(&Order { column: 0, is_ascending: false, links: Vec::new() })),
                 (None, _) => (drawing.numbers()),
                 (Some(buckets), Form::Number(summary)) => (drawing.summaries(buckets, summary, true)),
                 (Some(buckets), _) => {
                     (drawing.over_time(buckets, false))
-                    @if let Some((whole, _)) = &whole { (ends(&drawing, &table, buckets, whole)) }
+                    @if let Some(whole) = &whole { (ends(&drawing, &table, buckets, &whole.table)) }
                 }
             }
-            (block::footnotes(html! { (drawing.notes()) (notes(metric)) }))
+            (block::footnotes(html! { (drawing.notes()) (notes(metric, is_sent)) }))
         }
     })
 }
 
-fn notes(metric: &Metric) -> Markup {
+fn notes(metric: &Metric, is_sent: bool) -> Markup {
     html! {
-        @if metric.statistics.iter().any(|statistic| statistic.percent().is_some()) {
-            p.note { "Percentiles are estimates: accurate to 1 %, and those of a histogram only to its buckets." }
-        }
+        @if metric.statistics.iter().any(|statistic| statistic.percent().is_some()) { p.note {
+            @if !is_sent && metric.kind == "gauge" { "A line of several series has the percentile of their percentiles." }
+            @else { "Percentiles are estimates: accurate to 1 %, and those of a histogram only to its buckets." }
+        } }
         @if metric.kind == "set" {
             p.note { "A set counts distinct values within each flush interval, not across them." }
         }
@@ -77,71 +79,99 @@ fn notes(metric: &Metric) -> Markup {
     }
 }
 
-/// Returns up to two units of the chart's values, which is enough to detect mixed units.
-async fn units(request: &RequestContext, metric: &Metric, within: &str) -> Result<Vec<String>, ViewError> {
-    if metric.statistics == [Statistic::Rate] {
-        return Ok(vec!["/s".to_owned()]);
+/// Gives each line the units of its own metric, unless a report has `chosen` a unit.
+fn set_units(table: &mut ChartTable, chart: &Description, survey: &Survey, chosen: &str) {
+    let columns_of = |line: &str| {
+        let mut columns = match &chart.kind {
+            Kind::Metric(metric) => {
+                // A line's label begins with the name of its metric.
+                let own = metric.names.chunks(1).filter(|it| line.starts_with(&it[0])).max_by_key(|it| it[0].len());
+                metric.columns(&survey.unit(metric, own.unwrap_or(&metric.names[..1])).unwrap_or_default())
+            }
+            _ => chart.columns(),
+        };
+        // Beside a timer's durations, the number of samples is not in the report's unit.
+        let counts = |column: &Column| [Statistic::Count, Statistic::Rate].iter().any(|it| it.name() == column.name);
+        let all_count = columns.iter().all(counts);
+        for column in columns.iter_mut().filter(|column| !chosen.is_empty() && (all_count || !counts(column))) {
+            chosen.clone_into(&mut column.unit);
+        }
+        columns
+    };
+    table.columns = columns_of("");
+    for line in &mut table.lines {
+        line.units = columns_of(&line.label).into_iter().map(|column| column.unit).collect();
     }
-    if metric.kind != "timer" || metric.statistics.iter().any(|it| matches!(it, Statistic::Rate | Statistic::Count)) {
-        return Ok(Vec::new());
-    }
-    if metric.is_in_ms {
-        return Ok(vec!["ms".to_owned()]);
-    }
-    Ok(request.query(&metric.units_sql(within)).await?.texts().iter().map(|unit| visible_plain(unit)).collect())
 }
 
 /// Reads the table for a download. Fails if there are too many rows, because a file cannot carry a warning.
-pub(super) async fn all(request: &RequestContext, metric: &Metric, shift: Shift) -> Result<ChartTable, ViewError> {
-    let (table, is_truncated) = read(request, metric, metric.buckets(&request.range), shift).await?;
-    if is_truncated {
+pub(super) async fn all(
+    request: &RequestContext,
+    chart: &Description,
+    metric: &Metric,
+    shift: Shift,
+) -> Result<ChartTable, ViewError> {
+    let every = Survey::read(request, chart).await?.buckets(metric, &request.range);
+    let read = read(request, chart, metric, every, shift).await?;
+    if read.is_truncated {
         return Err(ViewError::new(format!("The chart has {ROWS_MAX} points or more. Choose longer buckets.")));
     }
-    Ok(table)
+    Ok(read.table)
 }
 
-/// Reads the table, in buckets of `every` seconds if given. Also returns whether the rows were truncated.
+struct Read {
+    table: ChartTable,
+    is_truncated: bool,
+    warnings: BTreeSet<String>,
+}
+
+/// Reads the table, in buckets of `every` seconds if given.
 async fn read(
     request: &RequestContext,
+    chart: &Description,
     metric: &Metric,
     every: Option<i64>,
     shift: Shift,
-) -> Result<(ChartTable, bool), ViewError> {
-    let shift = every.map_or(shift, |seconds| shift.in_buckets(seconds));
-    let previous = metric.has_previous.then(|| shift.period(&request.range));
-    let mut periods = Vec::new();
-    for range in [Some(&request.range), previous.as_ref()].into_iter().flatten() {
-        periods.push(points(request, metric, range, every).await?);
-    }
-    let buckets = every.map(|seconds| {
-        // A flush window that overlaps the range may end after the range, which adds a bucket.
-        let found = periods[CURRENT].iter().filter_map(|(point, _)| point.time);
-        let starts = BTreeSet::from_iter(request.bucket_starts(seconds).into_iter().chain(found));
-        Buckets::new(seconds, starts.into_iter().collect(), shift, previous.as_ref())
-    });
-    let column = |statistic: &Statistic| Column {
-        is_total: metric.is_filled,
-        adds_up: metric.kind != "gauge" && matches!(statistic, Statistic::Count | Statistic::Sum),
-        ..Column::new(statistic.name(), "")
+) -> Result<Read, ViewError> {
+    let scraped = if let Kind::Scraped(scraped) = &chart.kind { Some(scraped) } else { None };
+    let link = |series: Option<&str>| match scraped {
+        Some(_) => request.link_with_range("/explore", &[chart.statement(&request.range, request.now).pair()]),
+        None => in_explore(request, Table::Metrics, &metric.condition(series)),
     };
-    let link = |series: Option<&str>| in_explore(request, Table::Metrics, &metric.condition(series));
-    let mut table = ChartTable {
-        title: metric.title(),
-        keys: vec!["series".to_owned()],
-        columns: metric.statistics.iter().map(column).collect(),
-        buckets,
-        previous,
-        lines: Vec::new(),
-        link: link(None),
+    let line = |series: &String| {
+        let label = match scraped.map(|scraped| scraped.by.first()) {
+            Some(Some(by)) => promql_label(series, by).unwrap_or_else(|| "(none)".to_owned()),
+            Some(None) => chart.title(),
+            None => series.clone(),
+        };
+        Line { group: vec![Some(series.clone())], label, ..Line::default() }
     };
-    let is_truncated = periods.iter().any(|points| points.len() == ROWS_MAX);
+    let empty = ChartTable::new(request, every, metric.previous, shift);
+    let keys = vec!["series".to_owned()];
+    let mut table = ChartTable { title: chart.title(), keys, columns: chart.columns(), link: link(None), ..empty };
+    // Without groups, the lines are known beforehand, so a total is 0 even if it has no rows at all.
     let mut ranks = HashMap::new();
-    for (period, points) in periods.into_iter().enumerate() {
-        for (Point { series, time, .. }, values) in points {
-            let rank = *ranks.entry(series.clone()).or_insert(table.lines.len());
-            if rank == table.lines.len() {
-                table.lines.push(Line { group: vec![Some(series.clone())], label: series, ..Line::default() });
+    for name in metric.names.iter().filter(|_| metric.by.is_none()) {
+        let series = if scraped.is_some() { "{}" } else { name };
+        table.line_of(&mut ranks, series.to_owned(), line);
+    }
+    let mut is_truncated = false;
+    let mut warnings = BTreeSet::new();
+    for (period, range) in [Some(request.range.clone()), table.previous.clone()].iter().flatten().enumerate() {
+        let points = match scraped {
+            Some(scraped) => points::scraped(request, scraped, range, every, &mut warnings).await?,
+            None => points::sent(request, metric, range, every).await?,
+        };
+        is_truncated |= scraped.is_none() && points.len() == ROWS_MAX;
+        for Point { series, time, values } in points {
+            // A flush window that overlaps the range may end after the range, which adds a bucket.
+            if let Some((buckets, time)) = table.buckets.as_mut().zip(time).filter(|_| period == CURRENT)
+                && let Err(at) = buckets.starts.binary_search(&time)
+            {
+                buckets.starts.insert(at, time);
+                buckets.earlier.insert(at, None);
             }
+            let rank = table.line_of(&mut ranks, series, line);
             table.insert(rank, period, time, values);
         }
     }
@@ -149,18 +179,7 @@ async fn read(
     for line in table.lines.iter_mut().take(SERIES_MAX) {
         line.links = vec![Some(link(Some(&line.label))); metric.statistics.len()];
     }
-    Ok((table, is_truncated))
-}
-
-/// Reads the points of one period, each with the values of the statistics.
-async fn points(
-    request: &RequestContext,
-    metric: &Metric,
-    range: &Range,
-    every: Option<i64>,
-) -> Result<Vec<(Point, Vec<Option<f64>>)>, ViewError> {
-    let rows = request.query_over(format!("{} limit {ROWS_MAX}", metric.sql(range, request.now, every)), range).await?;
-    Ok(rows.parse::<Point>()?.into_iter().zip(rows.numbers(&metric.columns())).collect())
+    Ok(Read { table, is_truncated, warnings })
 }
 
 /// Sorts the lines by the sum of their current values, largest first, and then by label.
@@ -173,7 +192,6 @@ fn sort_by_size(lines: &mut Vec<Line>) {
 
 /// Renders a table with each series' value over the whole range, and the last, lowest and highest point.
 fn ends(drawing: &Drawing<'_>, table: &ChartTable, buckets: &Buckets, whole: &ChartTable) -> Markup {
-    let (chart, count, links) = drawing.plot(buckets, drawing.shown(), false);
     let numbers = |line: &Line, column: usize| {
         let course = table.course(line, CURRENT, column);
         let points = || course.iter().flatten().copied().filter(|value| value.is_finite());
@@ -181,16 +199,19 @@ fn ends(drawing: &Drawing<'_>, table: &ChartTable, buckets: &Buckets, whole: &Ch
         let of_range = of_range.and_then(|line| whole.value(line, CURRENT, 0, column));
         [of_range, points().next_back(), points().reduce(f64::min), points().reduce(f64::max)]
     };
-    let rows = drawing.pairs(drawing.shown()).into_iter().zip(chart.colours(count, &links));
+    let rows = drawing.plots().into_iter().flat_map(|pairs| {
+        let (chart, links) = drawing.plot(buckets, &pairs, false);
+        chart.colours(pairs.len(), &links).into_iter().zip(pairs)
+    });
     html! { div.scroll tabindex="0" role="group" aria-label="Series" { table.data.ends {
         thead { tr {
             th scope="col" { "series" }
             @for head in ["whole range", "last point", "lowest point", "highest point"] { th.n scope="col" { (head) } }
         } }
-        tbody { @for ((line, column), colour) in rows { tr {
+        tbody { @for (colour, (line, column)) in rows { tr {
             th scope="row" class=(colour) { i.swatch {} (visible(&drawing.name(line, column))) }
             @for number in numbers(line, column) { td.n title=[number] { @match number {
-                Some(number) => { (with_unit(number, &chart.unit)) }
+                Some(number) => { (with_unit(number, table.unit(line, column))) }
                 None => { span.null { "–" } }
             } } }
         } } }

@@ -9,13 +9,15 @@ mod drawing;
 mod funnel;
 mod grouped;
 mod groups;
+mod heat_map;
 mod histogram;
 mod metric;
+mod points;
 mod retention;
-mod scraped;
 mod table;
 
 pub(crate) use drawing::{Form, Look};
+pub(crate) use metric::columns;
 
 use crate::part::save::described::{prepared, with_its_range};
 use crate::part::table::Table;
@@ -29,15 +31,16 @@ const ONLY_STORED: &str = "Only stored spans count, not those that sampling drop
 
 /// Draws a chart for the request's time range, with the user's permissions.
 pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &Look) -> Result<Markup, ViewError> {
-    let shift = request.shift();
+    let shift = chart.shift(&request.range, request.calendar(), request.now)?;
     let request = &with_its_range(request, chart);
     match &chart.kind {
+        _ if chart.is_heat_map() => heat_map::draw(request, chart, &look.style).await,
         Kind::Grouped(grouped) => grouped::draw(request, grouped, &chart.keys, look, shift).await,
         Kind::Histogram(it) => histogram::draw(request, chart, it, &look.style.or_unit(&it.unit).unit).await,
         Kind::Funnel(funnel) => funnel::draw(request, chart, funnel, shift).await,
         Kind::Retention(retention) => retention::draw(request, retention).await,
-        Kind::Metric(metric) => metric::draw(request, metric, look, shift).await,
-        Kind::Scraped(metric) => scraped::draw(request, chart, metric, look, shift).await,
+        Kind::Metric(metric) => metric::draw(request, chart, metric, look, shift).await,
+        Kind::Scraped(scraped) => metric::draw(request, chart, &scraped.metric, look, shift).await,
         Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => {
             let rows = request.run(&prepared(request, chart)).await?;
             Ok(Table::new(&rows, chart.title()).show())
@@ -53,17 +56,18 @@ pub(crate) enum Numbers {
 }
 
 pub(crate) async fn numbers(request: &RequestContext, chart: &Description) -> Result<Numbers, ViewError> {
-    let shift = request.shift();
+    let shift = chart.shift(&request.range, request.calendar(), request.now)?;
     let request = &with_its_range(request, chart);
     let table = match &chart.kind {
-        Kind::Grouped(chart) if chart.by.is_empty() || chart.has_previous || has_times(chart) => {
+        Kind::Grouped(chart) if chart.by.is_empty() || chart.previous.is_some() || has_times(chart) => {
             groups::Reader { request, chart, shift }.all().await?
         }
-        Kind::Metric(metric) => metric::all(request, metric, shift).await?,
-        Kind::Scraped(metric) if metric.has_previous || metric.is_of_range() => {
-            scraped::read(request, chart, metric, shift).await?.0
+        Kind::Metric(_) | Kind::Scraped(_) if chart.is_heat_map() => {
+            return heat_map::rows(request, chart).await.map(Numbers::Read);
         }
-        Kind::Funnel(it) if it.has_previous && it.left.is_none() => {
+        Kind::Metric(metric) => metric::all(request, chart, metric, shift).await?,
+        Kind::Scraped(scraped) => metric::all(request, chart, &scraped.metric, shift).await?,
+        Kind::Funnel(it) if it.previous.is_some() && it.left.is_none() => {
             return funnel::compared(request, chart, it, shift).await.map(Numbers::Read);
         }
         // With no empty buckets to fill and no periods to join, reading the rows into memory would gain nothing.

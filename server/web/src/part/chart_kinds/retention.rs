@@ -89,14 +89,16 @@ pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Res
                 }
             } } } }
         } }
-        (block::footnotes(html! { p.note {
-            "Each value of " code { (visible(&retention.user.name)) } " counts for its first " (period)
-            " in the time range, in " (calendar.name())
-            @if retention.is_only_new { ", unless it was there at any time before" } "."
-        } }))
-        @if starts.iter().any(|start| is_cut(*start, end_of_cohorts)) {
-            p.note.incomplete { "* This " (period) " is incomplete." }
-        }
-        @if retention.events.source == Source::Spans { p.note { (ONLY_STORED) } }
+        (block::footnotes(html! {
+            p.note {
+                "Each value of " code { (visible(&retention.user.name)) } " counts for its first " (period)
+                " in the time range, in " (calendar.name())
+                @if retention.is_only_new { ", unless it was there at any time before" } "."
+            }
+            @if starts.iter().any(|start| is_cut(*start, end_of_cohorts)) {
+                p.note.incomplete { "* This " (period) " is incomplete." }
+            }
+            @if retention.events.source == Source::Spans { p.note { (ONLY_STORED) } }
+        }))
     } })
 }

@@ -8,21 +8,22 @@
 //! | `web` | 120 | 95 |
 //! | `(other)` | 7 | no cell |
 //!
-//! A missing cell reads as 0 in a column of totals, such as a count, and as a gap in any other column.
+//! A missing cell reads as 0 in a column of totals, such as a count, and as a gap in any other column. A bucket that
+//! has not begun is always a gap.
 use crate::query::{ResultSet, ViewError};
+use crate::request::RequestContext;
 use arrow::array::{ArrayRef, Float64Array, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use metlog_reports::chart::{Column, Group};
 use metlog_reports::period::Shift;
 use metlog_reports::range::{Micros, Range};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::Hash;
 use std::sync::Arc;
 
 /// The index of the chart's own time range in [`Line::cells`].
 pub(super) const CURRENT: usize = 0;
 /// The index of the previous period in [`Line::cells`].
 pub(super) const PREVIOUS: usize = 1;
-/// The suffix for the name of a series or column of the previous period.
-pub(super) const OF_PREVIOUS: &str = ", previous period";
 
 /// The numbers of one group.
 #[derive(Debug, Clone, Default)]
@@ -32,6 +33,8 @@ pub(super) struct Line {
     pub(super) label: String,
     /// For each column, the URL of the rows behind the values, if a search can select these rows.
     pub(super) links: Vec<Option<String>>,
+    /// The unit of each column, for a line that has units of its own. Otherwise empty.
+    pub(super) units: Vec<String>,
     /// For each period, the values of all columns by bucket index. A table without buckets uses index 0.
     pub(super) cells: [BTreeMap<usize, Vec<Option<f64>>>; 2],
 }
@@ -50,17 +53,8 @@ pub(super) struct Buckets {
     pub(super) starts: Vec<Micros>,
     /// For each bucket, the start of the matching bucket in the previous period, if there is one.
     pub(super) earlier: Vec<Option<Micros>>,
-}
-
-impl Buckets {
-    /// Creates the buckets. If there is a `previous` period, `shift` finds each bucket's counterpart there.
-    pub(super) fn new(seconds: i64, starts: Vec<Micros>, shift: Shift, previous: Option<&Range>) -> Buckets {
-        let earlier = |start: &Micros| {
-            let end = previous?.end;
-            shift.bucket(seconds, *start).filter(|earlier| *earlier < end)
-        };
-        Buckets { seconds, earlier: starts.iter().map(earlier).collect(), starts }
-    }
+    /// The start of the bucket that contains the present.
+    present: Micros,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -73,6 +67,8 @@ pub(super) struct ChartTable {
     pub(super) buckets: Option<Buckets>,
     /// The period that the time range is compared with.
     pub(super) previous: Option<Range>,
+    /// What that period is called, such as `a week earlier`.
+    pub(super) previous_name: &'static str,
     /// One line for each group, with the top groups first.
     pub(super) lines: Vec<Line>,
     /// The URL of the rows of all groups, or empty if unknown.
@@ -80,6 +76,50 @@ pub(super) struct ChartTable {
 }
 
 impl ChartTable {
+    /// Creates a table without columns or lines, in buckets of `seconds` if given. If an earlier period is named, `shift`
+    /// finds that period, and each bucket's counterpart there.
+    pub(super) fn new(
+        request: &RequestContext,
+        seconds: Option<i64>,
+        previous_name: Option<&'static str>,
+        shift: Shift,
+    ) -> ChartTable {
+        let shift = seconds.map_or(shift, |seconds| shift.in_buckets(seconds));
+        let previous = previous_name.map(|_| shift.period(&request.range));
+        let buckets = seconds.map(|seconds| {
+            let earlier = |start: &Micros| {
+                let end = previous.as_ref()?.end.min(request.now);
+                shift.bucket(seconds, *start).filter(|earlier| *earlier < end)
+            };
+            let starts = request.bucket_starts(seconds);
+            let present = request.calendar().start(seconds, request.now);
+            Buckets { seconds, earlier: starts.iter().map(earlier).collect(), starts, present }
+        });
+        ChartTable { buckets, previous, previous_name: previous_name.unwrap_or_default(), ..ChartTable::default() }
+    }
+
+    /// Returns the name of a series or a column in a period.
+    pub(super) fn in_period(&self, name: &str, period: usize) -> String {
+        if period == CURRENT { name.to_owned() } else { format!("{name}, {}", self.previous_name) }
+    }
+
+    pub(super) fn unit<'t>(&'t self, line: &'t Line, column: usize) -> &'t str {
+        line.units.get(column).unwrap_or(&self.columns[column].unit)
+    }
+
+    /// Returns the index of the line for `key`, after adding a `new` line if `ranks` has none yet.
+    pub(super) fn line_of<K: Hash + Eq>(
+        &mut self,
+        ranks: &mut HashMap<K, usize>,
+        key: K,
+        new: impl Fn(&K) -> Line,
+    ) -> usize {
+        *ranks.entry(key).or_insert_with_key(|key| {
+            self.lines.push(new(key));
+            self.lines.len() - 1
+        })
+    }
+
     /// Records the values that a query found for a line, in the bucket that begins at `time`.
     pub(super) fn insert(&mut self, line: usize, period: usize, time: Option<Micros>, values: Vec<Option<f64>>) {
         let cells = &mut self.lines[line].cells[period];
@@ -101,8 +141,12 @@ impl ChartTable {
         if let Some(values) = line.cells[period].get(&bucket) {
             return values[column];
         }
-        let is_compared = |buckets: &Buckets| buckets.earlier.get(bucket).is_some_and(Option::is_some);
-        let exists = period == CURRENT || (self.previous.is_some() && self.buckets.as_ref().is_none_or(is_compared));
+        let exists = match &self.buckets {
+            None => period == CURRENT || self.previous.is_some(),
+            Some(buckets) if period == PREVIOUS => buckets.earlier.get(bucket).is_some_and(Option::is_some),
+            Some(buckets) if self.columns[column].waits_for_bucket => buckets.starts[bucket] < buckets.present,
+            Some(buckets) => buckets.starts[bucket] <= buckets.present,
+        };
         (exists && self.columns[column].is_total).then_some(0.0)
     }
 
@@ -140,20 +184,23 @@ impl ChartTable {
             let values = places.iter().map(|(_, line)| line.group.get(at).map_or(Some(&line.label), Option::as_ref));
             columns.push((key.clone(), Arc::new(StringArray::from_iter(values))));
         }
-        for (period, suffix) in ["", OF_PREVIOUS].into_iter().enumerate().take(1 + usize::from(self.previous.is_some()))
-        {
+        for period in 0..=usize::from(self.previous.is_some()) {
             for (at, column) in self.columns.iter().enumerate() {
                 let values = places.iter().map(|(bucket, line)| self.value(line, period, *bucket, at));
-                columns.push((format!("{}{suffix}", column.name), numbers(column, values.collect())));
+                columns.push((self.in_period(&column.name, period), numbers(column, values.collect())));
             }
         }
-        let nullable = columns.into_iter().map(|(name, values)| (name, values, true));
-        let batch = RecordBatch::try_from_iter_with_nullable(nullable).map_err(|it| ViewError::new(it.to_string()))?;
-        Ok(ResultSet { schema: batch.schema(), batches: vec![batch], partial: None })
+        result_of(columns)
     }
 }
 
-fn times(values: impl Iterator<Item = Option<Micros>>) -> ArrayRef {
+pub(super) fn result_of(columns: Vec<(String, ArrayRef)>) -> Result<ResultSet, ViewError> {
+    let nullable = columns.into_iter().map(|(name, values)| (name, values, true));
+    let batch = RecordBatch::try_from_iter_with_nullable(nullable).map_err(|it| ViewError::new(it.to_string()))?;
+    Ok(ResultSet { schema: batch.schema(), batches: vec![batch], partial: None })
+}
+
+pub(super) fn times(values: impl Iterator<Item = Option<Micros>>) -> ArrayRef {
     Arc::new(TimestampMicrosecondArray::from_iter(values).with_timezone("UTC"))
 }
 
@@ -163,7 +210,7 @@ fn numbers(column: &Column, values: Vec<Option<f64>>) -> ArrayRef {
     let are_whole = values.iter().flatten().all(|value| value.fract() == 0.0 && value.abs() < 9e15);
     if column.is_time {
         times(integers)
-    } else if (column.is_total || column.adds_up) && are_whole {
+    } else if column.is_total && are_whole {
         Arc::new(Int64Array::from_iter(integers))
     } else {
         Arc::new(Float64Array::from(values))

@@ -8,8 +8,10 @@ use axum::response::{IntoResponse, Response};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
-use metlog_read::filter::{self, quoted, typed};
+use metlog_read::filter::{self, quoted};
+use metlog_read::places;
 use metlog_read::service::OF_MESSAGE;
+use metlog_reports::chart::Field;
 use std::collections::HashSet;
 
 /// How many of the newest rows are sampled for field names and values.
@@ -34,9 +36,19 @@ pub(super) async fn fields(
     table: Table,
     newest: Option<usize>,
 ) -> Result<Vec<String>, ViewError> {
+    let within = request.range.condition(table.definition().time);
+    Ok(fields_where(request, table, &within, newest).await?.unwrap_or_default())
+}
+
+/// Like [`fields`], for the rows that meet an SQL condition, which must limit the time. Returns `None` without rows.
+pub(super) async fn fields_where(
+    request: &RequestContext,
+    table: Table,
+    within: &str,
+    newest: Option<usize>,
+) -> Result<Option<Vec<String>>, ViewError> {
     let time = table.definition().time;
     let limit = newest.map(|count| format!("order by {time} desc limit {count}")).unwrap_or_default();
-    let within = request.range.condition(time);
     let each = maps(table).into_iter().map(|map| {
         format!(
             "select concat('{map}.', k) as field, count(*) as n from (select unnest(map_keys({map})) as k \
@@ -46,7 +58,8 @@ pub(super) async fn fields(
     });
     let all = each.collect::<Vec<_>>().join(" union all ");
     let rows = request.query(&format!("select field from ({all}) order by n desc, field limit {FIELDS_MAX}")).await?;
-    Ok(rows.texts())
+    let any_row = format!("select 1 from {} where {within} limit 1", table.name());
+    Ok((!rows.is_empty() || !request.query(&any_row).await?.is_empty()).then(|| rows.texts()))
 }
 
 /// Serves completions in filter syntax. `?table=messages&prefix=ser` lists field names, and adding `field=service`
@@ -106,18 +119,9 @@ async fn values(request: &RequestContext, table: Table, field: &str, prefix: &st
         _ if is_column => return Ok(Vec::new()),
         _ => {
             let known = fields(request, table, Some(SAMPLE)).await?;
-            let mut named = typed::fields_named(table, field, &known);
-            named.push(field.to_owned());
             // Looking for the values of a field that does not exist would read the whole range.
-            named.retain(|name| known.contains(name));
-            let each = named
-                .iter()
-                .filter_map(|name| name.split_once('.'))
-                .map(|(map, key)| format!("{map}[{}], ", string(key)));
-            match each.collect::<String>().as_str() {
-                "" => return Ok(Vec::new()),
-                each => format!("coalesce({each}'')"),
-            }
+            let Some(name) = places::full_name(table, field, &known) else { return Ok(Vec::new()) };
+            Field::new(table, &name).text()
         }
     };
     let time = table.definition().time;

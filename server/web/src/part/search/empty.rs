@@ -1,12 +1,13 @@
 //! Helps with a search that found nothing, by linking to similar searches that find rows: with other capitalization, in
 //! another field, in another view, or outside the time range.
-use super::complete;
 use super::count::count;
+use super::{complete, names};
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::typed::{self, Difference};
+use metlog_read::places;
 use metlog_reports::number::iso;
 use metlog_reports::range::{Micros, timestamp};
 use std::time::Duration;
@@ -102,7 +103,10 @@ impl Searched {
             return;
         }
         let Ok(known) = complete::fields(&self.request, self.table, None).await else { return };
-        let (longer, missing) = typed::with_longer_names(self.table, self.text(), &known);
+        let (longer, mut missing) = typed::with_longer_names(self.table, self.text(), &known);
+        // `version:1` is written out with many alternatives, of which only the first is worth naming.
+        let firsts = typed::missing_names(self.table, self.text(), &known);
+        missing.retain(|key| firsts.iter().any(|name| places::key_of(self.table, name).as_ref() == Some(key)));
         let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
         if let Some(filter) = longer
             && let Some(found) = count(&self.request, self.table, &filter, &within).await
@@ -111,7 +115,10 @@ impl Searched {
             items.push(html! { a href=(link) { (found.words(self.table)) " with a longer name" } ": " code { (visible(&filter)) } });
         }
         for name in missing.iter().filter(|_| known.len() < complete::FIELDS_MAX) {
-            items.push(html! { "Nothing in this time range has the field " code { (visible(name)) } "." });
+            items.push(html! {
+                "Nothing in this time range has the field " code { (visible(name)) } "."
+                (names::did_you_mean(places::suggestion(self.table, name, &known).as_deref()))
+            });
         }
     }
 

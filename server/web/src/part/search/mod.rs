@@ -4,6 +4,7 @@ pub(crate) mod bar;
 pub(crate) mod complete;
 mod count;
 pub(crate) mod empty;
+pub(crate) mod names;
 pub(crate) mod trace_limits;
 pub(crate) mod typed;
 

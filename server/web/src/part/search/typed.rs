@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, typed};
+use metlog_read::places;
 use std::time::Duration;
 
 /// The URL parameter that marks a form's search boxes as typed text. The value names the table.
@@ -50,6 +51,9 @@ pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: 
             tokio::time::timeout(FIELDS_TIMEOUT, complete::fields(&request, table, Some(complete::SAMPLE))).await
     {
         known = fields;
+        // The search also selects scraped metrics, whose labels are not among these fields.
+        let standard = places::STANDARD.iter().filter(|_| table == Table::Metrics);
+        known.extend(standard.flat_map(|name| places::of(table, name, &[])));
     }
     for (_, text) in parameters.iter_mut().filter(|(key, _)| is_box(key)) {
         *text = typed::write_out_among(table, text, &known);
@@ -60,7 +64,7 @@ pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: 
 
 /// Returns true if the text names a field without a prefix, or an unknown column. Translating such text needs the list
 /// of fields.
-fn has_short_names(table: Table, text: &str) -> bool {
+pub(super) fn has_short_names(table: Table, text: &str) -> bool {
     let written = typed::write_out(table, text);
     let has_more = |map: &String| written.matches(map.as_str()).count() > text.matches(map.as_str()).count();
     complete::maps(table).iter().any(has_more) || Filter::parse(table, &written).is_err()

@@ -53,11 +53,12 @@ impl Panels<'_> {
         }
         let title = panel.title(Some(&report));
         let mut filled = self.variables.for_panel(&request, panel, &report).await.fill(&report);
-        let mut is_unfiltered = false;
-        match filled.as_mut().map(|filled| filter::apply(&request, filled)) {
-            Ok(Ok(applies)) => is_unfiltered = !applies,
-            Ok(Err(error)) => filled = Err(error),
-            Err(_) => {}
+        let mut unfiltered = None;
+        if let Ok(query) = &mut filled {
+            match filter::apply(&request, query).await {
+                Ok(words) => unfiltered = words,
+                Err(error) => filled = Err(error),
+            }
         }
         let own_path = path(Kind::Report, &report.name);
         let link = match &filled {
@@ -77,9 +78,7 @@ impl Panels<'_> {
         };
         let beside = html! {
             @if report.keeps_range { span.badge.own-range { (range_title(&request)) } }
-            @if is_unfiltered {
-                span.badge.warn title="The filter applies only to charts without SQL" { "not filtered" }
-            }
+            @if let Some(words) = unfiltered { span.badge.warn.unfiltered { (visible_plain(&words)) } }
             (beside)
         };
         page.card(&title, beside, async move {

@@ -51,6 +51,10 @@ impl Typed {
 fn as_chart_type(chart: Description, report: &Report) -> Result<Description, InvalidChart> {
     let Some(settings) = &report.chart else { return Ok(chart) };
     match (&chart.kind, settings.kind) {
+        _ if chart.is_heat_map() => Ok(chart),
+        (Kind::Histogram(_), ChartKind::Heat) => chart.with("show", "heat"),
+        (Kind::Scraped(it), ChartKind::Heat) if it.metric.kind == "histogram" => chart.with("show", "heat"),
+        (Kind::Scraped(_), ChartKind::Heat | ChartKind::None) => chart.with("show", "number"),
         (Kind::Grouped(_) | Kind::Metric(_) | Kind::Scraped(_), ChartKind::Line | ChartKind::Columns) => {
             chart.with("show", "time")
         }

@@ -269,7 +269,7 @@ struct ResultParts {
 /// like the result of any query.
 fn look(chart: &Description, settings: &Chart) -> Option<Look> {
     let has_groups = matches!(chart.kind, chart::Kind::Grouped(_) | chart::Kind::Metric(_) | chart::Kind::Scraped(_));
-    let form = match settings.kind {
+    let form = match if chart.is_heat_map() { ChartKind::Auto } else { settings.kind } {
         ChartKind::Auto => return Some(Look { style: Style::from_chart(settings), ..Look::default() }),
         ChartKind::Line => Form::OverTime(Shape::Line),
         ChartKind::Columns => Form::OverTime(Shape::Stack),

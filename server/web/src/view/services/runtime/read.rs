@@ -33,7 +33,7 @@ struct Sample {
 
 pub(super) async fn all(service: &Service) -> Result<Vec<Found>, ViewError> {
     // OTLP's `job` label has the service's namespace before the name.
-    let own = term("service", "~", &format!("(^|/){}$", regex::escape(&service.name).replace('"', "\\x22")));
+    let own = term("tags.job", "~", &format!("(^|/){}$", regex::escape(&service.name).replace('"', "\\x22")));
     let mut found = among(service, &Vec::from_iter(&STANDARDS), &own, "instance").await?;
     let of_hosts = Vec::from_iter(STANDARDS.iter().filter(|standard| standard.is_of_host));
     let has_hosts = |found: &[Found]| found.iter().any(|found| found.standard.is_of_host);

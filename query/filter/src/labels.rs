@@ -1,0 +1,136 @@
+//! Translates a filter on `metrics` into conditions on the labels of Prometheus's series, so that one search selects
+//! both sent and scraped metrics.
+//!
+//! ```text
+//! tags.mode!=idle service=shop    mode!=idle and (service=shop or service_name=shop or job=shop)
+//! ```
+use crate::expression::{Expression, Literal, Test};
+use crate::{Filter, places};
+use metlog_model::table::Table;
+
+const OF_SERVICE: [&str; 3] = ["service", "service_name", "job"];
+const OF_HOST: [&str; 3] = ["instance", "hostname", "host_name"];
+
+/// A condition on the labels of a series.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Condition {
+    /// One label passes a test. A missing label has the empty value.
+    Is(Matcher),
+    /// All of these hold. None of them is an `All`.
+    All(Vec<Condition>),
+    /// At least one of these holds. None of them is an `Any`.
+    Any(Vec<Condition>),
+}
+
+/// A test of one label.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Matcher {
+    /// The label's name.
+    pub label: String,
+    /// `=`, `!=`, `~` or `!~`.
+    pub operator: &'static str,
+    /// The whole value, or a regular expression for any part of the value.
+    pub value: String,
+}
+
+impl Matcher {
+    /// Returns a regular expression for the accepted values, or `None` if the matcher is negated.
+    fn pattern(&self) -> Option<String> {
+        match self.operator {
+            "=" => Some(format!("^{}$", regex::escape(&self.value))),
+            // The parentheses keep a flag such as `(?i)` from affecting the next alternative.
+            "~" if self.value.contains("(?") => Some(format!("({})", self.value)),
+            "~" => Some(self.value.clone()),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the labels that can hold the value of a name such as `host` or `tags.mode`, with the preferred one first.
+pub fn named(name: &str) -> Vec<String> {
+    let label = |place: &String| places::key_of(Table::Metrics, place);
+    match (name, places::key_of(Table::Metrics, name)) {
+        (_, Some(key)) => vec![key],
+        ("service", _) => OF_SERVICE.map(str::to_owned).into(),
+        ("host" | "host.name", _) => OF_HOST.into_iter().chain(["host"]).map(str::to_owned).collect(),
+        ("hostname", _) => [name, "instance", "host_name"].map(str::to_owned).into(),
+        _ => places::of(Table::Metrics, name, &[]).iter().filter_map(label).collect(),
+    }
+}
+
+/// Returns true if a filter tests only the names and kinds of metrics, and so does not choose among their series.
+pub fn is_of_names(filter: &Filter) -> bool {
+    fn tests_names(expression: &Expression) -> bool {
+        match expression {
+            Expression::And(parts) | Expression::Or(parts) => parts.iter().all(tests_names),
+            Expression::Not(inner) | Expression::Rotation { meaning: inner, .. } => tests_names(inner),
+            Expression::Is(column, _) => ["name", "kind"].contains(&column.name.as_str()),
+            Expression::Anywhere(search) => search.pattern("name").is_some(),
+        }
+    }
+    filter.wanted.as_ref().is_some_and(tests_names)
+}
+
+impl Condition {
+    /// Translates a filter. Returns `None` if the filter tests anything but the text of a tag, the host or the service.
+    pub fn from_filter(filter: &Filter) -> Option<Condition> {
+        filter.wanted.as_ref().map_or(Some(Condition::All(Vec::new())), |wanted| stated(wanted, true))
+    }
+}
+
+/// Translates an expression, or its negation unless `is_wanted`.
+fn stated(expression: &Expression, is_wanted: bool) -> Option<Condition> {
+    let each = |parts: &[Expression]| parts.iter().map(|part| stated(part, is_wanted)).collect::<Option<Vec<_>>>();
+    let (parts, needs_all) = match expression {
+        Expression::Not(inner) => return stated(inner, !is_wanted),
+        Expression::And(parts) => (each(parts)?, is_wanted),
+        Expression::Or(parts) => (each(parts)?, !is_wanted),
+        Expression::Is(column, test) => {
+            let labels = match (&column.key, column.name.as_str()) {
+                (Some(key), "tags") => vec![key.as_str()],
+                (None, "service") => OF_SERVICE.into(),
+                (None, "hostname") => OF_HOST.into(),
+                _ => return None,
+            };
+            let (operators, value) = match test {
+                // An `instance` is usually a host and a port.
+                Test::Equal(Literal::Text(host)) if column.name == "hostname" => {
+                    (["!~", "~"], format!("^{}(:[0-9]+)?$", regex::escape(host)))
+                }
+                Test::Equal(Literal::Text(value)) => (["!=", "="], value.clone()),
+                // `mode:*` asks for the series that have the label.
+                Test::Matches(pattern) if pattern.as_str().is_empty() => (["=", "!="], String::new()),
+                Test::Matches(pattern) => (["!~", "~"], pattern.to_string()),
+                _ => return None,
+            };
+            let operator = operators[usize::from(is_wanted)];
+            let matcher = |label: &str| Matcher { label: label.to_owned(), operator, value: value.clone() };
+            (labels.into_iter().map(matcher).map(Condition::Is).collect(), !is_wanted)
+        }
+        Expression::Anywhere(_) | Expression::Rotation { .. } => return None,
+    };
+    let flat = parts.into_iter().flat_map(|part| match (part, needs_all) {
+        (Condition::All(inner), true) | (Condition::Any(inner), false) => inner,
+        (part, _) => vec![part],
+    });
+    Some(if needs_all { Condition::All(flat.collect()) } else { any_of(flat) })
+}
+
+/// Joins alternatives. Those for one label become one regular expression, because PromQL reads each alternative apart.
+fn any_of(alternatives: impl Iterator<Item = Condition>) -> Condition {
+    let mut all: Vec<Condition> = Vec::new();
+    for new in alternatives {
+        let joined = all.iter().enumerate().find_map(|(at, old)| match (old, &new) {
+            (Condition::Is(old), Condition::Is(new)) if old.label == new.label => {
+                let value = format!("{}|{}", old.pattern()?, new.pattern()?);
+                Some((at, Matcher { label: old.label.clone(), operator: "~", value }))
+            }
+            _ => None,
+        });
+        match joined {
+            Some((at, matcher)) => all[at] = Condition::Is(matcher),
+            None => all.push(new),
+        }
+    }
+    if all.len() == 1 { all.remove(0) } else { Condition::Any(all) }
+}

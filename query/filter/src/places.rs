@@ -1,0 +1,137 @@
+//! Resolves a name that a person typed to its *places*: the columns and fields in which rows hold the value. Search
+//! boxes, a dashboard's filter, a chart's "By" and alerts all ask here.
+//!
+//! | name | in messages | in spans |
+//! |---|---|---|
+//! | `user` | `fields.user` | `attributes.user`, `resource_attributes.user` |
+//! | `host` | `fields.host`, `hostname` | also `resource_attributes.host.name` |
+//! | `route`, if the rows have only `http.route` | also `fields.http.route` | also `attributes.http.route` |
+//!
+//! `known` always lists the fields that the rows have, with their prefixes. It is empty if nobody has looked.
+use crate::anywhere::{ANY_FIELD, TEXT};
+use crate::column;
+use crate::nearest::{called_elsewhere, nearest};
+use crate::parse::resolved;
+use metlog_model::table::Table;
+
+/// The names that mean the same in every table, besides `service`, which every table has as a column.
+pub const STANDARD: [&str; 3] = ["host", "version", "environment"];
+/// The maximum number of known fields that the end of a name, such as `route`, is expanded to.
+pub(crate) const LONGER_NAMES_MAX: usize = 5;
+/// The prefixes of OpenTelemetry's resource attributes. A message stores these attributes as `fields.resource.…`.
+const OF_RESOURCE: [&str; 9] =
+    ["service.", "deployment.", "host.", "k8s.", "container.", "cloud.", "process.", "os.", "telemetry."];
+
+/// Returns where senders put one of the [`STANDARD`] values. Prometheus has `_` for each dot of OpenTelemetry.
+fn standard(table: Table, name: &str) -> &'static [&'static str] {
+    match (name, table) {
+        ("host" | "host.name", Table::Messages | Table::Metrics) => &["hostname"],
+        ("host" | "hostname", Table::Spans) => {
+            &["resource_attributes.host.name", "resource_attributes.hostname", "attributes.host.name"]
+        }
+        ("version", Table::Messages) => &[
+            "fields.service.version",
+            "fields.resource.service.version",
+            "fields.label.app.kubernetes.io/version",
+            "fields.label.version",
+            "fields.service_version",
+            "fields.kubernetes.labels.app.kubernetes.io/version",
+        ],
+        ("version", Table::Spans) => &["resource_attributes.service.version", "attributes.service.version"],
+        ("version" | "service.version", Table::Metrics) => &["tags.service.version", "tags.service_version"],
+        ("environment" | "env", Table::Messages) => &[
+            "fields.resource.deployment.environment.name",
+            "fields.resource.deployment.environment",
+            "fields.deployment.environment.name",
+            "fields.deployment.environment",
+            "fields.service.environment",
+            "fields.environment",
+            "fields.env",
+        ],
+        ("environment" | "env", Table::Spans) => &[
+            "resource_attributes.deployment.environment.name",
+            "resource_attributes.deployment.environment",
+            "resource_attributes.environment",
+            "resource_attributes.env",
+            "attributes.environment",
+            "attributes.env",
+        ],
+        ("environment" | "env", Table::Metrics) => &[
+            "tags.deployment.environment.name",
+            "tags.deployment.environment",
+            "tags.deployment_environment_name",
+            "tags.deployment_environment",
+            "tags.environment",
+            "tags.env",
+        ],
+        _ => &[],
+    }
+}
+
+/// Returns the places of a name that is no column and has no prefix. A field with that very name comes first.
+pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
+    // For spans, the first two maps are the span's and the resource's attributes. The instrumentation library's
+    // attributes are left out.
+    let mut places: Vec<String> = column::maps(table).into_iter().take(2).map(|map| format!("{map}.{name}")).collect();
+    let of_resource = format!("fields.resource.{name}");
+    let is_of_resource = OF_RESOURCE.iter().any(|start| name.starts_with(start)) || known.contains(&of_resource);
+    if table == Table::Messages && is_of_resource {
+        places.push(of_resource);
+    }
+    if let Some(key) = name.strip_prefix("resource.").filter(|_| table == Table::Spans) {
+        places.push(format!("resource_attributes.{key}"));
+    }
+    let is_there = |place: &String| exists(table, place, known);
+    let mut usual = Vec::from_iter(standard(table, name).iter().map(|&place| place.to_owned()));
+    usual.retain(|place| !places.contains(place));
+    if places.iter().chain(&usual).any(is_there) {
+        places.extend(usual.into_iter().filter(is_there));
+        return places;
+    }
+    let ending = format!(".{name}");
+    let as_label = format!("tags.{}", name.replace('.', "_"));
+    // `telemetry.sdk.version` is on most rows of OpenTelemetry, and is not what anybody means by `version`.
+    let is_of_platform = |field: &str| ["telemetry.", "scope.", "runtime.", "os."].iter().any(|it| field.contains(it));
+    let longer = known.iter().filter(|field| field.ends_with(&ending) || **field == as_label);
+    let longer = Vec::from_iter(longer.filter(|field| name != "version" || !is_of_platform(field)).cloned());
+    places.extend(if longer.is_empty() { usual } else { longer.into_iter().take(LONGER_NAMES_MAX).collect() });
+    places
+}
+
+/// Returns true if a place is a column, or one of the `known` fields.
+pub fn exists(table: Table, place: &str, known: &[String]) -> bool {
+    [TEXT, ANY_FIELD].contains(&place)
+        || known.iter().any(|field| field == place)
+        || resolved(table, place).is_some_and(|column| column.key.is_none())
+}
+
+/// Returns the key of a field that is named with its prefix: `user` for `fields.user`.
+pub fn key_of(table: Table, name: &str) -> Option<String> {
+    resolved(table, name)?.key
+}
+
+/// Returns a name for the same value that needs no `known` fields to be resolved, and so can be saved: `http.route`
+/// for `route`, `severity` for `level`, and mostly the name itself. Returns `None` if the rows have no such value.
+pub fn full_name(table: Table, name: &str, known: &[String]) -> Option<String> {
+    let is_there = |place: &String| exists(table, place, known);
+    if exists(table, name, known) || of(table, name, &[]).iter().any(is_there) {
+        return Some(name.to_owned());
+    }
+    let longer = of(table, name, known).into_iter().find(is_there).and_then(|field| key_of(table, &field));
+    let ours = if name == "service.name" { Some(column::SERVICE) } else { called_elsewhere(name) };
+    longer.or(ours.map(str::to_owned).filter(is_there))
+}
+
+/// Returns the name that was probably meant by one that the rows lack.
+pub fn suggestion(table: Table, name: &str, known: &[String]) -> Option<String> {
+    let key = key_of(table, name);
+    let short = key.as_deref().unwrap_or(name);
+    let columns = column::names(table);
+    let keys = known.iter().filter_map(|field| Some(field.split_once('.')?.1));
+    let endings = keys.clone().filter_map(|key| key.rsplit('.').next());
+    let standard = STANDARD.into_iter().filter(|name| full_name(table, name, known).is_some());
+    let mut names = Vec::from_iter(standard);
+    names.extend(keys.chain(endings).chain(columns.iter().map(String::as_str).filter(|name| !name.contains('.'))));
+    let meant = full_name(table, short, known).or_else(|| nearest(short, names.into_iter()).map(str::to_owned));
+    meant.filter(|meant| meant != name)
+}

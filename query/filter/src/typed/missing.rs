@@ -1,0 +1,46 @@
+//! Finds the names in a typed search that the rows do not have.
+use super::terms::{Term, rewrite};
+use super::{compare, groups};
+use crate::places::{exists, key_of};
+use crate::{FILTER_BYTES_MAX, Filter};
+use metlog_model::table::Table;
+
+fn compared_names(table: Table, filter: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    rewrite(table, filter, |term| {
+        if let Term::Comparison(comparison) = term {
+            names.push(comparison.name.clone());
+        }
+        None
+    });
+    names
+}
+
+/// Returns the names in typed text that stand for no column and for none of the `known` fields.
+///
+/// A name with its prefix counts only if all of its alternatives are missing too, because `user:u3` is written out as
+/// `attributes.user=u3 or resource_attributes.user=u3`, and few spans have both.
+pub fn missing_names(table: Table, typed: &str, known: &[String]) -> Vec<String> {
+    let Some(Ok(spelled)) = (typed.len() <= FILTER_BYTES_MAX).then(|| groups::spell_out(table, typed)) else {
+        return Vec::new();
+    };
+    let are_missing = |names: &[String]| !names.iter().any(|name| exists(table, name, known));
+    let mut missing = Vec::new();
+    let written = rewrite(table, &spelled, |term| {
+        let Term::Comparison(comparison) = term else { return None };
+        let name = &comparison.name;
+        let written = compare(table, comparison, known);
+        let places = written.as_ref().map_or_else(|| vec![name.clone()], |written| compared_names(table, written));
+        if key_of(table, name).is_none() && are_missing(&places) && !missing.contains(name) {
+            missing.push(name.clone());
+        }
+        written
+    });
+    if missing.is_empty() {
+        let parts = Filter::parse(table, &written).map(|filter| filter.parts()).unwrap_or_default();
+        let each = parts.iter().map(|part| compared_names(table, &part.to_string()));
+        missing.extend(each.filter(|names| are_missing(names)).filter_map(|names| names.into_iter().next()));
+        missing.dedup();
+    }
+    missing
+}

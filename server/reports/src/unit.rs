@@ -1,0 +1,106 @@
+//! The units of charts: which unit a name or OTLP implies, and how much `2s` or `500MB` is in a chart's unit.
+
+/// The units that can be converted into each other, in families, each unit with its size.
+#[rustfmt::skip]
+const FAMILIES: [&[(&str, f64)]; 4] = [
+    &[("ns", 1.0), ("us", 1e3), ("µs", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 6e10), ("min", 6e10), ("h", 36e11), ("d", 864e11)],
+    &[
+        ("B", 1.0), ("bytes", 1.0), ("kB", 1e3), ("KB", 1e3), ("MB", 1e6), ("GB", 1e9), ("TB", 1e12),
+        ("KiB", 1_024.0), ("MiB", 1_048_576.0), ("GiB", 1_073_741_824.0), ("TiB", 1_099_511_627_776.0),
+    ],
+    &[("%", 1.0), ("ratio", 100.0)],
+    &[("", 1.0), ("k", 1e3), ("M", 1e6), ("G", 1e9)],
+];
+
+/// Returns the unit that the end of a name implies, as in `took_ms` or `sent_bytes_total`, or the empty string.
+pub fn of_name(name: &str) -> &'static str {
+    match name.rsplit(['_', '.']).find(|word| !["total", "sum", "bucket", "max"].contains(word)) {
+        Some("nanos" | "nanoseconds") => "ns",
+        Some("micros" | "microseconds") => "us",
+        Some("ms" | "millis" | "milliseconds") => "ms",
+        Some("seconds") => "s",
+        Some("bytes") => "bytes",
+        Some("percent") => "%",
+        _ => "",
+    }
+}
+
+/// Translates a unit of OTLP. There, `1` and a word in braces, such as `{request}`, stand for a plain number.
+pub(crate) fn of_otlp(unit: &str) -> &str {
+    match unit {
+        "By" => "bytes",
+        "By/s" => "bytes/s",
+        "KiBy" | "MiBy" | "GiBy" | "kBy" | "MBy" | "GBy" => unit.trim_end_matches('y'),
+        "Cel" => "°C",
+        "1" => "",
+        _ if unit.starts_with('{') => unit.split_once('}').map_or("", |(_, rest)| rest),
+        _ => Some(of_name(unit)).filter(|short| !short.is_empty()).unwrap_or(unit),
+    }
+}
+
+/// Returns the unit of a rate. Seconds per second have no unit.
+pub(crate) fn per_second(unit: &str) -> String {
+    if unit == "s" { String::new() } else { format!("{unit}/s") }
+}
+
+/// Returns the sizes of two units of one family.
+fn sizes(typed: &str, wanted: &str) -> Option<(f64, f64)> {
+    if let Some(((typed, typed_time), (wanted, wanted_time))) = typed.split_once('/').zip(wanted.split_once('/')) {
+        let [amounts, times] = [sizes(typed, wanted)?, sizes(typed_time, wanted_time)?];
+        return Some((amounts.0 * times.1, amounts.1 * times.0));
+    }
+    let size = |family: &[(&str, f64)], unit: &str| Some(family.iter().find(|(name, _)| *name == unit)?.1);
+    let in_family = FAMILIES.iter().find_map(|family| size(family, typed).zip(size(family, wanted)));
+    in_family.or((typed == wanted).then_some((1.0, 1.0)))
+}
+
+/// Parses a number that may have a unit of its own, and returns the number in `unit`: `2s` is 2,000 in `ms`.
+///
+/// # Errors
+/// A sentence for the user, if the text is no number, or has a unit that measures something else.
+pub fn read(text: &str, unit: &str) -> Result<f64, String> {
+    let text = text.trim();
+    let (digits, typed) = text.split_at(text.rfind(|c: char| c.is_ascii_digit() || c == '.').map_or(0, |at| at + 1));
+    let number = digits.parse::<f64>().ok().filter(|number| number.is_finite());
+    let number = number.ok_or_else(|| format!("`{text}` is not a number, such as 10, 2s or 500MB"))?;
+    match sizes(typed.trim(), unit) {
+        _ if typed.is_empty() => Ok(number),
+        Some((typed, wanted)) => Ok(number * typed / wanted),
+        None if unit.is_empty() => Err(format!("`{text}` has a unit, but the values have none; enter a plain number")),
+        None => Err(format!("`{text}` cannot be converted to {unit}, the unit of the values")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_threshold_is_converted_to_the_unit_of_the_values() {
+        for (text, unit, expected) in [
+            ("2s", "ms", 2_000.0),
+            (" 250 ms ", "s", 0.25),
+            ("500MB", "bytes", 5e8),
+            ("1.5GiB", "MiB", 1_536.0),
+            ("6MB/min", "bytes/s", 1e5),
+            ("30/min", "/s", 0.5),
+            ("90%", "ratio", 0.9),
+            ("-1e3", "ms", -1_000.0),
+            ("2k", "", 2_000.0),
+            ("5 €", "€", 5.0),
+        ] {
+            assert_eq!(read(text, unit), Ok(expected), "{text}");
+        }
+        for (text, unit) in [("2s", "bytes"), ("2s", ""), ("5MB", "bytes/s"), ("s", "s"), ("1,5s", "s"), ("1e999", "")]
+        {
+            assert!(read(text, unit).unwrap_err().contains(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn names_and_otlp_imply_units() {
+        let names = ["sent_bytes_total", "wait_seconds_bucket", "wait_seconds_count", "db.took.ms", "orders_total"];
+        assert_eq!(names.map(of_name), ["bytes", "s", "", "ms", ""]);
+        assert_eq!(["By", "{request}", "{row}/s", "1", "seconds", "W"].map(of_otlp), ["bytes", "", "/s", "", "s", "W"]);
+    }
+}

@@ -1,0 +1,94 @@
+//! Reads the points of a metric's chart: from the table `metrics` with SQL, or from scraped samples with PromQL.
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible_plain;
+use metlog_reports::chart::{Description, Kind, Metric, ROWS_MAX, Scraped, Statistic};
+use metlog_reports::range::{Micros, Range};
+use metlog_reports::window::overlapping;
+use serde::Deserialize;
+use std::collections::BTreeSet;
+
+pub(super) const MIXED_UNITS: &str = "These series have different units. Choose one with a filter such as tags.unit=s.";
+
+/// The values of one line in one bucket.
+#[derive(Deserialize)]
+pub(super) struct Point {
+    pub(super) series: String,
+    /// The start of the bucket, or `None` for the whole time range.
+    pub(super) time: Option<Micros>,
+    #[serde(skip)]
+    pub(super) values: Vec<Option<f64>>,
+}
+
+/// Reads the points of sent metrics in the order of time, in buckets of `every` seconds if given.
+pub(super) async fn sent(
+    request: &RequestContext,
+    metric: &Metric,
+    range: &Range,
+    every: Option<i64>,
+) -> Result<Vec<Point>, ViewError> {
+    let rows = request.query_over(format!("{} limit {ROWS_MAX}", metric.sql(range, request.now, every)), range).await?;
+    let values = rows.numbers(&Vec::from_iter(metric.statistics.iter().map(Statistic::name)));
+    Ok(rows.parse::<Point>()?.into_iter().zip(values).map(|(point, values)| Point { values, ..point }).collect())
+}
+
+/// Reads the points of a scraped metric in the same buckets, until now. Adds the queries' warnings to `warnings`.
+pub(super) async fn scraped(
+    request: &RequestContext,
+    scraped: &Scraped,
+    range: &Range,
+    every: Option<i64>,
+    warnings: &mut BTreeSet<String>,
+) -> Result<Vec<Point>, ViewError> {
+    let calendar = request.calendar();
+    let end = range.end.min(request.now);
+    let inner = every.into_iter().flat_map(|seconds| calendar.starts(seconds, range.start..end)).skip(1);
+    let edges = Vec::from_iter([range.start].into_iter().chain(inner).chain([end]));
+    let mut points = Vec::new();
+    for query in scraped.queries(&edges) {
+        let rows = request.run(&query).await?;
+        warnings.extend(metlog_engine::notes(&rows.schema).into_iter().map(str::to_owned));
+        for (point, values) in rows.parse::<Point>()?.into_iter().zip(rows.numbers(&["value".to_owned()])) {
+            let time = every.zip(point.time).map(|(seconds, end)| calendar.start(seconds, end - 1));
+            // The mean of an idle histogram is NaN.
+            points.extend(values[0].is_some_and(f64::is_finite).then_some(Point { time, values, ..point }));
+        }
+    }
+    Ok(points)
+}
+
+/// A row of [`Metric::survey_sql`].
+#[derive(Deserialize)]
+struct Sent {
+    name: String,
+    unit: String,
+    seconds: Option<f64>,
+}
+
+/// In which units, and how often, a chart's metrics are sent. Empty for any other source.
+pub(super) struct Survey(Vec<Sent>);
+
+impl Survey {
+    pub(super) async fn read(request: &RequestContext, chart: &Description) -> Result<Survey, ViewError> {
+        let Kind::Metric(metric) = &chart.kind else { return Ok(Survey(Vec::new())) };
+        request.query(&metric.survey_sql(&overlapping(&request.range, request.now))).await?.parse().map(Survey)
+    }
+
+    /// Returns the unit of the samples of `names`, or `None` if they have several units.
+    pub(super) fn unit(&self, metric: &Metric, names: &[String]) -> Option<String> {
+        let mut units =
+            self.0.iter().filter(|it| names.contains(&it.name)).map(|it| metric.sample_unit(&it.name, &it.unit));
+        let first = units.next().unwrap_or_else(|| metric.sample_unit(&names[0], ""));
+        units.all(|unit| unit == first).then(|| visible_plain(&first))
+    }
+
+    /// Returns the chart's bucket length. For a rate, a bucket is no shorter than the sender's windows, or the buckets
+    /// between two reports would look idle.
+    pub(super) fn buckets(&self, metric: &Metric, range: &Range) -> Option<i64> {
+        let windows =
+            self.0.iter().filter(|_| metric.statistics.contains(&Statistic::Rate)).filter_map(|it| it.seconds);
+        // A tenth allows for windows that close late.
+        let least = Range::from_instants(0, (0.9 * 1e6 * windows.fold(0.0, f64::max)) as Micros).bucket_seconds(1);
+        metric.buckets(range).map(|seconds| seconds.max(least))
+    }
+}
