@@ -118,7 +118,7 @@ impl Range {
     }
 
     /// Creates a range that does not move with the clock.
-    pub(crate) fn from_instants(start: Micros, end: Micros) -> Range {
+    pub fn from_instants(start: Micros, end: Micros) -> Range {
         Range { from: crate::number::iso(start), to: crate::number::iso(end), start, end }
     }
 

@@ -92,11 +92,6 @@ impl Metric {
         Field::new(Table::Metrics, &tag.map_or(by.to_owned(), |tag| format!("tags.{tag}")))
     }
 
-    /// Returns the bucket length in seconds for `range`. The `chosen` length is used unless it gives too many buckets.
-    pub fn bucket_seconds(range: &Range, chosen: Option<i64>) -> i64 {
-        fitting(chosen, range).unwrap_or_else(|| range.bucket_seconds(BUCKETS).max(EVERY_MIN))
-    }
-
     /// Returns the bucket length in seconds for `range`, or `None` if the chart shows plain numbers.
     pub fn buckets(&self, range: &Range) -> Option<i64> {
         let least = match self.is_scraped {

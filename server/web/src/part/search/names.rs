@@ -11,7 +11,6 @@ use metlog_read::filter::{Filter, typed};
 use metlog_read::places;
 use metlog_reports::chart::{Description, Field, Keys, Kind, MEASURE_KEYS, Metric, is_search, write_out};
 use metlog_reports::window::overlapping;
-use std::fmt;
 use std::time::Duration;
 
 /// How long the fields of a whole time range may take to read. After that, no name counts as missing.
@@ -28,6 +27,7 @@ pub(crate) struct Missing {
 }
 
 impl Missing {
+    /// Returns words such as `no field verson. Did you mean version?`.
     pub(crate) fn in_short(&self) -> String {
         let meant = self.meant.as_ref().map(|meant| format!(". Did you mean {meant}?"));
         format!("no field {}{}", self.name, meant.unwrap_or_default())
@@ -40,19 +40,12 @@ impl Missing {
     }
 }
 
-impl fmt::Display for Missing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "These rows have no field `{}`.", self.name)?;
-        self.meant.iter().try_for_each(|meant| write!(f, " Did you mean `{meant}`?"))
-    }
-}
-
 pub(super) fn did_you_mean(meant: Option<&str>) -> Markup {
     html! { @if let Some(meant) = meant { " Did you mean " code { (visible(meant)) } "?" } }
 }
 
 pub(crate) struct Resolved {
-    /// The keys, with searches written out and fields named in full. A value with a missing short name stays as typed.
+    /// The keys, with searches written out and fields named in full.
     pub(crate) keys: Keys,
     pub(crate) missing: Vec<Missing>,
 }
@@ -62,10 +55,12 @@ pub(crate) async fn resolve(request: &RequestContext, keys: &Keys) -> Resolved {
     resolve_for(request, keys, &keys.only(&["kind", "of", "type", "name"])).await
 }
 
-/// Returns the keys with each field named in full. Searches stay as they are, since an address holds them written out.
-pub(crate) async fn with_full_names(request: &RequestContext, keys: &Keys) -> Keys {
-    let resolved = resolve(request, &without_searches(keys)).await.keys;
-    Keys::new(resolved.pairs().chain(keys.pairs().filter(|(key, _)| is_search(key))))
+/// Like [`resolve`], for the keys in an address, whose searches are filters already and must keep their meaning.
+pub(crate) async fn resolve_address(request: &RequestContext, keys: &Keys) -> Resolved {
+    let resolved = resolve(request, keys).await;
+    let searches = keys.pairs().filter(|(key, _)| is_search(key));
+    let others = resolved.keys.pairs().filter(|(key, _)| !is_search(key));
+    Resolved { keys: Keys::new(others.chain(searches)), missing: resolved.missing }
 }
 
 /// Renders a warning for each field that a chart measures or groups by, and that none of its rows has.
@@ -130,11 +125,10 @@ fn among(keys: &Keys, known: &[String], are_all: bool) -> Resolved {
                 None => lacking.push(field.name),
             }
         }
-        let is_explicit = |name: &String| places::key_of(table, name).is_some();
-        pairs.push((key, if lacking.iter().all(is_explicit) { resolved } else { value.to_owned() }));
+        pairs.push((key, resolved));
         missing.extend(lacking.into_iter().map(|name| {
             let meant = places::suggestion(table, &name, known);
-            Missing { key: key.to_owned(), is_explicit: is_explicit(&name), meant, name }
+            Missing { key: key.to_owned(), is_explicit: places::key_of(table, &name).is_some(), meant, name }
         }));
     }
     Resolved { keys: Keys::new(pairs.iter().map(|(key, value)| (*key, value.as_str()))), missing }

@@ -6,14 +6,14 @@ mod differences;
 use crate::part::block;
 use crate::part::chart_kinds::{Look, controls, draw};
 use crate::part::save::described;
-use crate::part::search::bar;
+use crate::part::search::{bar, names};
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use crate::view::{messages, series, traces};
 use maud::{Markup, html};
-use metlog_reports::chart::{Description, Keys, Source};
+use metlog_reports::chart::{Description, Keys, Source, is_search};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -69,6 +69,9 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
         (block::restricted(&request))
     });
     page.begin("redrawn");
+    let names::Resolved { keys, missing } = names::resolve_address(&request, &keys).await;
+    // The chart itself names the missing fields that it measures or groups by.
+    page.now(html! { @for missing in missing.iter().filter(|it| is_search(&it.key)) { (missing.banner()) } });
     match Description::from_keys(&keys) {
         Ok(chart) => page.card("Result", described::actions(&request, &chart), async move {
             let drawn = draw(&request, &chart, &Look::default()).await?;

@@ -10,14 +10,16 @@ use crate::part::chart_kinds::controls;
 use crate::part::save::FOR_DASHBOARD;
 pub(in crate::view) use crate::part::save::NEW_ALERT;
 use crate::part::save::described::{self, PREFIX};
+use crate::part::search::names::{self, Missing, Resolved};
 use crate::query::{ViewError, examples};
 use crate::request::RequestContext;
 use crate::text::visible;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
+use metlog_model::time::DAY;
 use metlog_reports::alert::{DEFAULT_RECEIVER, Definition, Evaluation, RULES_MAX, Rule, compared_column, instances};
-use metlog_reports::chart::{Column, Description, is_search, write_out};
+use metlog_reports::chart::{Column, Description, is_search};
 use metlog_reports::number::counted;
 use metlog_reports::range::{FROM, InvalidRange, Range};
 use metlog_reports::saved::{Error, Kind, Library};
@@ -149,14 +151,17 @@ pub(in crate::view) async fn submit(
     let offered = request.parameters.iter().filter(|(key, _)| key.starts_with("parameters.") && is_unset(key));
     let offered: Vec<_> = offered.cloned().collect();
     fields.0.extend(offered);
-    write_out_searches(&mut fields);
     let mut draft = Draft::new(Kind::Report, name.map(|Path(name)| name), fields);
     let next = match draft.action() {
         draft::RESTORE => return draft.restore(&request, &library).await,
         "delete" => draft.delete(&request, &library).await,
         "save" | dashboard::ANOTHER => {
-            name_after_chart(&mut draft.fields);
-            let text = checked_text(&request, &library, &draft).await;
+            let text = async {
+                resolve_names(&request, &mut draft).await?;
+                name_after_chart(&mut draft.fields);
+                checked_text(&request, &library, &draft).await
+            };
+            let text = text.await;
             let saved = draft.save(&request, &library, text).await;
             if saved.is_some() && request.path == NEW_ALERT {
                 // After a timeout, the alert appears when the Alerts page refreshes.
@@ -178,12 +183,24 @@ pub(in crate::view) async fn submit(
     }
 }
 
-/// Translates the free-form text in a chart's search boxes into filters, as the chart's own page does.
-fn write_out_searches(fields: &mut Fields) {
-    let Some(table) = form::keys(fields).map(|keys| keys.table()) else { return };
-    for (_, text) in fields.0.iter_mut().filter(|(name, _)| name.strip_prefix(PREFIX).is_some_and(is_search)) {
-        *text = write_out(table, text);
+/// Resolves the names in a chart's boxes, as the chart's own page does. Returns the names that no row of the last day,
+/// or of the page's longer range, has.
+///
+/// # Errors
+/// If an alert has such a name without a prefix, and so would never fire. The boxes then stay as they were typed.
+async fn resolve_names(request: &RequestContext, draft: &mut Draft) -> Result<Vec<Missing>, Vec<String>> {
+    let Some(keys) = form::keys(&draft.fields) else { return Ok(Vec::new()) };
+    let range = Range::from_instants(request.range.start.min(request.now - DAY), request.now);
+    let Resolved { keys, missing } = names::resolve(&RequestContext { range, ..request.clone() }, &keys).await;
+    // A saved alert stays editable while the field that it measures or groups by is absent.
+    let refused = missing.iter().find(|it| !it.is_explicit && (is_search(&it.key) || draft.base().is_none()));
+    if let Some(refused) = refused.filter(|_| request.path == NEW_ALERT || form::has_alert(&draft.fields)) {
+        let advice = "To watch a field that will only appear later, begin its name with fields., attributes. or tags.";
+        return Err(vec![format!("{}: these rows have {}", refused.key, refused.in_short()), advice.to_owned()]);
     }
+    draft.fields.0.retain(|(name, _)| !name.starts_with(PREFIX));
+    draft.fields.0.extend(keys.to_fields(PREFIX));
+    Ok(missing)
 }
 
 /// Fills in a missing title with the chart's description in words.
@@ -284,6 +301,7 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     if let Some(range) = range_of(&request, &draft.fields).ok().filter(|_| purpose != Purpose::Alert) {
         request.range = range;
     }
+    let missing = resolve_names(&request, &mut draft).await;
     // Supply a title, so that a missing one does not prevent the preview.
     let mut titled = draft.fields.clone();
     titled.set("title", draft.fields.text("title").unwrap_or_else(|| "Preview".to_owned()));
@@ -323,7 +341,9 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     let body = form::show(&draft.fields, &values, &receivers(&request), purpose);
     page.now(draft.form(&request, body, preview));
     page.begin("previews");
-    match read {
+    let warned = missing.iter().flatten().filter(|it| purpose == Purpose::Alert || is_search(&it.key));
+    page.now(html! { @for missing in warned { (missing.banner()) } });
+    match missing.and(read) {
         Ok((_, Some(Definition { rule, .. }))) if purpose == Purpose::Alert => {
             let value = values.compared(rule.column.as_deref());
             let preview = alert_preview(as_rule(&request, &library, &draft).await, rule, value);

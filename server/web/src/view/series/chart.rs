@@ -5,6 +5,7 @@ use super::names::{self, Name};
 use crate::part::block;
 use crate::part::chart_kinds::{self, Look};
 use crate::part::save::described;
+use crate::part::search::names::resolve_address;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -27,7 +28,7 @@ async fn all(request: &RequestContext, choice: &Choice) -> Result<Markup, ViewEr
     let mut shown = Vec::new();
     for keys in describe(&choice.keys, &names) {
         // A chart that fails must not hide the others.
-        shown.push(one(request, choice, &keys).await.unwrap_or_else(|error| block::error(&error)));
+        shown.push(one(request, &keys).await.unwrap_or_else(|error| block::error(&error)));
     }
     Ok(html! {
         (choice.form(request, &names, &tags))
@@ -58,12 +59,12 @@ fn describe(shared: &Keys, names: &[Name]) -> Vec<Keys> {
     all
 }
 
-async fn one(request: &RequestContext, choice: &Choice, keys: &Keys) -> Result<Markup, ViewError> {
-    let chart = Description::from_keys(keys)?;
+async fn one(request: &RequestContext, keys: &Keys) -> Result<Markup, ViewError> {
+    let chart = Description::from_keys(&resolve_address(request, keys).await.keys)?;
     // A total depends on the bucket length, so a saved report must fix the length that is on screen.
-    let shown = match chart.is_per_interval() {
-        true => Description::from_keys(&keys.clone().with("every", &length(choice.every)))?,
-        false => chart.clone(),
+    let shown = match chart.buckets(&request.range).filter(|_| chart.is_per_interval()) {
+        Some(seconds) => chart.with("every", &length(seconds))?,
+        None => chart.clone(),
     };
     let drawn = chart_kinds::draw(request, &shown, &Look::default()).await?;
     Ok(html! { section.drawn-series {
@@ -90,7 +91,7 @@ fn ratios(request: &RequestContext, choice: &Choice, names: &[Name]) -> Markup {
         if part.is_scraped {
             return request.here_with(&[("name", &part.name), ("per", &whole.name)]);
         }
-        let by = if by == "host" { "hostname".to_owned() } else { by.replacen("tag:", "tags.", 1) };
+        let by = by.replacen("tag:", "tags.", 1);
         let keys = Keys::new([("kind", "ratio"), ("of", "counters"), ("filter", &choice.text), ("by", &by)]);
         let keys = keys.with("every", request.get("every").unwrap_or_default());
         let [part, whole] = [part, whole].map(|it| term("name", "=", &it.name));

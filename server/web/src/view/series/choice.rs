@@ -10,7 +10,7 @@ use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError};
-use metlog_reports::chart::{Keys, Metric, Statistic};
+use metlog_reports::chart::{Keys, Statistic};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
 
@@ -31,8 +31,6 @@ pub(super) struct Choice {
     pub(super) names: Vec<String>,
     /// The keys that all charts of the page share.
     pub(super) keys: Keys,
-    /// The length of the buckets on screen, in seconds.
-    pub(super) every: i64,
     /// The prefix of the names that the tree currently shows, such as `api.`.
     pub(super) under: String,
 }
@@ -50,8 +48,7 @@ impl Choice {
         statistics.retain(|names| names.split(',').all(|name| Statistic::read(name).is_some()));
         statistics.dedup();
         let statistics = statistics.into_iter().take(STATISTICS_MAX).map(|names| ("stat", names.as_str()));
-        let every = Metric::bucket_seconds(&request.range, given.every().unwrap_or_default());
-        let chosen_length = given.get("every").map(|_| length(every)).unwrap_or_default();
+        let chosen_length = given.every().unwrap_or_default().map(length).unwrap_or_default();
         let keys = Keys::new(given.only(&KEYS).pairs().chain(statistics)).with("every", &chosen_length);
         Choice {
             text,
@@ -59,7 +56,6 @@ impl Choice {
             error,
             names: request.all("name").take(NAMES_MAX).map(str::to_owned).collect(),
             keys,
-            every,
             under: request.get("under").unwrap_or_default().to_owned(),
         }
     }
@@ -100,7 +96,8 @@ impl Choice {
     pub(super) fn form(&self, request: &RequestContext, drawn: &[Name], tags: &BTreeSet<String>) -> Markup {
         let types = Vec::from_iter(BTreeSet::from_iter(drawn.iter().map(|name| name.kind.as_str())));
         let tags = Vec::from_iter(tags.iter().map(|tag| (format!("tag:{tag}"), format!("tag {}", visible_plain(tag)))));
-        let groups = [&[("", "nothing"), ("host", "host"), ("service", "service")], &borrowed(&tags)[..]].concat();
+        let standard = ["host", "service", "version", "environment"].map(|name| (name, name));
+        let groups = [&[("", "nothing")], &standard[..], &borrowed(&tags)[..]].concat();
         html! { form.drawing method="get" action=(PATH) data-redraws {
             (request.frame(&["find", "under", "name", "per", "milliseconds", "gaps"]))
             (controls::of_metrics(&self.keys, &types, &groups))
