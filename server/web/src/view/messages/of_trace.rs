@@ -86,7 +86,7 @@ fn line(request: &RequestContext, message: &Message) -> Line {
         at: u64::try_from(message.timestamp).unwrap_or_default().saturating_mul(1_000),
         severity: message.text("severity").parse().unwrap_or_default(),
         span: message.span(),
-        summary: html! { (message.show("severity", &all)) span.text { (message.show("payload", &all)) } },
+        summary: html! { (message.show("severity", &all, true)) span.text { (message.show("payload", &all, true)) } },
         details: html! {
             (text::block(&message.text("payload")))
             (message.long_fields())
