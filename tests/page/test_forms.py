@@ -58,10 +58,11 @@ def test_an_alert_names_its_value_and_takes_a_threshold_in_any_unit_of_it(metlog
 
 
 def test_an_alert_on_a_timer_takes_one_percentile(metlog):
-    _, form = follow(metlog, "/series?name=render", "Alert on this")
+    address, form = follow(metlog, "/series?name=render", "Alert on this")
     fields = dict(PostedForm(form).fields)
-    assert (fields["title"], fields["query.stat"]) == ("render: p99", "p99")
-    assert "It fires when the p99 is > 10 ms" in text(form)
+    assert fields["query.stat"] == "p99" and "It fires when the p99 is > 10 ms" in text(form)
+    save(metlog, address, fields | {"query.stat": "p95"})
+    assert "render: p95" in metlog.get("/reports").decode()
 
 
 def test_a_chart_shows_an_old_setting_only_while_it_is_set(metlog):

@@ -31,10 +31,10 @@ def dashboard(metlog, *reports):
     return save(metlog, "/dashboards/-/new", {"title": "Shop", "from": "-1h", **panels})
 
 
-def choose_dashboard(metlog, menu, title, **changes):
+def choose_dashboard(metlog, menu, label, **changes):
     """Presses a button in the menu of dashboards, and returns where that leads."""
     address = html.unescape(re.search(r'method="post" action="([^"]*)"', menu)[1])
-    name = re.search(f'name="dashboard" value="([^"]*)">{title}<', menu)[1]
+    name = re.search(f'name="dashboard" value="([^"]*)">{label}<', menu)[1]
     return save(metlog, address, dict(PostedForm(menu).fields) | changes | {"dashboard": name})
 
 

@@ -196,7 +196,7 @@ impl Chart {
                 @if self.series.len() > SERIES_MAX {
                     p.banner.warn { "Showing " (SERIES_MAX) " of " (self.series.len()) " series." }
                 }
-                @if let Some(marks) = marks { (marks.note()) }
+                @if let Some(marks) = marks { (marks.note(&self.unit)) }
                 @if !levels.is_empty() { p.note.levels { @for (value, class, name) in levels.iter().rev() {
                     span class={ "threshold " (class) } { (name) " at " (with_unit(*value, &self.unit)) } " "
                 } } }

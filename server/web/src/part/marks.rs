@@ -10,6 +10,7 @@
 //! ```
 use crate::cell::time;
 use crate::query::ResultSet;
+use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::alert::{Rule, compared_column};
 use metlog_reports::number::{counted, span};
@@ -27,8 +28,10 @@ pub(crate) struct Marks {
     pub(crate) threshold: Option<f64>,
     /// The periods in which the rule would have fired, sorted and not touching.
     pub(crate) firing: Vec<Period>,
-    /// The rule's condition in words.
+    /// The rule's condition, such as `> 5`.
     condition: String,
+    /// How long a breach must last.
+    hold: Micros,
     /// True if a value of 0 would breach. A reader may then wrongly expect a missing row to fire too.
     is_zero_a_breach: bool,
     /// The interval between the rule's checks, if shorter than the interval between the chart's points.
@@ -40,14 +43,10 @@ impl Marks {
     pub(crate) fn new(rule: &Rule, breaches: impl Iterator<Item = Vec<Period>>, range: &Range) -> Marks {
         let held = breaches.flat_map(joined).map(|[start, end]| [start.saturating_add(rule.hold), end.min(range.end)]);
         let is_any = rule.condition() == "any";
-        let mut condition = if is_any { "is returned at all".to_owned() } else { format!("is {}", rule.condition()) };
-        if rule.hold > 0 {
-            condition.push_str(&format!(" for {}", span(rule.hold as f64 / 1e6)));
-        }
         let firing = joined(held.filter(|[start, end]| start < end).collect());
         let is_zero_a_breach = !is_any && rule.comparison.holds(0.0, rule.threshold);
         let threshold = (!is_any).then_some(rule.threshold);
-        Marks { threshold, firing, condition, is_zero_a_breach, checked_every: None }
+        Marks { threshold, firing, condition: rule.condition(), hold: rule.hold, is_zero_a_breach, checked_every: None }
     }
 
     /// Computes the marks for a chart of the columns `values`, whose points are `bucket` apart. Returns `None` if the
@@ -90,9 +89,12 @@ impl Marks {
     }
 
     /// Renders a note that describes the threshold, and when the alert would have fired.
-    pub(crate) fn note(&self) -> Markup {
+    pub(crate) fn note(&self, unit: &str) -> Markup {
         html! { p.note.threshold {
-            "Alert when a value " (self.condition) ". "
+            "Alert when a value is "
+            @if self.threshold.is_some() { (in_unit(&self.condition, unit)) } @else { "returned at all" }
+            @if self.hold > 0 { " for " (span(self.hold as f64 / 1e6)) }
+            ". "
             @match self.firing.last() {
                 Some([start, _]) => {
                     "It would have fired " (counted(self.firing.len() as u64, "time")) " (shaded), last from about "
@@ -106,6 +108,11 @@ impl Marks {
             @if self.is_zero_a_breach { " A gap is not 0: missing rows never fire." }
         } }
     }
+}
+
+/// Appends a unit to a number, which is not rounded again, since that could take it across the threshold.
+pub(crate) fn in_unit(number: &str, unit: &str) -> Markup {
+    html! { (number) @if !matches!(unit, "" | "ratio") { " " (visible(unit)) } }
 }
 
 /// Sorts the periods, and merges any that touch or overlap.
@@ -148,7 +155,7 @@ mod tests {
         let marks =
             Marks::from_rows(&rule, &rows, ("time", &["value"]), 60 * MINUTE, &pinned(0, 600 * MINUTE)).unwrap();
         assert_eq!(marks.firing, [[130 * MINUTE, 181 * MINUTE]]);
-        let note = marks.note().into_string();
+        let note = marks.note("").into_string();
         assert!(note.contains("between the points") && note.contains("missing rows never fire"), "{note}");
     }
 }

@@ -76,7 +76,8 @@ fn alert_fields(chart: &Description) -> Fields {
     };
     let single = single.and_then(Result::ok);
     let chart = single.as_ref().unwrap_or(chart);
-    let mut fields = fields(&chart.keys, &chart.title());
+    // Without a title, the alert is named after the measure and the filter that it has when it is saved.
+    let mut fields = fields(&chart.keys, "");
     fields.extend(chart.alert_window().map(|seconds| ("alert.window".to_owned(), length(seconds))));
     match &chart.kind {
         // An alert on a count of search results should fire on the first match by default.

@@ -3,7 +3,7 @@ use super::alert::rows;
 use super::draft::Fields;
 use super::{fields, form};
 use crate::part::chart::{Chart, Links, Series};
-use crate::part::marks::Marks;
+use crate::part::marks::{Marks, in_unit};
 use crate::part::measure::pinned;
 use crate::part::{block, chart_kinds};
 use crate::query::ViewError;
@@ -12,7 +12,7 @@ use crate::text::visible;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
 use metlog_reports::alert::{Labels, Rule, values};
-use metlog_reports::chart::Column;
+use metlog_reports::chart::{Column, Kind};
 use metlog_reports::number::span;
 use metlog_reports::range::Micros;
 use metlog_reports::report::Report;
@@ -44,11 +44,13 @@ impl Values {
         let unit = report.chart.clone().unwrap_or_default().unit;
         // A type of chart can change the measure that is drawn, but not the one that is compared.
         let query = fields::read(&report.parameters, &[]).fill(&Report { chart: None, ..report.clone() });
-        let columns = match query.ok().and_then(|query| query.chart) {
-            // The chart itself shows the error.
-            Some(chart) => chart_kinds::columns(request, &chart).await.unwrap_or_default(),
-            None => Vec::new(),
-        };
+        let Some(chart) = query.ok().and_then(|query| query.chart) else { return Values { columns: Vec::new(), unit } };
+        // The chart itself shows any error.
+        let mut columns = chart_kinds::columns(request, &chart).await.unwrap_or_default();
+        // PromQL calls every result "value".
+        if let (Kind::Scraped(scraped), [column]) = (&chart.kind, &mut columns[..]) {
+            column.name = scraped.metric.statistics[0].name();
+        }
         Values { columns, unit }
     }
 
@@ -107,16 +109,11 @@ pub(super) fn condition(rule: &Rule, value: &Column) -> Markup {
     let Statement { language, text } = rule.statement();
     html! {
         "the " (visible(&value.name)) " is "
-        @if rule.condition() == "any" { "returned at all" } @else { code { (in_unit(&rule.condition(), value)) } }
+        @if rule.condition() == "any" { "returned at all" } @else { code { (in_unit(&rule.condition(), &value.unit)) } }
         @if language == Language::Sql || text.contains("$__range") { " over the last " (seconds(rule.window)) }
         @if let Some(bucket) = rule.bucket_seconds() { ", with buckets of " (span(bucket as f64)) }
         @if rule.hold > 0 { ", for " (seconds(rule.hold)) }
     }
-}
-
-/// Appends the value's unit to a number, which is not rounded again, since that could take it across the threshold.
-pub(super) fn in_unit(number: &str, value: &Column) -> Markup {
-    html! { (number) @if !matches!(value.unit.as_str(), "" | "ratio") { " " (visible(&value.unit)) } }
 }
 
 fn seconds(length: Micros) -> String {

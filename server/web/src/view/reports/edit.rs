@@ -7,6 +7,7 @@ use super::threshold::{self, SUGGEST};
 use super::{alert, choices, dashboard, fields, form, pasted};
 use crate::part::block;
 use crate::part::chart_kinds::controls;
+use crate::part::marks::in_unit;
 use crate::part::save::FOR_DASHBOARD;
 pub(in crate::view) use crate::part::save::NEW_ALERT;
 use crate::part::save::described::{self, PREFIX};
@@ -192,8 +193,10 @@ async fn resolve_names(request: &RequestContext, draft: &mut Draft) -> Result<Ve
     let Some(keys) = form::keys(&draft.fields) else { return Ok(Vec::new()) };
     let range = Range::from_instants(request.range.start.min(request.now - DAY), request.now);
     let Resolved { keys, missing } = names::resolve(&RequestContext { range, ..request.clone() }, &keys).await;
-    // A saved alert stays editable while the field that it measures or groups by is absent.
-    let refused = missing.iter().find(|it| !it.is_explicit && (is_search(&it.key) || draft.base().is_none()));
+    // An alert still fires without the field that it groups by. A saved one stays editable while its measured field is
+    // absent.
+    let is_needed = |key: &str| is_search(key) || (key != "by" && draft.base().is_none());
+    let refused = missing.iter().find(|it| !it.is_explicit && is_needed(&it.key));
     if let Some(refused) = refused.filter(|_| request.path == NEW_ALERT || form::has_alert(&draft.fields)) {
         let advice = "To watch a field that will only appear later, begin its name with fields., attributes. or tags.";
         return Err(vec![format!("{}: these rows have {}", refused.key, refused.in_short()), advice.to_owned()]);
@@ -378,7 +381,7 @@ async fn alert_preview(request: RequestContext, rule: Rule, value: Column) -> Re
             @if breaches.is_empty() { span.badge.good { "normal" } } @else { span.badge.bad { (counted(breaches.len() as u64, "alert")) } }
             " It fires when " (compared::condition(&rule, &value)) ". Now "
             @match worst {
-                Some(worst) => { "the worst value is " strong { (compared::in_unit(&rule.format_value(worst), &value)) } "." }
+                Some(worst) => { "the worst value is " strong { (in_unit(&rule.format_value(worst), &value.unit)) } "." }
                 None => { "there is no value, so nothing fires." }
             }
         }

@@ -407,7 +407,7 @@ pub(super) fn with_the_rest(fields: &Fields, shown: &Markup) -> Markup {
             || ["from", "to", KEEP_RANGE, "sql", "language", IS_EXAMPLE, CHOSEN].contains(&name)
     };
     let mut rest = keys(fields).unwrap_or_default().to_fields(PREFIX);
-    rest.extend(fields.0.iter().filter(|(name, _)| is_setting(name)).cloned());
+    rest.extend(fields.0.iter().filter(|(name, value)| is_setting(name) && !value.is_empty()).cloned());
     // Quotes in a user's text are escaped, so only an attribute can match.
     rest.retain(|(name, _)| !shown.0.contains(&format!(" name=\"{name}\"")));
     html! { (shown) @for (name, value) in rest { input type="hidden" name=(name) value=(value); } }

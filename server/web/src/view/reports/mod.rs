@@ -29,6 +29,7 @@ use crate::part::chart_kinds::{self, Form, Look};
 use crate::part::save::{self, described};
 use crate::part::source::Origin;
 use crate::part::style::Style;
+use crate::part::suggest::{columns_of, is_text};
 use crate::part::table::Table;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -332,5 +333,7 @@ async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> 
     };
     let table = Table::new(&rows, report.title.clone()).unit(&settings.unit, &settings.values).link(link).show();
     let is_marked = drawn.as_ref().is_some_and(|drawn| drawn.is_marked);
-    Ok(ResultParts { notes, chart: drawn.map(|drawn| drawn.markup), table, left_out, is_marked })
+    let is_ungrouped = settings.name.is_none() && settings.legend.is_empty() && columns_of(&rows, is_text).is_empty();
+    let chart = drawn.map(|drawn| html! { div.picture.ungrouped[is_ungrouped] { (drawn.markup) } });
+    Ok(ResultParts { notes, chart, table, left_out, is_marked })
 }

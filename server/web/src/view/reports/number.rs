@@ -43,7 +43,7 @@ pub(super) async fn draw(
         }
         None => (compared(&Style::from_chart(chart), rows, origin, query, (name, &values)).await, true),
     };
-    let markup = html! { div.big-numbers.ungrouped[name.is_none() && chart.legend.is_empty()] { @for tile in tiles.iter().take(NUMBERS_MAX) { (tile) } } };
+    let markup = html! { div.big-numbers { @for tile in tiles.iter().take(NUMBERS_MAX) { (tile) } } };
     let columns = values.into_iter().chain(name).chain(time);
     Ok(Drawn::new(markup, columns, has_all_rows && tiles.len() <= NUMBERS_MAX))
 }
