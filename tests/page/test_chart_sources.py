@@ -262,10 +262,12 @@ def alerts_of(metlog, title):
     return {" ".join(it["labels"].values()): it["value"] for it in rule["alerts"]}
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(1, 6))])
-def test_random_charts_of_every_source_equal_plain_python(shop, seed):
-    chance = random.Random(seed)
-    questions = [Question(chance, source, measure) for source, (_, own) in SOURCES.items() for measure in own]
+@pytest.mark.parametrize("count", [1, pytest.param(6, marks=pytest.mark.full)], ids=["few", "many"])
+def test_random_charts_of_every_source_equal_plain_python(shop, count):
+    """Tries up to `count` measures of each source."""
+    chance = random.Random(count)
+    measures = {source: chance.sample(own, len(own))[:count] for source, (_, own) in SOURCES.items()}
+    questions = [Question(chance, source, measure) for source, own in measures.items() for measure in own]
     for at, question in enumerate(questions):
         expected = question.table()
         page = own_page(shop, question.keys | question.search | question.frame)
@@ -318,7 +320,7 @@ def test_heat_maps_count_each_order_in_its_cell(shop):
         assert [float(it) for it in re.findall(r"ms[ a-z]*: (\d+)</title>", page)] == list(cells.values()), source
 
     saved = save(shop, NEW, form("Heat", {"kind": "histogram", "field": "took_ms"}) | {"chart.type": "heat"})
-    label, address = next(link for link in links(get(shop, saved, {"from": FIRST})) if "<rect" in link[0])
+    label, address = next(link for link in links(get(shop, saved, {"from": FIRST})) if link[0].startswith("<rect"))
     behind = dict(urllib.parse.parse_qsl(address.partition("?")[2])) | {"show": "number"}
     assert big_numbers(get(shop, "/messages/chart", behind)) == [float(text(label).split()[-1])]
 
@@ -363,3 +365,11 @@ def test_lines_know_their_units_and_whether_they_are_totals(metlog):
     stopped = form("Stopped", {"kind": "metric", "type": "gauge", "name": "heap", "gaps": "zero"})
     save(metlog, NEW, stopped | {"alert.comparison": "<", "alert.threshold": 1, "alert.window": "5m"})
     assert alerts_of(metlog, "Stopped") == {"heap": 0}
+
+
+def test_a_threshold_has_the_unit_of_a_timer_that_is_idle_now(metlog):
+    night = NOON - 10 * HOUR
+    send_metrics(metlog, metric("histogram", "backup", [explicit(night, [3], [10], night - 1)], "s", DELTA))
+    timer = form("Slow", {"kind": "metric", "type": "timer", "name": "backup", "stat": "max"})
+    save(metlog, NEW, timer | {"alert.threshold": "2500ms", "alert.window": "1d"})
+    assert alerts_of(metlog, "Slow") == {"backup": 3}

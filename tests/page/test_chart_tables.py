@@ -332,7 +332,8 @@ def test_total_of_a_counter_has_its_incomplete_buckets(start_metlog):
     until("the counters", lambda: metlog.one("select count(*) from metrics") == 2)
     page = get(metlog, "/series", name="mails", stat="count", every=DAY, zone=ZONE, **{"from": "-7d"})
     assert [it for it in chart(page)["values"][0] if it] == [int(row["count"]) for row in in_file(metlog, page)]
-    for summary, expected in [("sum", "350"), ("max", "250"), ("mean", "100")]:
+    # The mean is of the seven complete days, of which six were idle.
+    for summary, expected in [("sum", "350"), ("max", "250"), ("mean", f"{100 / 7:.2f}")]:
         path = save_chart(metlog, page, **{"chart.type": "number", "chart.summary": summary})
         assert big_numbers(get(metlog, path, zone=ZONE)) == [expected]
     rates = get(metlog, "/series", name="mails", **{"from": "-7d"})
@@ -346,7 +347,7 @@ def test_every_type_of_chart_has_the_numbers_of_a_scraped_metric(start_metlog):
     metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
     start = int(clock.now()) // 60 * 60 - HOUR
     times = range(-600, 615, 15)
-    sent = [series("memory_bytes", [(start + at, 2**34 + at) for at in times], instance="a")]
+    sent = [series("memory_bytes", [(start + at, 2**34 + 2 * at) for at in times], instance="a")]
     for plan, per_second in [("free", 1), ("pro", 3)]:
         sent.append(series("orders_total", [(start + at, 10_000 + at * per_second) for at in times], plan=plan))
     write(port, b"".join(sent))
@@ -371,8 +372,9 @@ def test_every_type_of_chart_has_the_numbers_of_a_scraped_metric(start_metlog):
     assert rows(saved(counts, "bars")) == ["pro 1,800", "free 600"]
 
     gauge = get(metlog, "/series", name="memory_bytes", **within)
-    assert rows(saved(gauge, "bars")) == [f"memory_bytes: mean {2**34 + 600:,} B"]
-    for summary, expected in [("last", 2**34 + 600), ("min", 2**34), ("max", 2**34 + 600)]:
+    assert rows(saved(gauge, "bars")) == [f"memory_bytes: mean {2**34 + 615:,} B"]
+    # A point is the mean of a minute's four samples.
+    for summary, expected in [("last", 2**34 + 1155), ("min", 2**34 + 75), ("max", 2**34 + 1155)]:
         assert big_numbers(saved(gauge, "number", summary)) == [f"{expected:,} B"]
 
 

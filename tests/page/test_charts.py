@@ -270,10 +270,12 @@ def test_a_group_without_the_field_takes_no_line(start_metlog):
 
 def test_a_field_that_no_row_has_is_named(start_metlog):
     metlog = start_metlog()
-    send(metlog, [clock.now() - 9], fields={"route": "/pay"})
-    for typed, meant in [("host", "hostname"), ("tokens", "token"), ("message", "payload")]:
+    send(metlog, [clock.now() - 9], fields={"http.route": "/pay"}, hostname="web-1", severity=3)
+    for typed, meant in [("hots", "host"), ("tokens", "token"), ("rout", "route")]:
         assert f"<code>{typed}</code>. Did you mean <code>{meant}</code>?" in result(metlog, by=["route", typed])
-    assert "None of these" not in result(metlog, by="route")
+    for typed, value in [("route", "/pay"), ("host", "web-1"), ("level", "error")]:
+        markup = result(metlog, by=typed)
+        assert chart(markup)["names"] == [value] and "None of these" not in markup
 
 
 def test_retention_that_ends_now_counts_the_returns_so_far(start_metlog):
@@ -433,7 +435,8 @@ def test_charts_take_the_variables_of_a_dashboard(start_metlog):
 def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     port = free_port()
     metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
-    now = int(clock.now())
+    # The range ends with a whole bucket.
+    now = int(clock.now()) // 300 * 300
 
     def growing(name, per_second, **labels):
         return series(name, [(now - 1800 + at, per_second * at) for at in range(0, 1200, 15)], job="shop", **labels)
@@ -445,7 +448,7 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
         growing("wait_seconds_sum", 2),
     ]
     sent += [growing("wait_seconds_bucket", rate, le=le) for le, rate in [("1", 2), ("2", 4), ("+Inf", 4)]]
-    sent += [series("queue", [(now - 960, size)], instance=host) for host, size in [("a", 2), ("b", 8)]]
+    sent += [series("queue", [(now - 930, size)], instance=host) for host, size in [("a", 2), ("b", 8)]]
     write(port, b"".join(sent))
     gauges = [("a", 1, 950), ("a", 3, 940), ("b", 10, 950)]
     metlog.send(metlog.statsd, [f"pool:{size}|g|#node:{node}|T{now - ago}" for node, size, ago in gauges])
@@ -473,13 +476,13 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     compared = {"name": "orders_total", "stat": "last", "from": now - 1200, "previous": "true"}
     # The samples are 15 s apart, and the counters grow by 4 a second.
     assert [values[-1] for values in chart(part("chart", compared))["values"]] == [3600, 2400]
-    assert "3,600 latest +50 % , was 2,400" in text(part("chart", compared | {"show": "number"}))
+    assert "3,600 +50 % , was 2,400" in text(part("chart", compared | {"show": "number"}))
     last = metlog.get(dict(links(part("chart", compared)))["CSV"]).decode().splitlines()[-1]
     assert [float(cell) for cell in last.split(",")[-2:]] == [3600, 2400]
 
     total = {"name": "orders_total", "stat": "count", "show": "number", "from": now - 1500}
-    assert "2,400 whole range" in text(part("chart", total))
-    assert "free 1,800 whole range" in text(part("chart", total | {"by": "tag:plan"}))
+    assert ">2,400</strong>" in part("chart", total)
+    assert "free 1,800 " in text(part("chart", total | {"by": "tag:plan"}))
 
     for title, per in [("Rate", ""), ("Share", "orders_total")]:
         address = dict(links(part("chart", {"name": "failed_total", "by": "tag:plan", "per": per})))["Alert on this"]

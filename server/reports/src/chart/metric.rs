@@ -10,9 +10,10 @@ use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
 use crate::range::{Micros, Range};
 use crate::unit;
-use crate::window::Windows;
+use crate::window::{Windows, overlapping};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
+use metlog_model::time::DAY;
 use metlog_read::filter::{self, Filter};
 
 pub(super) const KEYS: &[&str] =
@@ -241,12 +242,15 @@ impl Metric {
         format!("{}\norder by {order}", self.table_sql(&Windows::new(range, now), bucket_seconds))
     }
 
-    /// Returns the query for each `name` and declared `unit` of the chart's metrics, with the mean length of their
-    /// windows as `seconds`.
-    pub fn survey_sql(&self, within: &str) -> String {
+    /// Returns the query for each `name` and declared `unit` of the chart's metrics, with the usual length of their
+    /// windows as `seconds`. That is the median of each period's longest window, because rollups have no other.
+    pub fn survey_sql(&self, range: &Range, now: Micros) -> String {
+        let period = if range.end - range.start < DAY { "minute" } else { "hour" };
         format!(
-            "select name, tags['unit'] as unit, avg(window_seconds) as seconds from metrics \
-             where {within} and {} group by 1, 2 order by 1, 2 limit 100",
+            "select name, unit, binned_quantile(longest, 0.5, 1) as seconds \
+             from (select name, tags['unit'] as unit, date_trunc('{period}', timestamp), max(window_seconds) as longest \
+               from metrics where {} and {} group by 1, 2, 3) group by 1, 2 order by 1, 2 limit 100",
+            overlapping(range, now),
             self.condition(None)
         )
     }

@@ -38,7 +38,10 @@ pub(super) async fn draw(
     let drawing = Drawing::new(request, &table, look, shown)?;
     let lacks_group = |at: usize| table.lines.iter().all(|line| line.group.get(at) == Some(&None));
     let may_lack_field = !table.lines.iter().any(|line| table.has_data(line)) || (0..chart.by.len()).any(lacks_group);
-    let missing = if may_lack_field { names::missing_fields(request, keys).await } else { Markup::default() };
+    let missing = match may_lack_field && !table.lines.is_empty() {
+        true => names::missing_fields(request, keys).await,
+        false => Markup::default(),
+    };
     if drawing.pairs().is_empty() {
         let advice = "Check the filter and the field, or choose a longer range.";
         return Ok(html! { (missing) (block::empty("No data in this time range.", advice)) });

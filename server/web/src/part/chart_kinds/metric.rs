@@ -12,15 +12,23 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::table::Table;
+use metlog_model::time::DAY;
 use metlog_reports::chart::{Column, Description, Kind, Metric, ROWS_MAX, Statistic};
 use metlog_reports::number::with_unit;
 use metlog_reports::period::Shift;
+use metlog_reports::range::Range;
 use std::collections::{BTreeSet, HashMap};
 
 /// Returns the values that an alert on the chart can compare, with the units that the senders declared.
 pub(crate) async fn columns(request: &RequestContext, chart: &Description) -> Result<Vec<Column>, ViewError> {
     let Kind::Metric(metric) = &chart.kind else { return Ok(chart.columns()) };
-    Ok(metric.columns(&Survey::read(request, chart).await?.unit(metric, &metric.names).unwrap_or_default()))
+    let mut survey = Survey::read(request, chart).await?;
+    if survey.is_empty() {
+        // The timer of a nightly job is idle now. Guessing ms would make `2s` a threshold of 2,000 seconds.
+        let range = Range::from_instants(request.now - 31 * DAY, request.now);
+        survey = Survey::read(&RequestContext { range, ..request.clone() }, chart).await?;
+    }
+    Ok(metric.columns(&survey.unit(metric, &metric.names).unwrap_or_default()))
 }
 
 /// Draws the chart of `metric`. `shift` maps the time range to the previous period.

@@ -4,7 +4,6 @@ use crate::request::RequestContext;
 use crate::text::visible_plain;
 use metlog_reports::chart::{Description, Kind, Metric, ROWS_MAX, Scraped, Statistic};
 use metlog_reports::range::{Micros, Range};
-use metlog_reports::window::overlapping;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -71,7 +70,11 @@ pub(super) struct Survey(Vec<Sent>);
 impl Survey {
     pub(super) async fn read(request: &RequestContext, chart: &Description) -> Result<Survey, ViewError> {
         let Kind::Metric(metric) = &chart.kind else { return Ok(Survey(Vec::new())) };
-        request.query(&metric.survey_sql(&overlapping(&request.range, request.now))).await?.parse().map(Survey)
+        request.query(&metric.survey_sql(&request.range, request.now)).await?.parse().map(Survey)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Returns the unit of the samples of `names`, or `None` if they have several units.

@@ -1,5 +1,5 @@
 //! The cards of a dashboard's panels.
-use super::variables::Variables;
+use super::variables::{Filled, Variables};
 use super::{arrange, filter};
 use crate::part::block;
 use crate::part::save::described::{self, borrowed};
@@ -12,6 +12,7 @@ use crate::view::reports;
 use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::dashboard::Panel;
 use crate::view::reports::draft::{deleted, path};
+use futures::future::join_all;
 use maud::{PreEscaped, html};
 use metlog_reports::report::Report;
 use metlog_reports::saved::{Item, Kind, Library};
@@ -25,18 +26,29 @@ pub(super) struct Panels<'p> {
     pub(super) is_editing: bool,
 }
 
+/// A panel's report, with its time range, its variables and the dashboard's filter applied.
+struct Prepared {
+    report: Report,
+    request: RequestContext,
+    filled: Result<Filled, ViewError>,
+    /// The words that say that the filter does not apply, if so.
+    unfiltered: Option<String>,
+}
+
 impl Panels<'_> {
     /// Adds the grid of panels to the page. `version` is the saved version of the dashboard.
     pub(super) async fn add_all(&self, page: &mut Page, panels: &[Panel], version: u64) {
         // These tags are raw HTML because they stay open while the cards are streamed. Only numbers and constants go
         // into them.
         page.now(PreEscaped(format!("<div class=\"panels\" data-version=\"{version}\">")));
-        for panel in panels {
+        // Each panel may have to look up the fields of its rows.
+        let prepared = join_all(Vec::from_iter(panels.iter().map(|panel| self.prepare(panel)))).await;
+        for (panel, prepared) in panels.iter().zip(prepared) {
             let class = if panel.wide { "panel wide" } else { "panel" };
             let (width, height) = panel.size();
             page.now(PreEscaped(format!("<div class=\"{class}\" data-width=\"{width}\" data-height=\"{height}\">")));
-            match self.catalog.find(&panel.report) {
-                Some(report) => self.add_report(page, panel, report.clone()).await,
+            match prepared {
+                Some(prepared) => self.add_report(page, panel, prepared),
                 None => self.add_missing(page, panel).await,
             }
             page.end();
@@ -44,14 +56,14 @@ impl Panels<'_> {
         page.end();
     }
 
-    async fn add_report(&self, page: &mut Page, panel: &Panel, report: Report) {
+    async fn prepare(&self, panel: &Panel) -> Option<Prepared> {
+        let report = self.catalog.find(&panel.report)?.clone();
         let mut request = self.request.clone();
         if report.keeps_range {
             request.parameters.retain(|(key, _)| key != "from" && key != "to");
             request.range_error = None;
             request.open_saved(report.from.as_deref(), report.to.as_deref());
         }
-        let title = panel.title(Some(&report));
         let mut filled = self.variables.for_panel(&request, panel, &report).await.fill(&report);
         let mut unfiltered = None;
         if let Ok(query) = &mut filled {
@@ -60,6 +72,11 @@ impl Panels<'_> {
                 Err(error) => filled = Err(error),
             }
         }
+        Some(Prepared { report, request, filled, unfiltered })
+    }
+
+    fn add_report(&self, page: &mut Page, panel: &Panel, Prepared { report, request, filled, unfiltered }: Prepared) {
+        let title = panel.title(Some(&report));
         let own_path = path(Kind::Report, &report.name);
         let link = match &filled {
             Ok(filled) if filled.differs_from_report => match &filled.query.chart {
