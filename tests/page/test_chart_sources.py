@@ -68,7 +68,9 @@ def generate():
     chance = random.Random(1)
     times = chance.sample([minute + second for minute in MINUTES for second in range(2, 59)], 240)
     # No duration is near a round number, where a sketch may choose either bin.
-    durations = [ms for ms in range(11, 480) if all(abs(ms / it - 1) > 0.03 for it in [15, 20, 30, 50, 70, 100, 150, 200, 300])]
+    durations = [
+        ms for ms in range(11, 480) if all(abs(ms / it - 1) > 0.03 for it in [15, 20, 30, 50, 70, 100, 150, 200, 300])
+    ]
     return [SimpleNamespace(at=at, sender=chance.choice(SENDERS), ms=chance.choice(durations)) for at in sorted(times)]
 
 
@@ -92,7 +94,9 @@ def send_by_otlp(metlog, sender, orders):
         metlog,
         metric("counter", "otlp.orders", [number(it.at, 1, it.at - 1, own) for it in orders], "{order}", DELTA),
         metric("gauge", "otlp.latest", [number(it.at, it.ms, 0, own) for it in orders], "ms"),
-        metric("histogram", "otlp.took", [explicit(it.at, [it.ms], BOUNDS, it.at - 1, own) for it in orders], "ms", DELTA),
+        metric(
+            "histogram", "otlp.took", [explicit(it.at, [it.ms], BOUNDS, it.at - 1, own) for it in orders], "ms", DELTA
+        ),
         resource=origin,
     )
 
@@ -126,7 +130,9 @@ def send_as_scraped(metlog, sender, orders):
 @pytest.fixture
 def metlog(start_metlog):
     intake, otlp = free_port(), free_port()
-    started = start_metlog(listener=f'http = "127.0.0.1:{intake}"\notlp_http = "127.0.0.1:{otlp}"\n', extra=NO_COMPACTOR)
+    started = start_metlog(
+        listener=f'http = "127.0.0.1:{intake}"\notlp_http = "127.0.0.1:{otlp}"\n', extra=NO_COMPACTOR
+    )
     started.intake, started.otlp = intake, otlp
     return started
 
@@ -316,7 +322,9 @@ def test_heat_maps_count_each_order_in_its_cell(shop):
         cells = {(seconds(row["time"]), float(row["at_least"] or 0)): float(row["count"]) for row in rows}
         bounds = sorted({bound for _, bound in cells})
         assert len(bounds) >= 3, source
-        assert cells == Counter((it.at // HOUR * HOUR, bounds[bisect.bisect(bounds, it.ms) - 1]) for it in ORDERS), source
+        assert cells == Counter((it.at // HOUR * HOUR, bounds[bisect.bisect(bounds, it.ms) - 1]) for it in ORDERS), (
+            source
+        )
         assert [float(it) for it in re.findall(r"ms[ a-z]*: (\d+)</title>", page)] == list(cells.values()), source
 
     saved = save(shop, NEW, form("Heat", {"kind": "histogram", "field": "took_ms"}) | {"chart.type": "heat"})

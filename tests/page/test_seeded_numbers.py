@@ -141,7 +141,8 @@ def section(page, name):
 
 def points(markup, name):
     """The values of a chart's line by time, without gaps and zeros."""
-    drawn = chart(markup)
+    plots = map(chart, re.findall(r'data-chart="[^"]*"', markup))
+    drawn = next(plot for plot in plots if name in plot["names"])
     return {at: it for at, it in zip(drawn["times"], drawn["values"][drawn["names"].index(name)], strict=True) if it}
 
 
