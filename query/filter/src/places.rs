@@ -114,7 +114,8 @@ pub fn key_of(table: Table, name: &str) -> Option<String> {
 /// for `route`, `severity` for `level`, and mostly the name itself. Returns `None` if the rows have no such value.
 pub fn full_name(table: Table, name: &str, known: &[String]) -> Option<String> {
     let is_there = |place: &String| exists(table, place, known);
-    if exists(table, name, known) || of(table, name, &[]).iter().any(is_there) {
+    let is_full = column::names(table).iter().chain(known).any(|other| other == name);
+    if is_full || of(table, name, &[]).iter().any(is_there) {
         return Some(name.to_owned());
     }
     let longer = of(table, name, known).into_iter().find(is_there).and_then(|field| key_of(table, &field));
@@ -126,7 +127,8 @@ pub fn full_name(table: Table, name: &str, known: &[String]) -> Option<String> {
 pub fn suggestion(table: Table, name: &str, known: &[String]) -> Option<String> {
     let key = key_of(table, name);
     let short = key.as_deref().unwrap_or(name);
-    let columns = column::names(table);
+    // Nobody who types `country` means the column `count` of a metric.
+    let columns = if table == Table::Metrics { vec![column::SERVICE.to_owned()] } else { column::names(table) };
     let keys = known.iter().filter_map(|field| Some(field.split_once('.')?.1));
     let endings = keys.clone().filter_map(|key| key.rsplit('.').next());
     let standard = STANDARD.into_iter().filter(|name| full_name(table, name, known).is_some());

@@ -136,7 +136,12 @@ pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &
     let table = Vec::from_iter(busy.map(|(start, counts)| (time(*start), counts.iter().copied().map(Some).collect())));
     Ok(html! { div.grouped {
         figure.heat-map {
-            figcaption.note { "The strongest cell has " (with_unit(most, "")) " in " (length(seconds)) "." }
+            figcaption.note {
+                "The fullest cell counts " (with_unit(most, "")) " in " (length(seconds)) "."
+                @if let Some(top) = bins.last().filter(|bin| bin.below.is_none()) {
+                    " The top row is " (top.bounds(&unit)) "."
+                }
+            }
             // The table has the same numbers, for keyboards and screen readers.
             svg aria-hidden="true" {
                 @for (column, (start, counts)) in grid.iter().enumerate() {

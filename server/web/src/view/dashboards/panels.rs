@@ -95,14 +95,17 @@ impl Panels<'_> {
         };
         let beside = html! {
             @if report.keeps_range { span.badge.own-range { (range_title(&request)) } }
-            @if let Some(words) = unfiltered { span.badge.warn.unfiltered { (visible_plain(&words)) } }
             (beside)
         };
         page.card(&title, beside, async move {
             if let Some(why) = request.range_error.as_ref().filter(|_| report.keeps_range) {
                 return Err(ViewError::new(why));
             }
-            reports::panel(&report, &request, &filled?.query).await
+            let drawn = reports::panel(&report, &request, &filled?.query).await?;
+            Ok(html! {
+                @if let Some(words) = unfiltered { div { span.badge.warn.unfiltered { (visible_plain(&words)) } } }
+                (drawn)
+            })
         });
     }
 
