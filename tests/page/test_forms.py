@@ -65,6 +65,17 @@ def test_an_alert_on_a_timer_takes_one_percentile(metlog):
     assert "render: p95" in metlog.get("/reports").decode()
 
 
+def test_a_saved_alert_keeps_the_controls_that_a_new_one_lacks(metlog):
+    address, form = follow(metlog, "/series?name=orders&show=number&gaps=zero", "Alert on this")
+    assert '<select name="query.show">' not in form
+    save(metlog, address, dict(PostedForm(form).fields))
+    report = dict(links(metlog.get("/reports").decode()))["orders: rate"]
+    _, form = follow(metlog, report, "Edit")
+    fields = dict(PostedForm(form).fields)
+    assert (fields["query.show"], choices(form, "query.show")) == ("number", ["time", "number"])
+    assert (fields["query.gaps"], choices(form, "query.gaps")) == ("zero", ["", "zero"])
+
+
 def test_a_chart_shows_an_old_setting_only_while_it_is_set(metlog):
     def settings(path):
         return set(re.findall(r'name="chart\.(\w+)"', metlog.get(f"{path}/edit").decode()))

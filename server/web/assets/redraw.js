@@ -1,9 +1,6 @@
 // Draws a chart again as soon as one of its controls changes. The form stays as it is, so typing can go on.
 import { all, around } from "./elements.js";
 
-/** The controls that change a chart or a preview. */
-const CONTROLS = "form[data-redraws] *, form.draft :not([name=title], [name=answers])";
-
 let pending = new AbortController();
 
 /** Gives the links and the other forms of the page the address that the fresh page has.
@@ -82,7 +79,7 @@ export function redrawOnChange(enliven) {
     if (target instanceof window.HTMLSelectElement || target instanceof window.HTMLInputElement) {
       if (target.hasAttribute("data-submits")) target.form?.requestSubmit();
     }
-    if (target instanceof Element && target.matches(CONTROLS)) redrawFor(target);
+    redrawFor(around(target, "form[data-redraws], form.draft"));
   });
   // The editor of queries reports no changes.
   document.addEventListener("focusout", ({ target }) => redrawFor(around(target, "form.draft .editor")));

@@ -35,8 +35,10 @@ async function edit(browser, page) {
   await page.getByRole("option", { name: /hostname/ }).click();
   await page.keyboard.type(" is not null");
   assert.match(await field("sql").inputValue(), /and hostname is not null$/);
-  await button(page, "Preview").click();
+  await field("title").focus();
   await page.locator("dialog .big").waitFor();
+  await button(page, "Preview").click();
+  await page.locator("dialog .editor").waitFor({ state: "detached" });
   await page.locator("dialog .chart-settings summary").click();
   await field("chart.critical").fill("1");
   await browser.judge(page, "dashboard-new-panel");

@@ -19,9 +19,9 @@ export default async function silences(browser, server) {
   check(await page.getByLabel("By", { exact: true }).inputValue() === "service", "the example needs no SQL");
   await follow(page, page.getByRole("link", { name: "write SQL or PromQL" }));
   await page.locator("#alert-preview .badge").waitFor();
-  check(await page.getByLabel("Notify").locator("option").allTextContents().then(String) === "nobody,chat,pager", "receivers are chosen by name");
+  check(await page.getByLabel(/^Notify/).locator("option").allTextContents().then(String) === "nobody,chat,pager", "receivers are chosen by name");
   await page.getByLabel("Title").fill("Queue length");
-  await page.getByLabel("Notify").selectOption("chat");
+  await page.getByLabel(/^Notify/).selectOption("chat");
   await browser.judge(page, "new-alert");
   const second = await browser.open("/alerts/new?sql=up");
   await second.getByLabel("The query is PromQL").check();
@@ -62,7 +62,7 @@ export default async function silences(browser, server) {
   check(await page.locator("#silences").count() === 0 && !(await isSilenced(15)), "the silence has ended");
   await follow(page, row("rules", "Queue length").getByRole("link", { name: "Queue length" }));
   await follow(page, page.getByRole("link", { name: "Edit", exact: true }));
-  check(await page.getByLabel("Notify").inputValue() === "chat", "the rule keeps its receiver");
+  check(await page.getByLabel(/^Notify/).inputValue() === "chat", "the rule keeps its receiver");
   await page.getByText("Delete…").click();
   await follow(page, button("Delete for everyone"));
   await server.until("Slack hears of the end", () => messages().at(-1).includes("[RESOLVED]"));

@@ -35,7 +35,7 @@ pub(crate) enum Place {
     /// The chart's own page, which has a query bar for the filter.
     Page,
     Report,
-    /// An alert's form, which has no controls for how the chart is shown.
+    /// A new alert's form, which has no controls for how the chart is shown.
     Alert,
 }
 
@@ -249,6 +249,9 @@ impl<'c> Controls<'c> {
             }
             (by)
             (self.display(&shows))
+            // Links and saved reports can have these keys, which the user must be able to clear.
+            @if self.value("gaps", 0) == "zero" { (self.select("Missing values", "gaps", &[("", "gap"), ("zero", "0")])) }
+            @if self.value("milliseconds", 0) == "true" { (self.check("Convert to ms", "milliseconds")) }
         } }
     }
 

@@ -60,7 +60,7 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
         (tabs(&request, source))
         form.query #controls method="get" action=(request.path) data-redraws {
             div.search { (bar::show(key, keys.get(key).unwrap_or_default(), &format!("all {}", source.name()), None)) }
-            (request.frame(&["sort", "order", "gaps", "milliseconds"]))
+            (request.frame(&["sort", "order"]))
             div.card {
                 @if source != Source::Counters { (kinds(&request, &keys)) }
                 (controls::show(&keys, controls::Place::Page))

@@ -120,13 +120,17 @@ fn seconds(length: Micros) -> String {
     span(length as f64 / 1e6)
 }
 
+/// Returns true if the rule can be evaluated for an earlier time.
+pub(super) fn has_past(rule: &Rule) -> bool {
+    let Statement { language, text } = rule.statement();
+    language == Language::Promql
+        || language.names(&text).iter().any(|name| ["to", exceptions::PARAMETER].contains(name))
+}
+
 /// Renders a chart of the values that the rule would have found over the time range.
 pub(super) async fn chart(request: &RequestContext, rule: &Rule, value: &Column) -> Result<Markup, ViewError> {
     let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
-    let Statement { language, text } = rule.statement();
-    if language == Language::Sql
-        && !language.names(&text).iter().any(|name| ["to", exceptions::PARAMETER].contains(name))
-    {
+    if !has_past(rule) {
         return Ok(
             html! { p.note { "Its past cannot be shown, because the query does not end at " code { ":to" } "." } },
         );
@@ -163,6 +167,9 @@ pub(super) async fn chart(request: &RequestContext, rule: &Rule, value: &Column)
         @if chart.times.len() < newest_first.len() {
             p.banner.warn { "Only the last " (chart.times.len()) " of " (newest_first.len()) " evaluations were done in time." }
         }
+        @if step > rule.window.max(rule.every) { p.banner.warn {
+            "The points are " (seconds(step)) " apart, so the chart can miss a peak. Choose a shorter time range."
+        } }
         (chart.show_marked(chart.series.len(), &Links { bucket: step, ..Links::default() }, Some(&marks), &[]))
         (block::footnotes(html! { p.note {
             "Evaluated every " (seconds(step)) "."

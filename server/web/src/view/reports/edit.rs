@@ -18,6 +18,7 @@ use crate::text::visible;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
+use metlog_model::duration::millis;
 use metlog_model::time::DAY;
 use metlog_reports::alert::{DEFAULT_RECEIVER, Definition, Evaluation, RULES_MAX, Rule, compared_column, instances};
 use metlog_reports::chart::{Column, Description, is_search};
@@ -185,17 +186,20 @@ pub(in crate::view) async fn submit(
 }
 
 /// Resolves the names in a chart's boxes, as the chart's own page does. Returns the names that no row of the last day,
-/// or of the page's longer range, has.
+/// or of a longer range or window, has.
 ///
 /// # Errors
 /// If an alert has such a name without a prefix, and so would never fire. The boxes then stay as they were typed.
 async fn resolve_names(request: &RequestContext, draft: &mut Draft) -> Result<Vec<Missing>, Vec<String>> {
     let Some(keys) = form::keys(&draft.fields) else { return Ok(Vec::new()) };
-    let range = Range::from_instants(request.range.start.min(request.now - DAY), request.now);
+    let window =
+        millis(draft.fields.get("alert.window")).unwrap_or_default().saturating_mul(1_000).min(request.now).max(DAY);
+    let range = Range::from_instants(request.range.start.min(request.now - window), request.now);
     let Resolved { keys, missing } = names::resolve(&RequestContext { range, ..request.clone() }, &keys).await;
-    // An alert still fires without the field that it groups by. A saved one stays editable while its measured field is
-    // absent.
-    let is_needed = |key: &str| is_search(key) || (key != "by" && draft.base().is_none());
+    // A saved alert stays editable while the field that it measures or groups by is absent. A service's page offers
+    // alerts by `instance`, which a single process may lack.
+    let is_offered = |key: &str| key == "by" && keys.all(key) == ["instance"] && request.get(SUGGEST).is_some();
+    let is_needed = |key: &str| is_search(key) || (draft.base().is_none() && !is_offered(key));
     let refused = missing.iter().find(|it| !it.is_explicit && is_needed(&it.key));
     if let Some(refused) = refused.filter(|_| request.path == NEW_ALERT || form::has_alert(&draft.fields)) {
         let advice = "To watch a field that will only appear later, begin its name with fields., attributes. or tags.";
@@ -347,15 +351,17 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     let warned = missing.iter().flatten().filter(|it| purpose == Purpose::Alert || is_search(&it.key));
     page.now(html! { @for missing in warned { (missing.banner()) } });
     match missing.and(read) {
-        Ok((_, Some(Definition { rule, .. }))) if purpose == Purpose::Alert => {
-            let value = values.compared(rule.column.as_deref());
-            let preview = alert_preview(as_rule(&request, &library, &draft).await, rule, value);
-            page.card("Alert preview", block::extras("the alert"), preview);
-        }
-        Ok(_) if purpose == Purpose::Alert => page.now(block::empty("To see the chart, enter a threshold.", "")),
-        Ok((mut report, _)) => {
+        Ok((mut report, definition)) => {
+            let rule = definition.map(|it| it.rule).filter(|_| purpose == Purpose::Alert);
+            let has_chart = rule.as_ref().is_some_and(compared::has_past);
+            if let Some(rule) = rule {
+                let value = values.compared(rule.column.as_deref());
+                let preview = alert_preview(as_rule(&request, &library, &draft).await, rule, value);
+                page.card("Alert preview", block::extras("the alert"), preview);
+            }
             choices::fill(&request, &mut report.parameters).await;
             match fields::read(&report.parameters, &[]).fill(&report) {
+                Ok(_) if has_chart => {}
                 Ok(query) => super::add_result(&mut page, "Preview", &report, &request, query, None),
                 Err(error) => page.now(block::error(&error)),
             }

@@ -436,7 +436,16 @@ pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpos
         fields.set("alert.window", WINDOW);
     }
     let keys = keys(&fields);
-    let place = if purpose == Purpose::Alert { Place::Alert } else { Place::Report };
+    // A saved alert may be on dashboards too, so how it is shown stays editable, under "More settings".
+    let is_new_alert = purpose == Purpose::Alert && keys.is_some() && fields.text("version").is_none();
+    let place = if is_new_alert { Place::Alert } else { Place::Report };
+    let range = html! {
+        (fields.description(true))
+        label.check {
+            input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
+            "Keep this time range on dashboards"
+        }
+    };
     let shown = html! {
         @match &keys {
             Some(keys) => { (controls::show(keys, place)) (parameters(&fields, None)) }
@@ -446,17 +455,11 @@ pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpos
             (condition(&fields, values, receivers))
             details.folded.alert-settings open[fields.get("action") == "save"] {
                 summary { "More settings" }
-                // "From" sets the buckets of SQL, and the window of a rule that has none.
-                (fields.description(keys.is_none() || fields.text("alert.window").is_none()))
                 (alert_settings(&fields, receivers))
-                @if keys.is_none() { (chart_settings(&fields)) }
+                @if is_new_alert { (fields.description(false)) } @else { (range) (chart_settings(&fields)) }
             }
         } @else {
-            (fields.description(true))
-            label.check {
-                input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
-                "Keep this time range on dashboards"
-            }
+            (range)
             details.folded.chart-settings {
                 summary { @if keys.is_some() { "Legend and thresholds" } @else { "Chart settings" } }
                 (chart_settings(&fields))

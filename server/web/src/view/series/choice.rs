@@ -99,7 +99,7 @@ impl Choice {
         let standard = ["host", "service", "version", "environment"].map(|name| (name, name));
         let groups = [&[("", "nothing")], &standard[..], &borrowed(&tags)[..]].concat();
         html! { form.drawing method="get" action=(PATH) data-redraws {
-            (request.frame(&["find", "under", "name", "per", "milliseconds", "gaps"]))
+            (request.frame(&["find", "under", "name", "per"]))
             (controls::of_metrics(&self.keys, &types, &groups))
             button.without-script type="submit" { "Draw" }
         } }
