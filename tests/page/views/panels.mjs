@@ -212,7 +212,7 @@ async function comparisons(owner, browser, chart) {
   assert.equal(await page.locator(":is(.footnotes, .legend li):visible").count(), 0, "one line has no legend, and its notes wait");
   await page.getByTitle("Data and notes").click();
   await page.getByText("In buckets of 6h").waitFor();
-  await owner.set({ measure: "count", every: "1d", by: "country" });
+  await owner.set({ measure: "count", every: "1d", by: "country", top: "5" });
   await browser.judge(page, "panels-days");
   await beginsInTopThird(page);
 
