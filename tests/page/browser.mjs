@@ -53,6 +53,7 @@ export class Browser {
   /** No CSP report, nothing hostile ran, no fault of accessibility; and pictures, where they are wanted. */
   async judge(page, name) {
     await page.waitForLoadState();
+    await page.locator(".previews[aria-busy]").waitFor({ state: "detached" });
     await holdRefresh(page);
     const { reports, hacked, images } = await page.evaluate(() => ({ reports: window.reports, hacked: window.hacked, images: document.querySelectorAll("img[src='x'], a[href^='javascript:']").length }));
     if (reports.length > 0) this.faults.push(`${name}: content security policy: ${reports.join("; ")}`);
