@@ -381,3 +381,11 @@ def test_a_threshold_has_the_unit_of_a_timer_that_is_idle_now(metlog):
     timer = form("Slow", {"kind": "metric", "type": "timer", "name": "backup", "stat": "max"})
     save(metlog, NEW, timer | {"alert.threshold": "2500ms", "alert.window": "1d"})
     assert alerts_of(metlog, "Slow") == {"backup": 3}
+
+
+def test_a_host_is_found_however_its_scraped_series_name_it(metlog):
+    targets = [{"instance": "web-1:9100"}, {"instance": "127.0.0.1:9100", "scraped_by": "web_1"}, {"host": "web-1"}]
+    for at, labels in enumerate([*targets, {"instance": "web-10"}]):
+        write(metlog.intake, series("queue", [(NOON, 2**at)], **labels))
+    for typed, total in [("host:web-1", 7), ("-host:web-1", 8)]:
+        assert big_numbers(own_page(metlog, {"name": "queue", "stat": "sum", "show": "number", "find": typed})) == [total]

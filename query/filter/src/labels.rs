@@ -9,7 +9,8 @@ use crate::{Filter, places};
 use metlog_model::table::Table;
 
 const OF_SERVICE: [&str; 3] = ["service", "service_name", "job"];
-const OF_HOST: [&str; 3] = ["instance", "hostname", "host_name"];
+/// A target on the loopback address has the name of the scraping listener as `scraped_by`.
+const OF_HOST: [&str; 4] = ["instance", "hostname", "host_name", "scraped_by"];
 
 /// A condition on the labels of a series.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,9 +94,10 @@ fn stated(expression: &Expression, is_wanted: bool) -> Option<Condition> {
                 _ => return None,
             };
             let (operators, value) = match test {
-                // An `instance` is usually a host and a port.
+                // An `instance` is usually a host and a port, and a listener's name has `_` for punctuation.
                 Test::Equal(Literal::Text(host)) if column.name == "hostname" => {
-                    (["!~", "~"], format!("^{}(:[0-9]+)?$", regex::escape(host)))
+                    let listener = host.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+                    (["!~", "~"], format!("^({}|{listener})(:[0-9]+)?$", regex::escape(host)))
                 }
                 Test::Equal(Literal::Text(value)) => (["!=", "="], value.clone()),
                 // `mode:*` asks for the series that have the label.

@@ -22,24 +22,27 @@ pub(crate) const LONGER_NAMES_MAX: usize = 5;
 const OF_RESOURCE: [&str; 9] =
     ["service.", "deployment.", "host.", "k8s.", "container.", "cloud.", "process.", "os.", "telemetry."];
 
-/// Returns where senders put one of the [`STANDARD`] values. Prometheus has `_` for each dot of OpenTelemetry.
-fn standard(table: Table, name: &str) -> &'static [&'static str] {
-    match (name, table) {
-        ("host" | "host.name", Table::Messages | Table::Metrics) => &["hostname"],
-        ("host" | "hostname", Table::Spans) => {
-            &["resource_attributes.host.name", "resource_attributes.hostname", "attributes.host.name"]
+/// Returns where senders put one of the [`STANDARD`] values, in any table. Prometheus has `_` for each dot of
+/// OpenTelemetry.
+fn standard(name: &str) -> &'static [&'static str] {
+    match name {
+        "host" | "hostname" | "host.name" => {
+            &["hostname", "resource_attributes.host.name", "resource_attributes.hostname", "attributes.host.name"]
         }
-        ("version", Table::Messages) => &[
+        "version" => &[
             "fields.service.version",
             "fields.resource.service.version",
             "fields.label.app.kubernetes.io/version",
             "fields.label.version",
             "fields.service_version",
             "fields.kubernetes.labels.app.kubernetes.io/version",
+            "resource_attributes.service.version",
+            "attributes.service.version",
+            "tags.service.version",
+            "tags.service_version",
         ],
-        ("version", Table::Spans) => &["resource_attributes.service.version", "attributes.service.version"],
-        ("version" | "service.version", Table::Metrics) => &["tags.service.version", "tags.service_version"],
-        ("environment" | "env", Table::Messages) => &[
+        "service.version" => &["tags.service_version"],
+        "environment" | "env" => &[
             "fields.resource.deployment.environment.name",
             "fields.resource.deployment.environment",
             "fields.deployment.environment.name",
@@ -47,16 +50,12 @@ fn standard(table: Table, name: &str) -> &'static [&'static str] {
             "fields.service.environment",
             "fields.environment",
             "fields.env",
-        ],
-        ("environment" | "env", Table::Spans) => &[
             "resource_attributes.deployment.environment.name",
             "resource_attributes.deployment.environment",
             "resource_attributes.environment",
             "resource_attributes.env",
             "attributes.environment",
             "attributes.env",
-        ],
-        ("environment" | "env", Table::Metrics) => &[
             "tags.deployment.environment.name",
             "tags.deployment.environment",
             "tags.deployment_environment_name",
@@ -82,8 +81,8 @@ pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
         places.push(format!("resource_attributes.{key}"));
     }
     let is_there = |place: &String| exists(table, place, known);
-    let mut usual = Vec::from_iter(standard(table, name).iter().map(|&place| place.to_owned()));
-    usual.retain(|place| !places.contains(place));
+    let mut usual = Vec::from_iter(standard(name).iter().map(|&place| place.to_owned()));
+    usual.retain(|place| resolved(table, place).is_some() && !places.contains(place));
     if places.iter().chain(&usual).any(is_there) {
         places.extend(usual.into_iter().filter(is_there));
         return places;

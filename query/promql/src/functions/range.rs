@@ -208,9 +208,9 @@ fn change(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
     Some(change * factor(window, change, of)?)
 }
 
-/// Returns a counter's increase or rate in the last `argument` seconds of the window, counted from the last sample before
-/// those seconds. The increases of adjacent buckets therefore add up exactly, whereas `increase` misses whatever happens
-/// between the last sample of one bucket and the first of the next.
+/// Returns a counter's increase or rate in the last `argument` seconds of the window, counted from the last sample
+/// before those seconds. The increases of adjacent buckets therefore add up exactly, whereas `increase` misses whatever
+/// happens between the last sample of one bucket and the first of the next.
 fn within(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
     let length = Some((window.argument * 1e3).round() as i64).filter(|length| *length > 0)?;
     let start = window.end.saturating_sub(length).max(window.start);

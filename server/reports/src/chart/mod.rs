@@ -141,8 +141,8 @@ impl Description {
         ["filter", "find"].into_iter().find(|key| self.kind.keys().contains(key))
     }
 
-    /// Returns the same chart, limited to the rows that also match `more`. Returns `None` if the chart cannot apply such
-    /// a filter.
+    /// Returns the same chart, limited to the rows that also match `more`. Returns `None` if the chart cannot apply
+    /// such a filter.
     pub fn narrowed(&self, more: Filter) -> Option<Description> {
         let key = self.search_key()?;
         self.with(key, &self.keys.filter(key, more.table()).ok()?.and(more).to_string()).ok()

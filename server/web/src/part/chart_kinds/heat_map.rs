@@ -1,4 +1,5 @@
-//! Draws a heat map: a column for each bucket of time, a row for each bin of numbers, and darker cells for more numbers.
+//! Draws a heat map: a column for each bucket of time, a row for each bin of numbers, and darker cells for more
+//! numbers.
 //!
 //! Logs and spans have the bins of their histogram, and a scraped histogram has its own. A timer's are cut from its
 //! sketches.

@@ -46,7 +46,7 @@ pub(super) async fn scraped(
     let mut points = Vec::new();
     for query in scraped.queries(&edges) {
         let rows = request.run(&query).await?;
-        warnings.extend(metlog_engine::notes(&rows.schema).into_iter().map(str::to_owned));
+        warnings.extend(metlog_engine::notes(&rows.schema).map(str::to_owned));
         for (point, values) in rows.parse::<Point>()?.into_iter().zip(rows.numbers(&["value".to_owned()])) {
             let time = every.zip(point.time).map(|(seconds, end)| calendar.start(seconds, end - 1));
             // The mean of an idle histogram is NaN.

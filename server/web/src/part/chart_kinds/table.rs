@@ -76,8 +76,8 @@ pub(super) struct ChartTable {
 }
 
 impl ChartTable {
-    /// Creates a table without columns or lines, in buckets of `seconds` if given. If an earlier period is named, `shift`
-    /// finds that period, and each bucket's counterpart there.
+    /// Creates a table without columns or lines, in buckets of `seconds` if given. If an earlier period is named,
+    /// `shift` finds that period, and each bucket's counterpart there.
     pub(super) fn new(
         request: &RequestContext,
         seconds: Option<i64>,
