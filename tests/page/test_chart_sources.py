@@ -307,9 +307,8 @@ def test_a_missing_field_marks_a_panel_and_refuses_an_alert(shop):
         assert (big_numbers(page), re.findall(">not filtered: ([^<]*)<", page)) == (numbers, marks), typed
     for keys, prefix in zip(counts, ["fields", "attributes", "tags", "tags"], strict=True):
         search = "filter" if "of" in keys else "find"
-        for wrong in [{search: "plna:pro"}, {"by": "plna"}]:
-            refused = post(shop, "/alerts/new", form("Typo", keys | wrong) | {"alert.threshold": 1})
-            assert refused.status_code == 422 and "no field plna. Did you mean plan?" in refused.text
+        refused = post(shop, "/alerts/new", form("Typo", keys | {search: "plna:pro"}) | {"alert.threshold": 1})
+        assert refused.status_code == 422 and "no field plna. Did you mean plan?" in refused.text
         assert "Did you mean <code>plan</code>?" in own_page(shop, keys | {"by": "plna", "from": FIRST})
         save(shop, NEW, form("Later", keys | {search: f"{prefix}.panic=true"}) | {"alert.threshold": 1})
 
@@ -388,4 +387,22 @@ def test_a_host_is_found_however_its_scraped_series_name_it(metlog):
     for at, labels in enumerate([*targets, {"instance": "web-10"}]):
         write(metlog.intake, series("queue", [(NOON, 2**at)], **labels))
     for typed, total in [("host:web-1", 7), ("-host:web-1", 8)]:
-        assert big_numbers(own_page(metlog, {"name": "queue", "stat": "sum", "show": "number", "find": typed})) == [total]
+        assert big_numbers(own_page(metlog, {"name": "queue", "stat": "sum", "show": "number", "find": typed})) == [
+            total
+        ]
+
+
+def test_scraped_series_may_be_replaced_restarted_or_rare(metlog):
+    quarters = range(NOON - HOUR, NOON, 900)
+    for start in quarters:
+        samples = [(at, 100) for at in range(start, start + 900, 15)]
+        write(metlog.intake, series("memory", [*samples, (start + 900, None)], pod=str(start)))
+    write(metlog.intake, series("jobs_total", zip([*quarters, NOON], [500, 600, 30, 130, 137], strict=True)))
+    hour = {"from": NOON - HOUR, "to": NOON}
+    for name, stat, expected in [("memory", "sum", 100), ("memory", "count", 1), ("jobs_total", "count", 237)]:
+        assert big_numbers(own_page(metlog, {"name": name, "stat": stat, "show": "number"} | hour)) == [expected]
+    [counts] = chart(own_page(metlog, {"name": "jobs_total", "stat": "count"} | hour))["values"]
+    assert counts == [0, 0, 100, 0, 0, 30, 0, 0, 100, 0, 0, 7]
+    total = form("Memory", {"kind": "scraped", "name": "memory", "stat": "sum"})
+    save(metlog, NEW, total | {"alert.threshold": 0, "alert.window": "3h"})
+    assert alerts_of(metlog, "Memory") == {"": 100}

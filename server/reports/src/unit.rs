@@ -5,7 +5,7 @@
 const FAMILIES: [&[(&str, f64)]; 4] = [
     &[("ns", 1.0), ("us", 1e3), ("µs", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 6e10), ("min", 6e10), ("h", 36e11), ("d", 864e11)],
     &[
-        ("B", 1.0), ("bytes", 1.0), ("kB", 1e3), ("KB", 1e3), ("MB", 1e6), ("GB", 1e9), ("TB", 1e12),
+        ("B", 1.0), ("bytes", 1.0), ("kB", 1e3), ("MB", 1e6), ("GB", 1e9), ("TB", 1e12),
         ("KiB", 1_024.0), ("MiB", 1_048_576.0), ("GiB", 1_073_741_824.0), ("TiB", 1_099_511_627_776.0),
     ],
     &[("%", 1.0), ("ratio", 100.0)],
@@ -15,12 +15,16 @@ const FAMILIES: [&[(&str, f64)]; 4] = [
 /// Returns the unit that the end of a name implies, as in `took_ms` or `sent_bytes_total`, or the empty string.
 pub fn of_name(name: &str) -> &'static str {
     match name.rsplit(['_', '.']).find(|word| !["total", "sum", "bucket", "max"].contains(word)) {
-        Some("nanos" | "nanoseconds") => "ns",
-        Some("micros" | "microseconds") => "us",
+        // `signups.us` is a country's, and `k8s.ns` a namespace.
+        Some("ns" | "us") if name.ends_with(".ns") || name.ends_with(".us") => "",
+        Some("ns" | "nanos" | "nanoseconds") => "ns",
+        Some("us" | "micros" | "microseconds") => "us",
         Some("ms" | "millis" | "milliseconds") => "ms",
-        Some("seconds") => "s",
+        Some("sec" | "seconds") => "s",
         Some("bytes") => "bytes",
         Some("percent") => "%",
+        Some("ratio" | "utilization") => "ratio",
+        Some(word) if word.ends_with("Ms") => "ms",
         _ => "",
     }
 }
@@ -49,7 +53,11 @@ fn sizes(typed: &str, wanted: &str) -> Option<(f64, f64)> {
         let [amounts, times] = [sizes(typed, wanted)?, sizes(typed_time, wanted_time)?];
         return Some((amounts.0 * times.1, amounts.1 * times.0));
     }
-    let size = |family: &[(&str, f64)], unit: &str| Some(family.iter().find(|(name, _)| *name == unit)?.1);
+    let size = |family: &[(&str, f64)], unit: &str| {
+        // Only the case tells `m` from `M`.
+        let is_meant = |name: &str| name == unit || (name.len() > 1 && name.eq_ignore_ascii_case(unit));
+        Some(family.iter().find(|(name, _)| is_meant(name))?.1)
+    };
     let in_family = FAMILIES.iter().find_map(|family| size(family, typed).zip(size(family, wanted)));
     in_family.or((typed == wanted).then_some((1.0, 1.0)))
 }
@@ -63,7 +71,7 @@ pub fn read(text: &str, unit: &str) -> Result<f64, String> {
     let (digits, typed) = text.split_at(text.rfind(|c: char| c.is_ascii_digit() || c == '.').map_or(0, |at| at + 1));
     let number = digits.parse::<f64>().ok().filter(|number| number.is_finite());
     let number = number.ok_or_else(|| format!("`{text}` is not a number, such as 10, 2s or 500MB"))?;
-    match sizes(typed.trim(), unit) {
+    match sizes(of_otlp(typed.trim()), unit).or(sizes(typed, "").filter(|_| unit == "/s")) {
         _ if typed.is_empty() => Ok(number),
         Some((typed, wanted)) => Ok(number * typed / wanted),
         None if unit.is_empty() => Err(format!("`{text}` has a unit, but the values have none; enter a plain number")),
@@ -86,6 +94,9 @@ mod tests {
             ("30/min", "/s", 0.5),
             ("90%", "ratio", 0.9),
             ("-1e3", "ms", -1_000.0),
+            ("2 seconds", "ms", 2_000.0),
+            ("2gb", "bytes", 2e9),
+            ("2k", "/s", 2_000.0),
             ("2k", "", 2_000.0),
             ("5 €", "€", 5.0),
         ] {

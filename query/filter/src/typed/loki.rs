@@ -1,5 +1,5 @@
 //! Recognises Loki's LogQL, and translates stream selectors, line filters and label filters into a filter.
-use super::write_out;
+use super::write_out_among;
 use crate::anywhere::TEXT;
 use crate::text::{quoted, term};
 use metlog_model::table::Table;
@@ -27,6 +27,8 @@ pub(super) fn is_used_in(text: &str) -> bool {
 pub(super) fn translate(table: Table, query: &str) -> Option<String> {
     let mut rest = query.trim_end();
     let mut terms = Vec::new();
+    // A label is stored under its own name, so `env` needs none of its other places.
+    let mut labels = Vec::new();
     while !rest.is_empty() {
         let step = STEP.captures(rest)?;
         rest = &rest[step[0].len()..];
@@ -40,6 +42,7 @@ pub(super) fn translate(table: Table, query: &str) -> Option<String> {
             "detected_level" => "level",
             other => other,
         });
+        labels.extend(name.filter(|_| table == Table::Messages).map(|name| format!("fields.{name}")));
         terms.push(match (name, operator.as_str()) {
             (None, operator) => term(TEXT, operator.trim_start_matches('|'), &value),
             // In LogQL, a regular expression must match the label's whole value.
@@ -49,5 +52,5 @@ pub(super) fn translate(table: Table, query: &str) -> Option<String> {
             (Some(name), operator) => format!("{name}{operator}{}", quoted(&value)),
         });
     }
-    Some(write_out(table, &terms.join(" ")))
+    Some(write_out_among(table, &terms.join(" "), &labels))
 }

@@ -34,6 +34,9 @@ const UNIT_MS: &str =
     "case when min(unit_ms(tags['unit'])) = max(unit_ms(tags['unit'])) then max(unit_ms(tags['unit'])) end";
 /// The SQL expressions that together identify a series.
 const SERIES: &str = "name, hostname, array_to_string(map_keys(tags), ','), array_to_string(map_values(tags), ',')";
+/// The SQL for the places of a host. With statsd, `hostname` is only the listener's host. OTLP names a service and
+/// the sender's host, and there a tag `host` is usually the host that was called.
+const HOST: &str = "case when tags['service.name'] != '' then nullif(hostname, '') end, tags['host'], hostname";
 /// The SQL for the one service by which a series is grouped, out of all that a search finds it under.
 const SERVICE: &str = "coalesce(tags['service'], tags['service.name'], tags['logger'], split_part(name, '.', 1))";
 
@@ -160,6 +163,7 @@ impl Metric {
         let Some(by) = &self.by else { return "name".to_owned() };
         let value = match by.name.as_str() {
             "service" => SERVICE.to_owned(),
+            "host" => HOST.to_owned(),
             "hostname" => "tags['hostname'], hostname".to_owned(),
             _ => by.text(),
         };

@@ -17,8 +17,8 @@ use metlog_read::filter::Filter;
 use metlog_read::labels::{self, Condition, Matcher};
 
 pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every", "per", "show", "previous"];
-/// How long before a bucket the sample may lie from which a counter's increase is counted.
-const LOOKBACK: &str = "10m";
+/// How long before a bucket the sample may lie from which a counter's increase is counted. An hourly scrape fits.
+const LOOKBACK: &str = "65m";
 /// The window of one number and of an alert: the whole time range.
 pub(super) const WHOLE_RANGE: &str = "$__range";
 
@@ -215,16 +215,18 @@ impl Scraped {
         let latest = self.each(name, &str::to_owned);
         let sum = |series: String| self.across("sum", &series);
         let mean = |sums: String| format!("({} / {})", sum(sums), sum(over_time("count")));
+        // Gauges are added at each moment, or a pod would be added to its successor. A bucket has up to 500 moments,
+        // and a very short bucket only its end.
+        let mean_over_time =
+            |total: String| format!("(avg_over_time({total}[{window}:15s + {window} / 500]) or {total})");
         let by = self.by.first().map(|by| format!(", {}", label(by))).unwrap_or_default();
         let bins = format!("sum by (le{by}) ({})", growth("increase", "_bucket"));
         let q = self.statistic().percent().unwrap_or_default() / 100.0;
         match (self.statistic(), self.kind) {
             _ if self.metric.show == Show::Heat => bins,
             (Statistic::Rate, _) => sum(growth("rate", "_count")),
-            // A short bucket can lie between two scrapes of a series, which then counts with its latest value.
-            (Statistic::Count, Type::Gauge) => self.across("count", &format!("{} or {latest}", over_time("avg"))),
-            (Statistic::Sum, Type::Gauge) => sum(format!("{} or {latest}", over_time("avg"))),
-            // A series that has ended must not be added to its successor.
+            (Statistic::Count, Type::Gauge) => mean_over_time(self.across("count", &latest)),
+            (Statistic::Sum, Type::Gauge) => mean_over_time(sum(latest)),
             (Statistic::Last, _) => format!("({} or {})", sum(latest), sum(over_time("last"))),
             (Statistic::Count, _) => sum(growth("increase", "_count")),
             (Statistic::Sum, _) => sum(growth("increase", "_sum")),

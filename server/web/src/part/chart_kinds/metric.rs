@@ -58,6 +58,9 @@ pub(super) async fn draw(
     Ok(html! {
         (warnings) (missing)
         @if metric.names.chunks(1).any(|name| survey.unit(metric, name).is_none()) { p.banner.warn { (points::MIXED_UNITS) } }
+        @if !is_sent && metric.kind == "gauge" && has_percentile(metric) {
+            p.banner.warn { "A line that combines several series has the percentile of their percentiles." }
+        }
         @if is_truncated { (block::truncated(ROWS_MAX, None)) }
         div.grouped.ungrouped[metric.by.is_none() && metric.names.len() == 1] {
             @match (&table.buckets, look.form) {
@@ -74,16 +77,25 @@ pub(super) async fn draw(
     })
 }
 
+fn has_percentile(metric: &Metric) -> bool {
+    metric.statistics.iter().any(|statistic| statistic.percent().is_some())
+}
+
 fn notes(metric: &Metric, is_sent: bool) -> Markup {
     html! {
-        @if metric.statistics.iter().any(|statistic| statistic.percent().is_some()) { p.note {
-            @if !is_sent && metric.kind == "gauge" { "A line of several series has the percentile of their percentiles." }
-            @else { "Percentiles are estimates: accurate to 1 %, and those of a histogram only to its buckets." }
+        @if has_percentile(metric) {
+            p.note { "Percentiles are estimates: accurate to 1 %, and those of a histogram only to its buckets." }
+        }
+        @if !is_sent && metric.kind != "gauge" { p.note {
+            "A series counts from its first sample, and again after over an hour without one. "
+            "What it had counted by then is left out."
         } }
         @if metric.kind == "set" {
             p.note { "A set counts distinct values within each flush interval, not across them." }
         }
-        @if metric.sums_gauges() { p.note { "A sum of gauges adds up the mean of each series." } }
+        @if metric.sums_gauges() { p.note {
+            "A sum of gauges " @if is_sent { "adds up the mean of each series." } @else { "is averaged over time." }
+        } }
     }
 }
 

@@ -85,11 +85,11 @@ impl Survey {
         units.all(|unit| unit == first).then(|| visible_plain(&first))
     }
 
-    /// Returns the chart's bucket length. For a rate, a bucket is no shorter than the sender's windows, or the buckets
+    /// Returns the chart's bucket length. For a total, a bucket is no shorter than the sender's windows, or the buckets
     /// between two reports would look idle.
     pub(super) fn buckets(&self, metric: &Metric, range: &Range) -> Option<i64> {
-        let windows =
-            self.0.iter().filter(|_| metric.statistics.contains(&Statistic::Rate)).filter_map(|it| it.seconds);
+        let has_total = metric.kind != "gauge" && metric.statistics.iter().any(Statistic::is_total);
+        let windows = self.0.iter().filter(|_| has_total).filter_map(|it| it.seconds);
         // A tenth allows for windows that close late.
         let least = Range::from_instants(0, (0.9 * 1e6 * windows.fold(0.0, f64::max)) as Micros).bucket_seconds(1);
         metric.buckets(range).map(|seconds| seconds.max(least))

@@ -13,7 +13,7 @@ use metlog_reports::chart::{Description, Field, Keys, Kind, MEASURE_KEYS, Metric
 use metlog_reports::window::overlapping;
 use std::time::Duration;
 
-/// How long the fields of a whole time range may take to read. After that, no name counts as missing.
+/// How long the fields of a whole time range may take to read. After that, the newest rows decide.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A name that no row has.
@@ -87,21 +87,17 @@ fn without_searches(keys: &Keys) -> Keys {
 /// Resolves `keys` against the rows of the chart `source`. Reads no rows if all names are columns, and only the newest
 /// rows if they have every name.
 async fn resolve_for(request: &RequestContext, keys: &Keys, source: &Keys) -> Resolved {
-    let mut known = Vec::new();
     let is_short = |(key, text): (&str, &str)| is_search(key) && has_short_names(keys.table(), text);
     let needs_fields = keys.pairs().any(is_short) || !among(keys, &[], true).missing.is_empty();
-    for newest in [Some(SAMPLE), None].into_iter().filter(|_| needs_fields) {
-        let Ok(Some(found)) = tokio::time::timeout(TIME_MAX, fields(request, source, newest)).await else { break };
-        let resolved = among(keys, &found, found.len() < FIELDS_MAX);
-        // Only the whole range shows that no row has a field under the very name that was typed.
-        if newest.is_none()
-            || (resolved.missing.is_empty() && without_searches(&resolved.keys) == without_searches(keys))
-        {
-            return resolved;
-        }
-        known = found;
+    let newest = if needs_fields { fields(request, source, Some(SAMPLE)).await } else { None };
+    let Some(newest) = newest else { return among(keys, &[], false) };
+    let resolved = among(keys, &newest, newest.len() < FIELDS_MAX);
+    if resolved.missing.is_empty() && without_searches(&resolved.keys) == without_searches(keys) {
+        return resolved;
     }
-    among(keys, &known, false)
+    // Only the whole range shows that no row has a field under the very name that was typed.
+    let all = tokio::time::timeout(TIME_MAX, fields(request, source, None)).await.ok().flatten();
+    all.map_or(resolved, |all| among(keys, &all, all.len() < FIELDS_MAX))
 }
 
 /// Resolves `keys` for rows with the `known` fields. Unless these `are_all` fields, other names may exist too.
