@@ -307,8 +307,9 @@ def test_a_missing_field_marks_a_panel_and_refuses_an_alert(shop):
         assert (big_numbers(page), re.findall(">not filtered: ([^<]*)<", page)) == (numbers, marks), typed
     for keys, prefix in zip(counts, ["fields", "attributes", "tags", "tags"], strict=True):
         search = "filter" if "of" in keys else "find"
-        refused = post(shop, "/alerts/new", form("Typo", keys | {search: "plna:pro"}) | {"alert.threshold": 1})
-        assert refused.status_code == 422 and "no field plna. Did you mean plan?" in refused.text
+        for wrong in [{search: "plna:pro"}, {"by": "plna"}]:
+            refused = post(shop, "/alerts/new", form("Typo", keys | wrong) | {"alert.threshold": 1})
+            assert refused.status_code == 422 and "no field plna. Did you mean plan?" in refused.text
         assert "Did you mean <code>plan</code>?" in own_page(shop, keys | {"by": "plna", "from": FIRST})
         save(shop, NEW, form("Later", keys | {search: f"{prefix}.panic=true"}) | {"alert.threshold": 1})
 
@@ -380,6 +381,8 @@ def test_a_threshold_has_the_unit_of_a_timer_that_is_idle_now(metlog):
     timer = form("Slow", {"kind": "metric", "type": "timer", "name": "backup", "stat": "max"})
     save(metlog, NEW, timer | {"alert.threshold": "2500ms", "alert.window": "1d"})
     assert alerts_of(metlog, "Slow") == {"backup": 3}
+    refused = post(metlog, NEW, timer | {"query.name": "bakcup", "alert.threshold": "2s"})
+    assert refused.status_code == 422 and "No metric of this name" in refused.text
 
 
 def test_a_host_is_found_however_its_scraped_series_name_it(metlog):

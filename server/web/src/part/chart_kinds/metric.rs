@@ -28,6 +28,9 @@ pub(crate) async fn columns(request: &RequestContext, chart: &Description) -> Re
         let range = Range::from_instants(request.now - 31 * DAY, request.now);
         survey = Survey::read(&RequestContext { range, ..request.clone() }, chart).await?;
     }
+    if survey.is_empty() && !metric.is_in_ms {
+        return Ok(metric.columns(metlog_reports::unit::of_name(&metric.names[0])));
+    }
     Ok(metric.columns(&survey.unit(metric, &metric.names).unwrap_or_default()))
 }
 

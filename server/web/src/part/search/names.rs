@@ -69,6 +69,13 @@ pub(crate) async fn missing_fields(request: &RequestContext, keys: &Keys) -> Mar
     html! { @for missing in missing { (missing.banner()) } }
 }
 
+/// Renders a warning if a chart's metric has no rows at all, as after a slip in its name or type.
+pub(crate) async fn missing_metric(request: RequestContext, keys: Keys) -> Markup {
+    let metric = keys.only(&["kind", "type", "name"]);
+    let is_missing = metric.get("name").is_some() && fields(&request, &metric, Some(1)).await.is_none();
+    html! { @if is_missing { p.banner.warn { "No metric of this name and type has data in this time range." } } }
+}
+
 /// Writes out a search for the rows of a chart, unless those rows lack one of its names.
 pub(crate) async fn write_out_for(
     request: &RequestContext,
@@ -88,11 +95,12 @@ fn without_searches(keys: &Keys) -> Keys {
 /// rows if they have every name.
 async fn resolve_for(request: &RequestContext, keys: &Keys, source: &Keys) -> Resolved {
     let is_short = |(key, text): (&str, &str)| is_search(key) && has_short_names(keys.table(), text);
-    let needs_fields = keys.pairs().any(is_short) || !among(keys, &[], true).missing.is_empty();
+    let is_settled = |it: &Resolved| it.missing.is_empty() && without_searches(&it.keys) == without_searches(keys);
+    let needs_fields = keys.pairs().any(is_short) || !is_settled(&among(keys, &[], true));
     let newest = if needs_fields { fields(request, source, Some(SAMPLE)).await } else { None };
     let Some(newest) = newest else { return among(keys, &[], false) };
     let resolved = among(keys, &newest, newest.len() < FIELDS_MAX);
-    if resolved.missing.is_empty() && without_searches(&resolved.keys) == without_searches(keys) {
+    if is_settled(&resolved) {
         return resolved;
     }
     // Only the whole range shows that no row has a field under the very name that was typed.

@@ -350,6 +350,7 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     page.begin("previews");
     let warned = missing.iter().flatten().filter(|it| purpose == Purpose::Alert || is_search(&it.key));
     page.now(html! { @for missing in warned { (missing.banner()) } });
+    page.when_ready(names::missing_metric(request.clone(), form::keys(&draft.fields).unwrap_or_default()));
     match missing.and(read) {
         Ok((mut report, definition)) => {
             let rule = definition.map(|it| it.rule).filter(|_| purpose == Purpose::Alert);
