@@ -40,7 +40,7 @@ SENDERS = [
     for values in [
         ("web-1", "shop", "1.5.0", "prod", "free"),
         ("web-1", "mail", "1.4.0", "prod", "pro"),
-        ("web-2", "shop", "1.4.0", "test", "pro"),
+        ("web-2", "shop", "1.4.0", "staging", "pro"),
         ("web-3", "shop", "1.5.0", "prod", "pro"),
     ]
 ]
