@@ -35,8 +35,10 @@ async function edit(browser, page) {
   await page.getByRole("option", { name: /hostname/ }).click();
   await page.keyboard.type(" is not null");
   assert.match(await field("sql").inputValue(), /and hostname is not null$/);
-  await button(page, "Preview").click();
+  await field("title").focus();
   await page.locator("dialog .big").waitFor();
+  await button(page, "Preview").click();
+  await page.locator("dialog .editor").waitFor({ state: "detached" });
   await page.locator("dialog .chart-settings summary").click();
   await field("chart.critical").fill("1");
   await browser.judge(page, "dashboard-new-panel");
@@ -70,10 +72,13 @@ async function choose(browser, page) {
   await follow(page, button(page, "Show"));
   assert.deepEqual((await page.locator(".legend li").allTextContents()).sort(), ["of shop.accounts", "of shop.web"]);
   await page.locator("figure[data-marked*='shop.payments 2.14.0']").waitFor();
+  const heights = await page.locator(".panel > .card").evaluateAll((all) => all.map((card) => card.offsetHeight));
+  assert.equal(heights[1], heights[0], "a number is as tall as the chart beside it");
   await browser.judge(page, "dashboard-panels");
 }
 
 async function refresh(page, server) {
+  await page.locator(".refresh summary").click();
   await follow(page, link(page, "5s"));
   await page.locator(".legend button").first().click();
   await page.locator(".extras summary").first().press("Enter");

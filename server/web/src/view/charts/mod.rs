@@ -6,14 +6,14 @@ mod differences;
 use crate::part::block;
 use crate::part::chart_kinds::{Look, controls, draw};
 use crate::part::save::described;
-use crate::part::search::bar;
+use crate::part::search::{bar, names};
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use crate::view::{messages, series, traces};
 use maud::{Markup, html};
-use metlog_reports::chart::{Description, Keys, Source};
+use metlog_reports::chart::{Description, Keys, Source, is_search};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -60,15 +60,18 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
         (tabs(&request, source))
         form.query #controls method="get" action=(request.path) data-redraws {
             div.search { (bar::show(key, keys.get(key).unwrap_or_default(), &format!("all {}", source.name()), None)) }
-            (controls::frame(&request))
+            (request.frame(&["sort", "order"]))
             div.card {
                 @if source != Source::Counters { (kinds(&request, &keys)) }
-                (controls::show(&keys, ""))
+                (controls::show(&keys, controls::Place::Page))
             }
         }
         (block::restricted(&request))
     });
     page.begin("redrawn");
+    let names::Resolved { keys, missing } = names::resolve_address(&request, &keys).await;
+    // The chart itself names the missing fields that it measures or groups by.
+    page.now(html! { @for missing in missing.iter().filter(|it| is_search(&it.key)) { (missing.banner()) } });
     match Description::from_keys(&keys) {
         Ok(chart) => page.card("Result", described::actions(&request, &chart), async move {
             let drawn = draw(&request, &chart, &Look::default()).await?;
@@ -82,7 +85,7 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
 }
 
 fn kinds(request: &RequestContext, keys: &Keys) -> Markup {
-    let kept = keys.only(&["filter", "field", "user", "by", "show", "previous"]);
+    let kept = keys.only(&["filter", "field", "user", "by", "previous"]);
     let link = |kind: &str| request.link(&request.path, &Vec::from_iter(kept.clone().with("kind", kind).pairs()));
     html! { nav.switch.kinds aria-label="Kind of chart" { @for (kind, title) in controls::KINDS {
         a href=(link(kind)) aria-current=[(keys.kind() == kind).then_some("true")] { (title) }

@@ -1,22 +1,28 @@
 //! The handlers that create, copy, change and delete a saved report, with previews of the result and the alert.
 use super::catalog::ReportCatalog;
+use super::compared::{self, Values};
 use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
+use super::form::Purpose;
 use super::threshold::{self, SUGGEST};
 use super::{alert, choices, dashboard, fields, form, pasted};
 use crate::part::block;
 use crate::part::chart_kinds::controls;
+use crate::part::marks::in_unit;
 use crate::part::save::FOR_DASHBOARD;
 pub(in crate::view) use crate::part::save::NEW_ALERT;
 use crate::part::save::described::{self, PREFIX};
+use crate::part::search::names::{self, Missing, Resolved};
 use crate::query::{ViewError, examples};
 use crate::request::RequestContext;
 use crate::text::visible;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
+use metlog_model::duration::millis;
+use metlog_model::time::DAY;
 use metlog_reports::alert::{DEFAULT_RECEIVER, Definition, Evaluation, RULES_MAX, Rule, compared_column, instances};
-use metlog_reports::chart::{Description, is_search, write_out};
-use metlog_reports::number::{counted, span};
+use metlog_reports::chart::{Column, Description, is_search};
+use metlog_reports::number::counted;
 use metlog_reports::range::{FROM, InvalidRange, Range};
 use metlog_reports::saved::{Error, Kind, Library};
 use metlog_reports::statement::Language;
@@ -58,7 +64,7 @@ pub(in crate::view) async fn new_alert(library: Library, mut request: RequestCon
     new(library, request).await
 }
 
-/// Shows the form for a new report, filled in from the URL.
+/// Shows the form for a new report, filled in from the URL. A chart that only lacks a dashboard gets a menu instead.
 pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     let mut fields = Fields(request.parameters.clone());
     fields.set_range(&request.range);
@@ -70,6 +76,14 @@ pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     }
     fields.set("action", "");
     let fields = as_meant(&request, fields);
+    let has_query = form::keys(&fields).is_some() || fields.text("sql").is_some();
+    let lacks_dashboard = request.get(FOR_DASHBOARD).is_some() && fields.find(dashboard::CHOSEN).is_none();
+    if has_query && lacks_dashboard && request.rights.can_edit() {
+        let inputs = form::with_the_rest(&fields, &fields.title(true));
+        let last =
+            html! { button type="submit" name=(dashboard::CHOSEN) value=(dashboard::NEW_ONE) { "New dashboard" } };
+        return dashboard::menu(&request, &library, &request.here_with(&[]), inputs, last).await.into_response();
+    }
     show(request, library, Draft::new(Kind::Report, None, fields)).await
 }
 
@@ -139,21 +153,26 @@ pub(in crate::view) async fn submit(
     let offered = request.parameters.iter().filter(|(key, _)| key.starts_with("parameters.") && is_unset(key));
     let offered: Vec<_> = offered.cloned().collect();
     fields.0.extend(offered);
-    write_out_searches(&mut fields);
     let mut draft = Draft::new(Kind::Report, name.map(|Path(name)| name), fields);
     let next = match draft.action() {
         draft::RESTORE => return draft.restore(&request, &library).await,
         "delete" => draft.delete(&request, &library).await,
         "save" | dashboard::ANOTHER => {
-            name_after_chart(&mut draft.fields);
-            let text = checked_text(&request, &library, &draft).await;
+            let text = async {
+                resolve_names(&request, &mut draft).await?;
+                name_after_chart(&mut draft.fields);
+                checked_text(&request, &library, &draft).await
+            };
+            let text = text.await;
             let saved = draft.save(&request, &library, text).await;
             if saved.is_some() && request.path == NEW_ALERT {
                 // After a timeout, the alert appears when the Alerts page refreshes.
                 let _ = tokio::time::timeout(EVALUATION_WAIT, until_listed(&request, &draft)).await;
             }
             match (saved, draft.name.as_deref().filter(|_| request.get(FOR_DASHBOARD).is_some())) {
-                (Some(_), Some(name)) => Some(dashboard::add_to_chosen(&request, &library, &draft.fields, name).await),
+                (Some(_), Some(name)) => {
+                    Some(dashboard::add_to_chosen(&request, &library, &draft.fields, dashboard::Panel::new(name)).await)
+                }
                 (Some(_), None) if request.path == NEW_ALERT => Some(Redirect::to(&request.link("/alerts", &[]))),
                 (saved, _) => saved,
             }
@@ -166,12 +185,29 @@ pub(in crate::view) async fn submit(
     }
 }
 
-/// Translates the free-form text in a chart's search boxes into filters, as the chart's own page does.
-fn write_out_searches(fields: &mut Fields) {
-    let Some(table) = form::keys(fields).map(|keys| keys.table()) else { return };
-    for (_, text) in fields.0.iter_mut().filter(|(name, _)| name.strip_prefix(PREFIX).is_some_and(is_search)) {
-        *text = write_out(table, text);
+/// Resolves the names in a chart's boxes, as the chart's own page does. Returns the names that no row of the last day,
+/// or of a longer range or window, has.
+///
+/// # Errors
+/// If an alert has such a name without a prefix, and so would never fire. The boxes then stay as they were typed.
+async fn resolve_names(request: &RequestContext, draft: &mut Draft) -> Result<Vec<Missing>, Vec<String>> {
+    let Some(keys) = form::keys(&draft.fields) else { return Ok(Vec::new()) };
+    let window =
+        millis(draft.fields.get("alert.window")).unwrap_or_default().saturating_mul(1_000).min(request.now).max(DAY);
+    let range = Range::from_instants(request.range.start.min(request.now - window), request.now);
+    let Resolved { keys, missing } = names::resolve(&RequestContext { range, ..request.clone() }, &keys).await;
+    // A saved alert stays editable while the field that it measures or groups by is absent. A service's page offers
+    // alerts by `instance`, which a single process may lack.
+    let is_offered = |key: &str| key == "by" && keys.all(key) == ["instance"] && request.get(SUGGEST).is_some();
+    let is_needed = |key: &str| is_search(key) || (draft.base().is_none() && !is_offered(key));
+    let refused = missing.iter().find(|it| !it.is_explicit && is_needed(&it.key));
+    if let Some(refused) = refused.filter(|_| request.path == NEW_ALERT || form::has_alert(&draft.fields)) {
+        let advice = "To watch a field that will only appear later, begin its name with fields., attributes. or tags.";
+        return Err(vec![format!("{}: these rows have {}", refused.key, refused.in_short()), advice.to_owned()]);
     }
+    draft.fields.0.retain(|(name, _)| !name.starts_with(PREFIX));
+    draft.fields.0.extend(keys.to_fields(PREFIX));
+    Ok(missing)
 }
 
 /// Fills in a missing title with the chart's description in words.
@@ -212,7 +248,8 @@ pub(in crate::view) fn range_of(request: &RequestContext, fields: &Fields) -> Re
 /// Validates the form, and returns the TOML to save. An alert rule is evaluated once first, because a rule that fails
 /// would notify someone. A temporary failure does not prevent saving.
 async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft) -> Result<String, Vec<String>> {
-    let (report, definition) = form::read(&draft.fields)?;
+    let values = Values::from_fields(request, &draft.fields).await;
+    let (report, definition) = form::read(&values.in_numbers(&draft.fields)?)?;
     range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
     let Some(Definition { rule, receivers: named, .. }) = definition else {
         return if request.path == NEW_ALERT {
@@ -262,14 +299,23 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
+    let purpose = match request.get(FOR_DASHBOARD).or(request.get(AS_PANEL)) {
+        Some(_) => Purpose::Panel,
+        None if request.path == NEW_ALERT || form::has_alert(&draft.fields) => Purpose::Alert,
+        None => Purpose::Report,
+    };
+    // An alert's preview follows the page's own time range.
+    if let Some(range) = range_of(&request, &draft.fields).ok().filter(|_| purpose != Purpose::Alert) {
+        request.range = range;
+    }
+    let missing = resolve_names(&request, &mut draft).await;
     // Supply a title, so that a missing one does not prevent the preview.
     let mut titled = draft.fields.clone();
     titled.set("title", draft.fields.text("title").unwrap_or_else(|| "Preview".to_owned()));
-    let read = form::read(&titled);
-    if let Ok(range) = range_of(&request, &draft.fields) {
-        request.range = range;
-    }
+    let values = Values::from_fields(&request, &titled).await;
+    let read = values.in_numbers(&titled).and_then(|fields| form::read(&fields));
     let mut page = request.page(match draft.base() {
+        Some(_) if purpose == Purpose::Alert => "Edit alert",
         Some(_) => "Edit report",
         None if request.path == NEW_ALERT => "New alert",
         None if request.get(FOR_DASHBOARD).is_some() => "New panel",
@@ -292,10 +338,6 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     if let Some((name, _)) = draft.base() {
         draft.before_deleting = dashboard::showing(&request, &library, name).await;
     }
-    let dashboards = match request.get(FOR_DASHBOARD) {
-        Some(_) => dashboard::choice(&request, &library, &draft.fields).await,
-        None => html! {},
-    };
     if draft.fields.find(form::IS_EXAMPLE).is_some() && form::keys(&draft.fields).is_some() {
         page.now(html! { p.note {
             "Every chart in Logs, Traces and Metrics has a button for an alert. You can also "
@@ -303,18 +345,25 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         } });
     }
     page.begin("editing");
-    let is_panel = request.get(FOR_DASHBOARD).or(request.get(AS_PANEL)).is_some();
-    let body = form::show(&draft.fields, &receivers(&request), is_panel);
-    page.now(draft.form(&request, html! { (dashboards) (body) }, preview));
+    let body = form::show(&draft.fields, &values, &receivers(&request), purpose);
+    page.now(draft.form(&request, body, preview));
     page.begin("previews");
-    match read {
+    let warned = missing.iter().flatten().filter(|it| purpose == Purpose::Alert || is_search(&it.key));
+    page.now(html! { @for missing in warned { (missing.banner()) } });
+    page.when_ready(names::missing_metric(request.clone(), form::keys(&draft.fields).unwrap_or_default()));
+    match missing.and(read) {
         Ok((mut report, definition)) => {
-            choices::fill(&request, &mut report.parameters).await;
-            if let Some(Definition { rule, .. }) = definition {
-                page.later("Alert preview", alert_preview(as_rule(&request, &library, &draft).await, rule));
+            let rule = definition.map(|it| it.rule).filter(|_| purpose == Purpose::Alert);
+            let has_chart = rule.as_ref().is_some_and(compared::has_past);
+            if let Some(rule) = rule {
+                let value = values.compared(rule.column.as_deref());
+                let preview = alert_preview(as_rule(&request, &library, &draft).await, rule, value);
+                page.card("Alert preview", block::extras("the alert"), preview);
             }
+            choices::fill(&request, &mut report.parameters).await;
             match fields::read(&report.parameters, &[]).fill(&report) {
-                Ok(query) => super::add_result(&mut page, "Preview", &report, &request, query),
+                Ok(_) if has_chart => {}
+                Ok(query) => super::add_result(&mut page, "Preview", &report, &request, query, None),
                 Err(error) => page.now(block::error(&error)),
             }
         }
@@ -331,21 +380,19 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     draft.respond(page)
 }
 
-async fn alert_preview(request: RequestContext, rule: Rule) -> Result<Markup, ViewError> {
+async fn alert_preview(request: RequestContext, rule: Rule, value: Column) -> Result<Markup, ViewError> {
     let Evaluation { breaches, worst } = evaluate(&request, &rule).await?;
+    let chart = compared::chart(&request, &rule, &value).await.unwrap_or_else(|error| block::error(&error));
     Ok(html! {
         p {
             @if breaches.is_empty() { span.badge.good { "normal" } } @else { span.badge.bad { (counted(breaches.len() as u64, "alert")) } }
-            @match rule.statement().language {
-                Language::Sql => { " Over the last " (span(rule.window as f64 / 1e6)) ", " }
-                Language::Promql => { " Now, " }
-            }
+            " It fires when " (compared::condition(&rule, &value)) ". Now "
             @match worst {
-                Some(worst) => { "the worst value is " strong { (rule.format_value(worst)) } "." }
-                None => { "the query returns no values, so nothing fires until it does." }
+                Some(worst) => { "the worst value is " strong { (in_unit(&rule.format_value(worst), &value.unit)) } "." }
+                None => { "there is no value, so nothing fires." }
             }
         }
-        p.note { "It fires when " (alert::condition(&rule)) "." }
+        (chart)
         @if let Some(loggers) = request.rights.loggers() {
             p.note { "The alert reads only these loggers: " @for logger in loggers { code { (visible(logger)) } " " } }
         }
