@@ -5,6 +5,7 @@
 use crate::service::entries;
 use arrow::array::{ArrayRef, BooleanArray, StringArray};
 use arrow::error::ArrowError;
+pub use metlog_search::dimensions::Callee;
 use regex::Regex;
 use std::sync::LazyLock;
 
@@ -109,6 +110,21 @@ pub static HISTOGRAMS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let standard = STANDARD.iter().map(|(name, unit)| format!("{}_{unit}", name.replace('.', "_")));
     standard.chain(OF_LIBRARIES.map(str::to_owned)).collect()
 });
+
+/// Returns the SQL for the first attribute of a span that gives one of these `parts` of the callee, or else for the
+/// empty string. Of a URL, only the host and port count.
+pub fn callee_sql(parts: &[Callee]) -> String {
+    let mut values = String::new();
+    for part in parts {
+        values.extend(part.keys().map(|key| match part {
+            Callee::Url => {
+                format!("split_part(split_part(split_part(attributes['{key}'], '/', 3), '?', 1), '@', -1), ")
+            }
+            _ => format!("attributes['{key}'], "),
+        }));
+    }
+    format!("coalesce({values}'')")
+}
 
 /// True for one of OpenTelemetry's histograms of requests and jobs.
 pub fn is_standard(name: &str) -> bool {

@@ -14,21 +14,47 @@ pub struct Dimension {
     pub key: Option<&'static str>,
     /// How much of each value is kept.
     pub detail: Detail,
-    /// True if the key describes what a span calls. The value is ignored in server spans, which use the same keys for
-    /// their callers, and would make too many groups.
-    pub is_of_callee: bool,
+    /// What the key says about a span's callee, if anything. Such a value is ignored in server spans, which use the
+    /// same keys for their callers, and would make too many groups.
+    pub of_callee: Option<Callee>,
+}
+
+/// What an attribute says about the callee of a span.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Callee {
+    /// The kind of database or cache.
+    Store,
+    /// The kind of message queue.
+    Queue,
+    /// The host's name.
+    Host,
+    /// The whole URL.
+    Url,
+    /// The name of the service.
+    Service,
+    /// The IP address.
+    Address,
+    /// The port.
+    Port,
+}
+
+impl Callee {
+    /// Returns the keys of the attributes, with OpenTelemetry's current name before the older ones.
+    pub fn keys(self) -> impl Iterator<Item = &'static str> {
+        SPANS.iter().filter(move |it| it.of_callee == Some(self)).filter_map(|it| it.key)
+    }
 }
 
 const fn column(column: &'static str) -> Dimension {
-    Dimension { column, key: None, detail: Detail::Whole, is_of_callee: false }
+    Dimension { column, key: None, detail: Detail::Whole, of_callee: None }
 }
 
 const fn entry(map: &'static str, key: &'static str) -> Dimension {
     Dimension { key: Some(key), ..column(map) }
 }
 
-const fn callee(key: &'static str) -> Dimension {
-    Dimension { is_of_callee: true, ..entry("attributes", key) }
+const fn callee(part: Callee, key: &'static str) -> Dimension {
+    Dimension { of_callee: Some(part), ..entry("attributes", key) }
 }
 
 /// The dimensions of each table, with the most important first. A dimension is left out of a tally if it would make too
@@ -68,20 +94,21 @@ const SPANS: &[Dimension] = &[
     Dimension { detail: Detail::Emptiness, ..column("parent_span_id") },
     column("sampling_probability"),
     Dimension { detail: Detail::Bucket, ..column("duration_nanos") },
-    callee("db.system.name"),
-    callee("db.system"),
-    callee("messaging.system"),
-    callee("server.address"),
-    callee("net.peer.name"),
-    callee("peer.hostname"),
-    Dimension { detail: Detail::Authority, ..callee("url.full") },
-    Dimension { detail: Detail::Authority, ..callee("http.url") },
-    callee("peer.service"),
-    callee("network.peer.address"),
-    callee("net.peer.ip"),
-    callee("server.port"),
-    callee("net.peer.port"),
-    callee("network.peer.port"),
+    callee(Callee::Store, "db.system.name"),
+    callee(Callee::Store, "db.system"),
+    callee(Callee::Queue, "messaging.system"),
+    callee(Callee::Host, "server.address"),
+    callee(Callee::Host, "net.peer.name"),
+    callee(Callee::Host, "peer.hostname"),
+    Dimension { detail: Detail::Authority, ..callee(Callee::Url, "url.full") },
+    Dimension { detail: Detail::Authority, ..callee(Callee::Url, "http.url") },
+    callee(Callee::Service, "service.peer.name"),
+    callee(Callee::Service, "peer.service"),
+    callee(Callee::Address, "network.peer.address"),
+    callee(Callee::Address, "net.peer.ip"),
+    callee(Callee::Port, "server.port"),
+    callee(Callee::Port, "net.peer.port"),
+    callee(Callee::Port, "network.peer.port"),
     // Last, since some services put IDs into their operations' names.
     column("name"),
 ];

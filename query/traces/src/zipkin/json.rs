@@ -4,6 +4,7 @@
 //! attributes that were derived from the remote endpoint.
 use crate::lazy::Mapped;
 use crate::trace::{Span, SpanKind, Status, Trace, Value, value_of};
+use metlog_read::conventions::Callee;
 use serde::Serialize;
 use serde_json::{Map, Value as Json, json};
 
@@ -81,14 +82,16 @@ fn remote(of: &Span) -> Option<Json> {
     if let Some(endpoint) = of.extra("zipkin.remote").and_then(lowered) {
         return Some(endpoint);
     }
-    let text = |keys: &[&str]| keys.iter().find_map(|key| value_of(&of.attributes, key)).map(Value::to_text);
+    let text = |parts: &[Callee]| {
+        parts.iter().flat_map(|part| part.keys()).find_map(|key| value_of(&of.attributes, key)).map(Value::to_text)
+    };
     let mut endpoint = Map::new();
-    if let Some(service) = text(&["peer.service", "server.address", "net.peer.name", "db.system"])
+    if let Some(service) = text(&[Callee::Service, Callee::Host, Callee::Store])
         && matches!(of.kind, SpanKind::Client | SpanKind::Producer | SpanKind::Consumer)
     {
         endpoint.insert("serviceName".to_owned(), service.to_lowercase().into());
     }
-    if let Some(ip) = text(&["net.peer.ip", "network.peer.address"]) {
+    if let Some(ip) = text(&[Callee::Address]) {
         endpoint.insert(address_key(&ip).to_owned(), ip.into());
     }
     (!endpoint.is_empty()).then(|| endpoint.into())

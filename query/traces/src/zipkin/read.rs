@@ -10,6 +10,7 @@ use crate::trace::find::{Columns, Search, SpanSource, Traces, literal, text, wit
 use axum::extract::{Path, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use metlog_read::conventions::{Callee, callee_sql};
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -131,10 +132,8 @@ pub(super) async fn remote_services(
 ) -> Result<Response, ApiError> {
     let traces = Traces::complete(rows, permissions);
     let of = literal(&service(&parameters)?.to_lowercase());
-    let query = format!(
-        "select distinct attributes['peer.service'] as value from spans \
-         where lower(service) = {of} and attributes['peer.service'] is not null"
-    );
+    let callee = callee_sql(&[Callee::Service]);
+    let query = format!("select distinct {callee} as value from spans where lower(service) = {of} and {callee} != ''");
     list_names(traces, query).await
 }
 
@@ -171,7 +170,7 @@ pub(super) async fn traces(
     let mut more: Vec<String> = Vec::new();
     more.extend(lower("service", "serviceName"));
     more.extend(lower("name", "spanName"));
-    more.extend(lower("attributes['peer.service']", "remoteServiceName"));
+    more.extend(lower(&callee_sql(&[Callee::Service]), "remoteServiceName"));
     more.extend(parameters.filled("annotationQuery").into_iter().flat_map(annotations));
     let search = Search {
         more,

@@ -6,6 +6,7 @@ use super::figures::{self, Counted};
 use super::operations::Chosen;
 use super::spans::Spans;
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, timestamp, within};
+use crate::conventions::{Callee, callee_sql};
 use crate::judge::figures::Micros;
 use crate::judge::system::{Peer, Target};
 use crate::requests::CALLS;
@@ -13,17 +14,6 @@ use metlog_model::sql::string;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
-
-/// The SQL for the kind of database that a span calls. Here and below, OpenTelemetry's current attribute names come
-/// before its older ones.
-const STORE: &str = "coalesce(attributes['db.system.name'], attributes['db.system'], '')";
-const QUEUE: &str = "coalesce(attributes['messaging.system'], '')";
-const HOST: &str = "coalesce(attributes['server.address'], attributes['net.peer.name'], attributes['peer.hostname'], \
-     split_part(split_part(coalesce( \
-       split_part(attributes['url.full'], '/', 3), split_part(attributes['http.url'], '/', 3)), '?', 1), '@', -1), \
-     attributes['peer.service'], attributes['network.peer.address'], attributes['net.peer.ip'], '')";
-const PORT: &str =
-    "coalesce(attributes['server.port'], attributes['net.peer.port'], attributes['network.peer.port'], '')";
 
 /// The official spellings of common databases, for display.
 const STORES: [&str; 8] =
@@ -100,7 +90,9 @@ impl Peer {
 
 /// Returns the SQL columns for the parts of a span's [`Target`].
 pub(super) fn target_columns() -> String {
-    format!("{STORE} as store,\n  {QUEUE} as queue,\n  {HOST} as host,\n  {PORT} as port")
+    let [store, queue, port] = [Callee::Store, Callee::Queue, Callee::Port].map(|part| callee_sql(&[part]));
+    let host = callee_sql(&[Callee::Host, Callee::Url, Callee::Service, Callee::Address]);
+    format!("{store} as store,\n  {queue} as queue,\n  {host} as host,\n  {port} as port")
 }
 
 /// Returns the query for `columns` and the [`Target`] of each call that meets `condition`.
