@@ -329,6 +329,7 @@ def test_prometheus_histograms_are_judged(start):
         histogram(before, before, job='a."b"', code="200") + histogram(after, after, job='a."b"', code="500"),
         histogram(scrapes, before, job="search"),
         histogram(before, before, job="cart") + histogram(scrapes, scrapes, job="cart", handler="/healthz"),
+        histogram(scrapes, scrapes, job="cart", grpc_service="grpc.health.v1.Health"),
         histogram(scrapes, scrapes, job="pay") + counter("http_requests_total", after, job="pay", status="5xx"),
     ]
     write(port, b"".join(sent))
@@ -378,6 +379,35 @@ def test_silence_pages_after_two_minutes_unless_its_rows_may_be_late(start, cloc
 
     assert severities("statsd", 120) == severities("down", 120) == ["critical"]
     assert severities("otlp", 280) == severities("behind", 280) == [None]
+
+
+def test_silence_on_the_first_day_pages_if_no_instance_can_be_scraped(start):
+    port, traffic = free_port(), Traffic()
+    metlog = start(listener=f'http = "127.0.0.1:{port}"\n')
+    # Services that stop together would be one incident.
+    stops = {"down": PAST - 400, "idle": PAST - 800}
+    for _ in traffic.requests(2400):
+        for service in [name for name, stop in stops.items() if traffic.at < stop]:
+            traffic.span(service, "GET /", 9)
+    traffic.send(metlog)
+    scrapes = range(PAST - 2400, PAST, 15)
+    for job, stop in stops.items():
+        write(port, series("up", [(at, int(at < stop)) for at in scrapes], job=job, instance="a"))
+    write(port, series("up", [(at, 1) for at in scrapes], job="idle", instance="b"))
+    found = {it["cause"]: (it["environment"], it["severity"]) for it in incidents(metlog, traffic.range)}
+    assert found == {"down": ("live", "critical"), "idle": ("live", None)}
+
+
+def test_callee_is_known_by_its_current_attribute(start):
+    metlog, traffic = start(), Traffic()
+    for _, is_bad in traffic.requests():
+        ms = 900 if is_bad else 9
+        request = traffic.span("shop", "GET /health-plans", ms + 5)
+        traffic.span("shop", "quote", ms, request, CLIENT, about={"service.peer.name": "taxes"})
+    assert traffic.sentences(metlog) == ["calls to taxes are slow. shop is slow because of it."]
+    assert json.loads(metlog.get("/api/v2/remoteServices?serviceName=shop")) == ["taxes"]
+    [trace] = json.loads(metlog.get("/api/v2/traces?remoteServiceName=taxes&limit=1"))
+    assert [span["remoteEndpoint"] for span in trace if span["kind"] == "CLIENT"] == [{"serviceName": "taxes"}]
 
 
 def test_incidents_that_nobody_looked_at_outlast_their_past_and_a_restart(start, clock):
@@ -491,6 +521,6 @@ def test_one_click_makes_an_alert_that_can_be_silenced(start, clock):
         clock.set(LAST_MINUTE + 60)
         [alert] = until("the start", lambda: told(receiver), 180)
         assert without_extent(alert["annotations"]["summary"]) == "Since 23:54 UTC, web fails."
-        assert alert["labels"]["severity"] == "critical"
+        assert (alert["labels"]["severity"], alert["labels"]["environment"]) == ("critical", "live")
         [rule] = json.loads(metlog.get("/api/alerts"))["rules"]
         assert sorted(it["labels"]["cause"] for it in rule["alerts"]) == ["cart", "web"]

@@ -17,7 +17,6 @@ pub mod version;
 pub use describe::incident::{Incident, Loss, Member, PAGE};
 pub use describe::links::Link;
 pub use describe::sentence::{Phrase, time_of_day};
-pub use judge::baseline::on_earlier_days;
 pub use judge::harm::{Harm, Severity};
 pub use judge::memory::Memory;
 pub use judge::rules::{Episode, Symptom};
@@ -26,6 +25,7 @@ pub use judge::system::{Charts, Earlier, Node, Operation, Operations, Peer, Sent
 pub use judge::{activity, deploys, figures};
 pub use metlog_filter::conventions;
 pub use read::cache::Cache;
+pub use read::earlier::earlier_times;
 pub use read::peers::dependencies;
 pub use read::warehouse::{Error, NewException, SqlForTime, Warehouse};
 pub use report::Report;

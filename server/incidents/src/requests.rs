@@ -25,25 +25,20 @@ pub fn access_nanos() -> String {
     format!("cast(round(1e6 * {ACCESS_MS}) as bigint)")
 }
 
-/// The words in an operation's name that mark a health check or a scrape.
-pub(crate) const PROBES: [&str; 11] = [
-    "health",
-    "healthz",
-    "healthcheck",
-    "livez",
-    "liveness",
-    "ready",
-    "readyz",
-    "readiness",
-    "ping",
-    "metrics",
-    "prometheus",
-];
+/// The last segments of the routes of health checks and scrapes, separated by `|`.
+pub(crate) const PROBES: &str = "health|healthz|_health|healthcheck|health-check|health_check|health/check|health/live|\
+     health/**|livez|liveness|ready|readyz|readiness|ping|_ping|metrics|prometheus";
+/// gRPC's standard service for health checks.
+pub(crate) const GRPC_HEALTH: &str = "grpc.health.v1.Health";
 
-/// True if an operation is a health check or a scrape, for which no user waits.
+/// True if an operation is a health check or a scrape, for which no user waits. `GET /api/health` is one, but neither
+/// `GET /health-plans` nor `GET /api/health/records`.
 pub(crate) fn is_probe(operation: &str) -> bool {
-    let mut words = operation.split(|letter: char| !letter.is_ascii_alphanumeric());
-    words.any(|word| PROBES.iter().any(|probe| probe.eq_ignore_ascii_case(word)))
+    let route = operation.trim_end_matches('/').to_ascii_lowercase();
+    let mut starts = PROBES.split('|').filter_map(|probe| route.strip_suffix(probe));
+    // Some frameworks leave out a route's first slash.
+    starts.any(|start| start.ends_with('/') || matches!(start, "" | "get " | "head "))
+        || operation.contains(GRPC_HEALTH)
 }
 
 /// Returns true if a metric with `samples` samples should be used instead of `spans` request spans, because the spans

@@ -229,7 +229,7 @@ impl Prepared {
         if self.timing.is_some() || !parameter::names(sql).contains(&PARAMETER) {
             return Ok((self.clone(), Vec::new()));
         }
-        let found = reader.incidents(&self.range).await?;
+        let found = Vec::from_iter(reader.incidents(&self.range).await?.into_iter().flat_map(Incident::by_environment));
         let filled = parameter::fill_with(sql, |name| (name == PARAMETER).then(|| table(&found)));
         Ok((Prepared { filled, ..self.clone() }, found))
     }

@@ -18,11 +18,15 @@ pub(super) fn write(finding: &Finding, is_own: bool, is_over: bool) -> Option<St
     let Extent { all, bad, slow_ms } = finding.extent;
     let usually = |usual: Option<String>| usual.map(|usual| format!(", usually {usual}")).unwrap_or_default();
     let what = match finding.episode.symptom {
-        Symptom::Silent => {
+        symptom @ (Symptom::Silent | Symptom::LessTraffic) => {
             let rate = finding.usually.per_minute?;
             let (rate, unit) = if rate < 1.0 { (60.0 * rate, "an hour") } else { (rate, "a minute") };
-            let came = if finding.trickle_max.is_some() { "Under a tenth" } else { "None" };
-            return Some(format!("{came} of the usual {} {rows} {unit} {}.", number(rate), tense("arrive", "arrived")));
+            let came = match finding.trickle_max {
+                _ if symptom == Symptom::LessTraffic => "Far fewer than",
+                Some(_) => "Under a tenth of",
+                None => "None of",
+            };
+            return Some(format!("{came} the usual {} {rows} {unit} {}.", number(rate), tense("arrive", "arrived")));
         }
         Symptom::Failing => format!("{}{}", tense("fail", "failed"), usually(finding.usually.share.map(percent))),
         Symptom::MoreErrors => tense("are errors", "were errors").to_owned(),

@@ -10,6 +10,7 @@ use crate::judge::rules::Symptom;
 use crate::judge::system::{Node, System};
 use crate::read::evidence::Evidence;
 use crate::read::warehouse::Error;
+use std::collections::BTreeMap;
 
 /// The path of the incidents page. The parameter `cause` limits the page to the incidents with that cause.
 pub const PAGE: &str = "/incidents";
@@ -23,8 +24,10 @@ const LOSSES_MAX: usize = 8;
 pub struct Incident {
     /// The service or dependency in which the fault begins, as far as the data shows.
     pub cause: String,
-    /// The affected environments, if the cause also runs in unaffected ones. Otherwise empty.
+    /// The affected environments, joined by `and`. Empty if the rows name none.
     pub environment: String,
+    /// The current harm in each affected environment.
+    pub environments: BTreeMap<String, Option<Harm>>,
     /// The worst symptom of the cause or of the affected services.
     pub symptom: Symptom,
     /// When the incident began, or when it last became clearly worse.
@@ -88,14 +91,17 @@ impl Incident {
         let slow = all.filter(|it| it.finding.episode.symptom == Symptom::Slow && !it.verdict.contributions.is_empty());
         let lost = slow.min_by_key(|it| it.finding.rank()).map_or(&[][..], |it| &it.verdict.contributions);
         let listed = lost.iter().filter(|it| it.amount >= LOSS_SHARE_MIN * lost[0].amount).take(LOSSES_MAX);
+        let environments = diagnosis.environments();
+        let named = Vec::from_iter(environments.iter().map(|name| name.as_str()).filter(|name| !name.is_empty()));
         Incident {
             cause: system.name(&origin.node).to_owned(),
-            environment: origin.environments(system).join(" and "),
+            environment: named.join(" and "),
+            environments: environments.iter().map(|&name| (name.clone(), diagnosis.harm(system, Some(name)))).collect(),
             symptom: diagnosis.worst.finding.episode.symptom,
             since: diagnosis.since(),
             began: origin.worst().finding.episode.time().start.min(diagnosis.since()),
             until: diagnosis.until(),
-            harm: diagnosis.harm(system),
+            harm: diagnosis.harm(system, None),
             members: diagnosis.troubles().map(member).collect(),
             deploy: diagnosis.deploy(system).cloned(),
             rollback: diagnosis.rollback(system).cloned(),
@@ -104,6 +110,13 @@ impl Incident {
             losses: listed.map(|contribution| Loss::new(system, contribution)).collect(),
             comparison: links::comparison(system, &origin.worst().finding),
         }
+    }
+
+    /// Returns a copy for each affected environment, with the harm there, so that a rule can choose environments.
+    pub fn by_environment(self) -> Vec<Incident> {
+        let copies =
+            self.environments.iter().map(|(name, &harm)| Incident { environment: name.clone(), harm, ..self.clone() });
+        if self.environments.is_empty() { vec![self] } else { copies.collect() }
     }
 
     /// Returns the name of the symptom while the incident is open, and `recovered` afterwards.

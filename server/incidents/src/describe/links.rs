@@ -38,7 +38,7 @@ pub(super) fn during(
     path: &'static str,
     mut parameters: Vec<(&'static str, String)>,
 ) -> Link {
-    let lead = if finding.episode.symptom == Symptom::Silent { BEFORE_SILENCE } else { MINUTE };
+    let lead = if finding.episode.symptom.lacks_rows() { BEFORE_SILENCE } else { MINUTE };
     parameters.extend(time_range(system, finding, lead));
     Link { path, parameters, fragment: "" }
 }

@@ -76,6 +76,7 @@ fn verb(finding: &Finding, is_plural: bool, is_over: bool) -> &'static str {
             ["is nearly silent", "are nearly silent", "was nearly silent", "were nearly silent"]
         }
         Symptom::Silent => ["is silent", "are silent", "was silent", "were silent"],
+        Symptom::LessTraffic => ["has less traffic", "have less traffic", "had less traffic", "had less traffic"],
         Symptom::Slow => ["is slow", "are slow", "was slow", "were slow"],
         Symptom::Behind => ["is behind", "are behind", "was behind", "were behind"],
         Symptom::MoreErrors => ["logs more errors", "log more errors", "logged more errors", "logged more errors"],

@@ -1,7 +1,7 @@
 //! Computes the baseline: how long an operation's requests usually take, and what share of them is usually bad.
 //!
-//! The baseline comes from the same time of day 1, 3 and 7 days ago. The median day counts, so that a fault on one day
-//! does not hide today's. A service without earlier days is compared with its own recent hours.
+//! The baseline comes from the same time on the typical one of the earlier [`days`]. A service without earlier days is
+//! compared with its own last hours.
 //!
 //! # Example
 //!
@@ -10,42 +10,14 @@
 //! | 400 ms, 30 ms, 40 ms | 40 ms | 80 ms |
 //! | 400 ms, 30 ms, no data | 30 ms | 60 ms |
 //! | 5 ms, 5 ms, 5 ms | 5 ms | 25 ms |
-//!
-//! On a weekend, the requests of a week ago count instead if they were slower.
-use super::figures::{Figures, Micros, Minutes, during};
-use super::tally::{Bad, DIFFERS, FACTOR, SAMPLES_MIN, Tally, surprise};
-use metlog_model::time::{DAY, HOUR, minute_of};
-use std::ops::Range;
+use super::days::{self, Daily, is_weekend_somewhere, typical};
+use super::figures::{Figures, Micros, Minutes};
+use super::rules::MINUTES_MAX;
+use super::system::System;
+use super::tally::{Bad, DIFFERS, FACTOR, SAMPLES_MIN, Tally, median, periods, surprise};
 
-/// How many days ago the earlier days are. One of the first two is always a working day, and the last is the same day
-/// of the week. This way, the baseline allows for weekends without knowing the time zone.
-pub const DAYS: [i64; 3] = [1, 3, 7];
-/// A daily event may happen up to this much earlier or later on other days, for example after a change to summer time.
-pub const SLACK: Micros = HOUR;
-/// The recent hours are cut into at most this many periods, so that a fault of some minutes spoils only a few periods.
-const PERIODS: usize = 12;
 /// A slow request must exceed the usual p95 by at least this many ms. Nobody notices a smaller delay.
 const SLOWER_MIN: f64 = 20.0;
-
-/// One optional value for each of the [`DAYS`].
-pub(super) type Daily<T> = [Option<T>; DAYS.len()];
-
-/// Returns the typical day: the median of three days, or the better of two. A fault on one earlier day then does not
-/// hide today's fault.
-fn typical<T: Copy>(days: Daily<T>, badness: impl Fn(&T) -> f64) -> Option<T> {
-    median(days.into_iter().flatten().collect(), badness)
-}
-
-/// Returns true if it is Saturday or Sunday 12 hours east or west of UTC. Day 0, the first day of 1970, was a Thursday,
-/// so the days 2 and 3 of each week are the weekend.
-pub(super) fn is_weekend_somewhere(at: Micros) -> bool {
-    [at - DAY / 2, at + DAY / 2].into_iter().any(|local| matches!(local.div_euclid(DAY).rem_euclid(7), 2 | 3))
-}
-
-/// Returns the same time range on each of the [`DAYS`], widened by [`SLACK`] at both ends.
-pub fn on_earlier_days(time: &Range<Micros>) -> [Range<Micros>; DAYS.len()] {
-    DAYS.map(|days| time.start - SLACK - days * DAY..time.end + SLACK - days * DAY)
-}
 
 /// How long successful requests take, in ms.
 #[derive(Debug, Clone, Copy)]
@@ -82,10 +54,7 @@ impl Durations {
 #[derive(Debug, Default)]
 pub(super) struct Baseline {
     /// The operation's requests on the earlier days, at the time of day that is judged.
-    pub(super) days: Daily<Figures>,
-    /// On a weekend, the requests of a week ago, without any brief faults. The other earlier days may all be working
-    /// days, so these requests become the baseline if they were slower or failed more often.
-    pub(super) weekend: Option<Figures>,
+    pub(super) days: Daily<Option<Figures>>,
     /// The usual durations, or `None` if too few requests have a duration.
     pub(super) durations: Option<Durations>,
     /// The requests behind `durations`, if the durations were taken from an earlier hour of the last 24 hours.
@@ -93,55 +62,55 @@ pub(super) struct Baseline {
 }
 
 impl Baseline {
-    /// Computes the baseline for judging `time`. `earlier` has the figures from before the `recent` minutes.
-    pub(super) fn new(recent: &Minutes, earlier: Option<&Minutes>, time: &Range<Micros>) -> Baseline {
-        let Some(earlier) = earlier else {
-            return Baseline { durations: Durations::from_recent(recent, Micros::MIN), ..Baseline::default() };
-        };
-        let times = on_earlier_days(time);
-        let days = times.each_ref().map(|time| Some(during(earlier, time)).filter(|day| day.stored >= SAMPLES_MIN));
-        let [.., week_ago] = &times;
-        let weekend = is_weekend_somewhere(time.end).then(|| without_faults(earlier, week_ago)).flatten();
-        let daily = typical(days.each_ref().map(|day| Durations::from_figures(day.as_ref()?)), |it| it.p95);
-        if daily.is_some() {
-            let candidates = daily.into_iter().chain(weekend.as_ref().and_then(Durations::from_figures));
-            let durations = candidates.max_by(|one, two| one.p95.total_cmp(&two.p95));
-            return Baseline { days, weekend, durations, earlier_hour: None };
+    /// Computes the baseline for a judgement of `system`. `earlier` has the figures from before the `recent` minutes.
+    pub(super) fn new(system: &System, recent: &Minutes, earlier: &Minutes) -> Baseline {
+        let mut buckets = days::buckets(system, earlier);
+        days::remove_faults(&mut buckets, |day| tallies(day, Bad::Failed));
+        days::remove_faults(&mut buckets, |day| slowness_on(day).map(|slow| tallies(day, slow)).unwrap_or_default());
+        let days = days::sums(system, &buckets).map(|day| day.filter(|day| day.stored >= SAMPLES_MIN));
+        let daily = days.each_ref().map(|day| Durations::from_figures(day.as_ref()?));
+        if let Some(usual) = typical(daily, is_weekend_somewhere(system.observed.end), |it| it.p95) {
+            return Baseline { days, durations: Some(usual), earlier_hour: None };
         }
-        let durations = Durations::from_recent(recent, Micros::MIN);
-        // A slowdown may fill all recent hours, so look at earlier hours too. The load differs at another time of day,
-        // so such an hour becomes the baseline only if its requests were far quicker.
-        for hour in earlier.range(times[0].end..).map(|(_, figures)| figures).rev() {
-            let once = Durations::from_figures(hour);
-            if once.zip(durations).is_some_and(|(once, now)| now.median > FACTOR * once.limit()) {
-                return Baseline { days, weekend, durations: once, earlier_hour: Some(hour.clone()) };
+        let Some(usual) = Durations::from_recent(recent, Micros::MIN) else {
+            return Baseline { days, ..Baseline::default() };
+        };
+        // A slowdown may fill all recent hours, or grow too gently to stand out in them, so look at earlier hours too.
+        // The load differs at another time of day, so such an hour counts only if its requests were far quicker.
+        let latest = Durations::from_figures(&Figures::sum(recent.values().rev().take(MINUTES_MAX)));
+        let reached = latest.filter(|it| (usual.median..usual.limit()).contains(&it.median)).unwrap_or(usual);
+        for (_, hour) in earlier.range(days::times(system)[0].end..).rev() {
+            let durations = Durations::from_figures(hour);
+            if durations.is_some_and(|once| reached.median > once.p95.max(FACTOR * FACTOR * once.median)) {
+                return Baseline { days, durations, earlier_hour: Some(hour.clone()) };
             }
         }
-        Baseline { days, weekend, durations, earlier_hour: None }
+        Baseline { days, durations: Some(usual), earlier_hour: None }
     }
 }
 
-/// Sums the requests in `time`, without the buckets that failed far more often or were far slower than the median
-/// bucket.
-fn without_faults(buckets: &Minutes, time: &Range<Micros>) -> Option<Figures> {
-    let mut own = Vec::new();
-    for (_, bucket) in buckets.range(minute_of(time.start)..time.end) {
-        let durations = bucket.quantiles_of_successes([0.5, 0.95]).map(|[median, p95]| Durations { median, p95 });
-        own.extend(durations.map(|durations| (bucket, durations, Tally::new(&[(bucket, Bad::Failed)]))));
-    }
-    let (_, usual_durations, _) = median(own.clone(), |(_, durations, _)| durations.p95)?;
-    let (_, _, usual_failures) = median(own.clone(), |(_, _, failures)| failures.share())?;
-    own.retain(|(_, durations, failures)| {
-        durations.p95 <= usual_durations.limit() && failures.share() <= FACTOR * usual_failures.expected_share()
+fn tallies(day: &[&Figures], criterion: Bad) -> Vec<Tally> {
+    day.iter().map(|bucket| Tally::new(&[(bucket, criterion)])).collect()
+}
+
+/// Returns what makes a request slow, compared with the median period of its own day.
+fn slowness_on(day: &[&Figures]) -> Option<Bad> {
+    let means = periods(day.iter().map(|it| it.stored - it.stored_errors)).into_iter().map(|period| {
+        let buckets = &day[period];
+        let ms: f64 = buckets.iter().flat_map(|it| &it.bins).map(|bin| bin.ms * bin.count).sum();
+        (buckets, ms / buckets.iter().map(|it| it.count).sum::<f64>())
     });
-    Some(Figures::sum(own.into_iter().map(|(bucket, ..)| bucket))).filter(|sum| sum.stored >= SAMPLES_MIN)
+    let (buckets, _) = median(means.collect(), |(_, mean)| *mean)?;
+    Some(Bad::SlowerThan(Durations::from_figures(&Figures::sum(buckets.iter().copied()))?.limit()))
 }
 
-/// Returns the usual number of requests and bad requests according to the earlier days. The result adds up the
-/// [typical] day and the other days that are not clearly worse.
-pub(super) fn of_days(days: Daily<Tally>) -> Option<Tally> {
-    let measure = typical(days, |day| day.share())?;
-    Some(pooled(measure, days.into_iter().flatten()))
+/// Returns the usual number of requests and bad requests according to the days before `now`. The result adds up the
+/// [typical] day and the other days that are neither clearly worse nor clearly better.
+pub(super) fn of_days(days: Daily<Option<Tally>>, now: Micros) -> Option<Tally> {
+    let measure = typical(days, is_weekend_somewhere(now), |day| day.share())?;
+    let is_better =
+        |day: &Tally| FACTOR * day.share() < measure.share() && surprise(*day, measure.expected_share()) >= DIFFERS;
+    Some(pooled(measure, days.into_iter().flatten().filter(|day| !is_better(day))))
 }
 
 /// Like [`of_days`], for a service that has only the recent `minutes`. The minutes are grouped into [`periods`], and
@@ -165,28 +134,4 @@ fn pooled(measure: Tally, all: impl IntoIterator<Item = Tally>) -> Tally {
         }
     }
     pool
-}
-
-/// Returns the median by `key`. With an even number of values, returns the lower of the two in the middle.
-fn median<T: Copy>(mut values: Vec<T>, key: impl Fn(&T) -> f64) -> Option<T> {
-    values.sort_by(|one, two| key(one).total_cmp(&key(two)));
-    values.get(values.len().checked_sub(1)? / 2).copied()
-}
-
-/// Groups consecutive minutes into periods that have enough samples. `counts` has the number of samples in each minute.
-/// The last minutes are left out if they do not fill a period.
-fn periods(counts: impl ExactSizeIterator<Item = f64>) -> Vec<Range<usize>> {
-    let length = counts.len().div_ceil(PERIODS);
-    let mut periods = Vec::new();
-    let mut start = 0;
-    let mut samples = 0.0;
-    for (at, count) in counts.enumerate() {
-        samples += count;
-        if at + 1 - start >= length && samples >= SAMPLES_MIN {
-            periods.push(start..at + 1);
-            start = at + 1;
-            samples = 0.0;
-        }
-    }
-    periods
 }

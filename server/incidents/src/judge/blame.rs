@@ -168,7 +168,7 @@ impl<'s> Comparison<'s> {
         let spans = &self.during.spans;
         let bad = Vec::from_iter((0..spans.len()).filter(|at| spans[*at].span.shows(finding)));
         let mut contributions = match finding.episode.symptom {
-            Symptom::Silent => return self.usual_caller(finding),
+            Symptom::Silent | Symptom::LessTraffic => return self.usual_caller(finding),
             Symptom::Failing => self.failures(&bad),
             _ => self.losses_or_times(finding, &bad),
         };

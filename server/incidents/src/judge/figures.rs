@@ -142,6 +142,11 @@ pub fn merged<'m>(all: impl IntoIterator<Item = &'m Minutes>) -> Minutes {
     minutes
 }
 
+/// Returns the time of the last row in several sets of minutes.
+pub(crate) fn last_row<'m>(all: impl IntoIterator<Item = &'m Minutes>) -> Option<Micros> {
+    all.into_iter().filter_map(|minutes| Some(minutes.values().next_back()?.last)).max()
+}
+
 /// Sums the figures of the minutes that overlap `time`.
 pub(crate) fn during(minutes: &Minutes, time: &std::ops::Range<Micros>) -> Figures {
     let overlapping = minutes.range(minute_of(time.start)..).take_while(|(at, _)| **at < time.end);

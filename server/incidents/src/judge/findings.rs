@@ -8,7 +8,7 @@ use super::rules::Episode;
 use super::tally::Bad;
 use metlog_model::time::minute_of;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// An operation or attribute value is named in an incident's description only if it has at least this share of the bad
@@ -64,6 +64,9 @@ pub(crate) struct Finding {
     pub(crate) measure: Measure,
     /// `None` if the finding covers all environments.
     pub(crate) environment: Option<String>,
+    /// The names of all environments that the finding covers. They are kept because a dead service names none.
+    #[serde(default)]
+    pub(crate) environments: BTreeSet<String>,
     /// `None` if the finding covers all operations.
     pub(crate) operation: Option<String>,
     pub(crate) episode: Episode,
@@ -82,10 +85,12 @@ pub(crate) struct Finding {
     pub(crate) deploy: Option<Deploy>,
     #[serde(default)]
     pub(crate) usually: Usually,
-    /// True for a silence if no earlier day shows traffic at this time. The service may then go quiet like this every
-    /// day.
+    /// True for a silence or a drop that may happen every day, as far as the earlier days and other signs show.
     #[serde(default)]
     pub(crate) may_be_daily: bool,
+    /// True once the harm has justified a page. From then on, only served requests end the finding.
+    #[serde(default)]
+    pub(crate) has_paged: bool,
     #[serde(skip)]
     pub(crate) extent: Extent,
     /// The current harm. `None` if the episode has ended, or if no requests or jobs suffer.
@@ -100,6 +105,7 @@ impl Finding {
             service,
             measure,
             environment: None,
+            environments: BTreeSet::new(),
             operation: None,
             episode,
             outcomes: BTreeMap::new(),
@@ -110,6 +116,7 @@ impl Finding {
             deploy: None,
             usually: Usually::default(),
             may_be_daily: false,
+            has_paged: false,
             extent: Extent::default(),
             harm: None,
         }

@@ -10,13 +10,13 @@
 //! | the access log of `nginx` shows failures | no traces | companion, since the failures began at the same time |
 use super::blame::Verdict;
 use super::deploys::Deploy;
-use super::figures::Micros;
+use super::figures::{Micros, last_row};
 use super::findings::{Finding, Measure};
 use super::harm::{CLEAR_OUTAGE, Harm, LASTING};
 use super::releases;
 use super::rules::{CALM, OUTAGE, Symptom};
-use super::silence::SILENCE_MIN;
 use super::system::{Node, Sent, Source, System};
+use super::traffic::SILENCE_MIN;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -206,13 +206,24 @@ impl Diagnosis {
         ended.flat_map(Trouble::current).find_map(|finding| releases::rollback(system, finding))
     }
 
+    /// Returns the environments in which the origins are affected. The empty name stands for rows that name none.
+    pub(crate) fn environments(&self) -> BTreeSet<&String> {
+        self.origins.iter().flat_map(Trouble::current).flat_map(|finding| &finding.environments).collect()
+    }
+
     /// Returns the worst harm among the findings that justify paging somebody, or else the worst harm of all. Returns
     /// `None` if no requests or jobs suffer.
     ///
     /// Findings that began together page together. Otherwise one fault would be notified again as each of its symptoms
     /// becomes certain.
-    pub(crate) fn harm(&self, system: &System) -> Option<Harm> {
-        let findings = self.troubles().flat_map(|trouble| &trouble.findings).map(|it| &it.finding);
+    ///
+    /// With an `environment`, the findings in the incident's other environments are left out.
+    pub(crate) fn harm(&self, system: &System, environment: Option<&String>) -> Option<Harm> {
+        let all = self.environments();
+        let findings = self.troubles().flat_map(|trouble| &trouble.findings).map(|it| &it.finding).filter(|it| {
+            let is_in = |name: &String| it.environments.contains(name);
+            environment.is_none_or(is_in) || !all.iter().copied().any(is_in)
+        });
         let mut harms = Vec::from_iter(findings.filter_map(|finding| Some((finding, finding.harm?))));
         let pages = |finding: &Finding, harm: Harm| harm.pages || self.is_clear_silence(system, finding);
         let onsets = Vec::from_iter(harms.iter().filter(|it| pages(it.0, it.1)).map(|it| it.0.episode.since));
@@ -232,15 +243,11 @@ impl Diagnosis {
     /// [`CLEAR_OUTAGE`], or the alert would wait for the next request of a quiet service.
     fn is_clear_silence(&self, system: &System, finding: &Finding) -> bool {
         let since = finding.episode.since;
-        let still_sends = |sent: &Sent| {
-            let mut latest = sent.requests.values().filter_map(|minutes| minutes.values().next_back());
-            sent.is_traced && latest.any(|figures| figures.last > since + SILENCE_MIN)
-        };
+        let still_sends = |sent: &Sent| sent.is_traced && last_row(sent.requests.values()) > Some(since + SILENCE_MIN);
         let is_confirmed = || !self.effects.is_empty() && system.services.values().any(still_sends);
         finding.episode.symptom == Symptom::Silent
-            && !finding.may_be_daily
             && system.observed.end - since >= CLEAR_OUTAGE
-            && (self.has_failing_calls || is_confirmed())
+            && (self.has_failing_calls || (!finding.may_be_daily && is_confirmed()))
     }
 
     fn began_with(&self, other: &Diagnosis) -> bool {
@@ -304,7 +311,7 @@ pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
     let mut incidents = with_silences_joined(groups.into_iter().map(Diagnosis::new));
     let is_untraced = |it: &Explained| system.services.get(&it.finding.service).is_some_and(|sent| !sent.is_traced);
     attach(&mut incidents, system, |it| {
-        (is_untraced(it) && it.symptom() != Symptom::Silent) || it.symptom() == Symptom::MoreErrors
+        (is_untraced(it) && !it.symptom().lacks_rows()) || it.symptom() == Symptom::MoreErrors
     });
     attach(&mut incidents, system, |it| it.symptom() == Symptom::MoreErrors);
     incidents.sort_by_key(|incident| (incident.until().map(Reverse), incident.worst.finding.rank()));
@@ -318,12 +325,11 @@ fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained>
     let is_blamed = |it: &Explained| it.symptom() == Symptom::Failing && it.verdict.cause.as_ref() == Some(&service);
     match effect.symptom() {
         // A service falls silent when its caller stops. If calls to the service fail, the service itself is the cause.
-        Symptom::Silent if !concurrent.clone().any(is_blamed) => concurrent.find(|other| {
+        Symptom::Silent | Symptom::LessTraffic if !concurrent.clone().any(is_blamed) => concurrent.find(|other| {
             // A caller whose failures seem to be its own may be failing because this service is gone. Only client
             // spans, which would show the failed calls, can rule that out.
             let is_elsewhere = |cause: &Node| *cause != other.service() || effect.verdict.has_client_spans;
-            let is_stopped =
-                other.symptom() == Symptom::Silent || other.verdict.cause.as_ref().is_some_and(is_elsewhere);
+            let is_stopped = other.symptom().lacks_rows() || other.verdict.cause.as_ref().is_some_and(is_elsewhere);
             let is_caller =
                 effect.verdict.caller.as_ref() == Some(&other.finding.service) && other.service() != service;
             is_caller && is_stopped && other.symptom().is_outage() && other.began_within(CALM, effect)
@@ -344,7 +350,7 @@ fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained>
 /// Merges the incidents of services that fell silent together. Such services have a common cause, such as a host or a
 /// collector, although no row names that cause.
 fn with_silences_joined(incidents: impl Iterator<Item = Diagnosis>) -> Vec<Diagnosis> {
-    let is_silence = |incident: &Diagnosis| incident.worst.symptom() == Symptom::Silent;
+    let is_silence = |incident: &Diagnosis| incident.worst.symptom().lacks_rows();
     let mut joined: Vec<Diagnosis> = Vec::new();
     for incident in incidents {
         let is_alike =

@@ -8,9 +8,10 @@
 //! A finding and its limits come from the rows of one service, so any user who may read that service may use the
 //! finding. Causes involve other services, and are worked out anew for each user.
 use super::figures::Micros;
-use super::findings::{Finding, Measure};
+use super::findings::{Extent, Finding, Measure};
+use super::harm::LASTING;
 use super::releases;
-use super::rules::Episode;
+use super::rules::{Episode, Symptom};
 use super::search::SETTLED;
 use super::system::{Source, System, Target};
 use metlog_model::time::HOUR;
@@ -100,10 +101,14 @@ impl Kept {
         let end = system.observed.end;
         let episode = as_of(self.finding.episode, end);
         let time = episode.time();
-        if end - time.start < SETTLED || end - episode.since > KEPT || time.end < system.read_from {
+        let is_known_death = self.finding.has_paged && episode.symptom == Symptom::Silent;
+        if end - time.start < if is_known_death { LASTING } else { SETTLED } {
             return None;
         }
-        let mut finding = Finding { episode, ..self.finding.clone() };
+        if end - episode.since > KEPT || time.end < system.read_from {
+            return None;
+        }
+        let mut finding = Finding { episode, harm: None, extent: Extent::default(), ..self.finding.clone() };
         if let Measure::Calls(at) = &mut finding.measure {
             *at = system.peers.iter().position(|peer| !peer.targets.is_disjoint(&self.targets))?;
             system.peers[*at].services.extend(self.callees.iter().filter(|callee| may_see(callee)).cloned());

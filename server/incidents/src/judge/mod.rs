@@ -5,7 +5,7 @@
 //!
 //! 1. `system` holds the `figures` of every service by minute.
 //! 2. `search` compares each `series` of operations or calls with a `baseline`. `rules` finds failures and slowness in
-//!    a `tally` of samples, and `silence` finds missing traffic.
+//!    a `tally` of samples, and `silence` finds missing `traffic`. The earlier `days` say what is usual.
 //! 3. The results are `findings`, and `harm` rates how urgent each finding is.
 //! 4. `onsets` chooses traces, `sample` splits the traces into parts, and `blame` finds the node with most of the lost
 //!    time or of the failures.
@@ -15,6 +15,7 @@
 pub mod activity;
 pub(crate) mod baseline;
 pub(crate) mod blame;
+pub(crate) mod days;
 pub mod deploys;
 pub mod figures;
 pub(crate) mod findings;
@@ -32,3 +33,4 @@ pub(crate) mod system;
 pub(crate) mod tally;
 #[cfg(test)]
 mod tests;
+mod traffic;

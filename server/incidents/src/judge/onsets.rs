@@ -52,7 +52,7 @@ pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
         let together = Vec::from_iter(left.extract_if(.., |at| (start(*at) - start(worst)).abs() <= CALM));
         let first = together.iter().map(|at| start(*at)).fold(start(worst), Micros::min);
         let last = together.iter().map(|at| start(*at)).fold(first, Micros::max);
-        let is_silence = together.iter().all(|at| findings[*at].episode.symptom == Symptom::Silent);
+        let is_silence = together.iter().all(|at| findings[*at].episode.symptom.lacks_rows());
         // The first bad requests may be too few to begin an episode, and lie in the minute before.
         let usual = first - MINUTE - MINUTES_MAX as Micros * MINUTE..first - MINUTE;
         let before = if is_silence { first - MINUTE..last + MINUTE } else { usual };
@@ -69,7 +69,7 @@ pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
 /// explain a silence, so reading traces would be of no use.
 fn is_lone_silence(finding: &Finding, all: &[Finding]) -> bool {
     let mut outages = all.iter().filter(|other| other.service != finding.service && other.episode.symptom.is_outage());
-    finding.episode.symptom == Symptom::Silent
+    finding.episode.symptom.lacks_rows()
         && outages.all(|other| (other.episode.since - finding.episode.since).abs() > CALM)
 }
 
@@ -83,7 +83,7 @@ impl Onset {
         let mut turns: Vec<(usize, Suspect<'f>)> = Vec::new();
         for finding in self.findings.iter().map(|at| &findings[*at]) {
             let operations = match finding.episode.symptom {
-                Symptom::Silent => vec![finding.operation.as_ref()],
+                Symptom::Silent | Symptom::LessTraffic => vec![finding.operation.as_ref()],
                 _ => finding.worst_operations().into_iter().take(OPERATIONS_MAX).map(|(name, _)| Some(name)).collect(),
             };
             for suspect in operations.into_iter().map(|operation| Suspect { finding, operation }) {

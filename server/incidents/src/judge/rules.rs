@@ -1,5 +1,5 @@
 //! Finds the [`Episode`]s, or periods, in which requests or calls were failing or slow, from figures by minute.
-//! `docs/reference/incidents.md` states these rules.
+//! `docs/internals/incidents.md` states these rules.
 //!
 //! Failures, slowness and logged errors are all judged alike. A sample is one stored request, call or message, and is
 //! bad if it failed, was slow or is an error. The share of bad samples in the last minutes is compared with the usual
@@ -17,7 +17,7 @@
 //! | 3 of 200 | no episode: chance can explain the failures |
 //! | 20 of 200 | an episode begins |
 use super::baseline::{self, Durations};
-use super::figures::{Micros, Minutes};
+use super::figures::{Figures, Micros, Minutes};
 use super::tally::{self, BAD_MIN, Bad, CLUMP_MINUTES, DIFFERS, FACTOR, Tally, surprise};
 use metlog_model::time::{MINUTE, minute_of};
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,8 @@ pub enum Symptom {
     Failing,
     /// Requests or messages have stopped.
     Silent,
+    /// Requests still come, but two thirds of them are missing.
+    LessTraffic,
     /// Unusually many requests or calls take long.
     Slow,
     /// Jobs wait unusually long in a queue.
@@ -75,6 +77,7 @@ impl Symptom {
         match self {
             Symptom::Failing => "failing",
             Symptom::Silent => "silent",
+            Symptom::LessTraffic => "less traffic",
             Symptom::Slow => "slow",
             Symptom::Behind => "behind",
             Symptom::MoreErrors => "more errors",
@@ -83,7 +86,12 @@ impl Symptom {
 
     /// True if requests go unserved.
     pub const fn is_outage(self) -> bool {
-        matches!(self, Symptom::Failing | Symptom::Silent)
+        matches!(self, Symptom::Failing) || self.lacks_rows()
+    }
+
+    /// True if the symptom is that rows are missing, so that there are no bad rows to look at.
+    pub const fn lacks_rows(self) -> bool {
+        matches!(self, Symptom::Silent | Symptom::LessTraffic)
     }
 }
 
@@ -337,19 +345,15 @@ fn worsening(lasting: &Episode, operations: &[(&Minutes, Bad)], shares: Shares, 
     }
 }
 
-/// Returns the messages in `time` as samples, with the [`IMAGINED_MESSAGES`] added to the total.
-pub(super) fn message_tally(messages: &Minutes, time: Range<Micros>) -> Tally {
-    let imagined = IMAGINED_MESSAGES * (time.end - time.start) as f64 / MINUTE as f64;
-    let mut tally = Tally { first: time.start, last: time.end, all: imagined, ..Tally::default() };
-    for (_, figures) in messages.range(time) {
-        tally.all += figures.count;
-        tally.bad += figures.errors;
-    }
-    tally
+/// Returns the `messages` of `time` as samples, with the [`IMAGINED_MESSAGES`] added to the total.
+pub(super) fn message_tally(messages: &Figures, time: Range<Micros>) -> Tally {
+    let all = messages.count + IMAGINED_MESSAGES * MINUTE.max(time.end - time.start) as f64 / MINUTE as f64;
+    Tally { first: time.start, last: time.end, all, bad: messages.errors, ..Tally::default() }
 }
 
 pub(super) fn more_errors(messages: &Minutes, observed: &Range<Micros>, past: Past) -> Judged {
     let minutes = (minute_of(observed.start)..observed.end).step_by(MINUTE as usize);
-    let minutes = minutes.map(|at| message_tally(messages, at..at + MINUTE)).collect();
+    let minutes =
+        minutes.map(|at| message_tally(messages.get(&at).unwrap_or(&Figures::default()), at..at + MINUTE)).collect();
     episodes(Symptom::MoreErrors, minutes, Shares::for_service(Symptom::MoreErrors), observed.end, past)
 }

@@ -1,19 +1,21 @@
 //! Runs the rules over all services and collects the [`Finding`]s. Also continues the findings of earlier runs, which
 //! are called judgements.
-use super::baseline;
-use super::figures::{Figures, Micros, Minutes, during, merged};
+use super::figures::{Figures, Micros, Minutes, during, last_row, merged};
 use super::findings::{Extent, Finding, Measure, Usually};
 use super::harm::{CLEAR_OUTAGE, Harm, LASTING, Severity};
 use super::rules::{self, CALM, EarlierFinding, Episode, NOTABLE, Past, Shares, Symptom};
 use super::series::{Series, counted_time};
 use super::silence::{Silence, Traffic};
-use super::system::{Operations, Sent, System};
+use super::system::{Operations, Sent, Source, System};
 use super::tally::Bad;
+use super::traffic::SILENCE_MIN;
+use super::{baseline, days};
 use crate::requests::is_probe;
 use metlog_model::time::MINUTE;
 use std::collections::BTreeSet;
 
 /// A finding younger than this is not continued but judged anew each time, since late rows may still change the result.
+/// A drop in traffic pages only at this age.
 pub(super) const SETTLED: Micros = 15 * MINUTE;
 /// A silence is a time in which requests have stopped. The silence of a single operation counts only if the operation
 /// had this share of the service's requests. Smaller operations come and go.
@@ -35,6 +37,7 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
             let is_long = |it: &Finding| it.episode.until.unwrap_or(end) - it.episode.since > CALM;
             let is_certain = |it: &Finding| sent.charts.is_none() || is_long(it) || is_clear_outage(system, it);
             findings.extend(silences(system, service, sent).into_iter().filter(is_certain));
+            findings.extend(drops(system, service, sent));
         }
         findings.extend(more_errors(system, service, sent, None));
     }
@@ -49,8 +52,16 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
     for earlier in recalled {
         continue_finding(system, earlier, &mut findings);
     }
-    for silence in findings.iter_mut().filter(|it| it.episode.symptom == Symptom::Silent) {
-        silence.harm = silence.episode.until.is_none().then(|| harm_of_silence(system, silence));
+    remove_overlaps(&mut findings, end);
+    for at in 0..findings.len() {
+        let is_suspect = findings[at].may_be_daily && is_more_wrong(system, &findings[at], &findings);
+        let finding = &mut findings[at];
+        finding.may_be_daily &= !is_suspect;
+        finding.harm = finding.harm.or_else(|| harm_without_rows(system, finding));
+        finding.has_paged |= finding.harm.is_some_and(|harm| harm.pages);
+        if finding.environments.is_empty() {
+            finding.environments = environments(system, finding);
+        }
     }
     // Extra errors in the log are dropped as a finding if the service's requests or jobs have a finding at the same
     // time.
@@ -64,12 +75,64 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
     findings
 }
 
+/// Returns the environments of a finding's spans. Metrics and logs are not judged by environment, and stand for all
+/// that the service names.
+fn environments(system: &System, finding: &Finding) -> BTreeSet<String> {
+    let Some(sent) = system.services.get(&finding.service) else { return BTreeSet::new() };
+    if finding.measure == Measure::Messages || (finding.measure == Measure::Requests && sent.source != Source::Spans) {
+        return sent.environments.iter().filter(|name| !name.is_empty()).cloned().collect();
+    }
+    let operations = if sent.requests.is_empty() { &sent.earlier.requests } else { &sent.requests };
+    match &finding.environment {
+        Some(own) => BTreeSet::from([own.clone()]),
+        None => operations.keys().map(|it| it.environment.clone()).collect(),
+    }
+}
+
+/// Keeps one finding where a silence and a drop describe the same missing requests. The silence wins if it spans the
+/// drop. Otherwise, a silence that has ended was only a pause in the thin traffic.
+fn remove_overlaps(findings: &mut Vec<Finding>, end: Micros) {
+    let spans = |outer: &Finding, inner: &Finding| {
+        let is_there = outer.environment.as_ref().zip(inner.environment.as_ref()).is_none_or(|(one, two)| one == two);
+        let lasts = inner.episode.until.map_or(end + 1, |until| until - CALM) <= outer.episode.time().end;
+        outer.service == inner.service && is_there && outer.episode.since <= inner.episode.since + CALM && lasts
+    };
+    let is_silence = |it: &Finding| it.episode.symptom == Symptom::Silent;
+    for drop in Vec::from_iter(findings.extract_if(.., |it| it.episode.symptom == Symptom::LessTraffic)) {
+        if !findings.iter().any(|it| is_silence(it) && spans(it, &drop)) {
+            findings.retain(|it| !(is_silence(it) && it.episode.until.is_some() && spans(&drop, it)));
+            findings.push(drop);
+        }
+    }
+}
+
+/// Returns true if a silence cannot be the end of the day, because the service's scrapes fail, its health checks have
+/// stopped too, or its requests were in trouble just before.
+fn is_more_wrong(system: &System, silence: &Finding, all: &[Finding]) -> bool {
+    let Some(sent) = system.services.get(&silence.service) else { return false };
+    let since = silence.episode.since;
+    let is_there = |environment: &String| silence.environment.as_ref().is_none_or(|own| own == environment);
+    let probes = sent.requests.iter().filter(|(it, _)| is_probe(&it.name) && is_there(&it.environment));
+    let last_probe = last_row(probes.map(|(_, minutes)| minutes));
+    let is_unchecked = last_probe.is_some_and(|at| (since - LASTING..since + SILENCE_MIN).contains(&at));
+    let was_trouble = |other: &Finding| {
+        let time = other.episode.time();
+        // A brief finding is not remembered after its end, although its alert may still be open.
+        let had_lasted = other.episode.until.is_some_and(|until| until - time.start > LASTING) && other.weight > 0.0;
+        let is_own = other.service == silence.service && !matches!(other.measure, Measure::Calls(_));
+        let is_near = time.start < since && time.end > since - SETTLED;
+        is_own && other.environment.as_ref().is_none_or(is_there) && is_near && (other.has_paged || had_lasted)
+    };
+    let is_whole = silence.episode.symptom == Symptom::Silent && silence.operation.is_none();
+    is_whole && (sent.is_down || is_unchecked || all.iter().any(was_trouble))
+}
+
 /// Continues an earlier finding with the current rows. If the rows still support the finding, the result replaces the
 /// new findings of the same series.
 fn continue_finding(system: &System, earlier: &Finding, findings: &mut Vec<Finding>) {
     let Some(sent) = system.services.get(&earlier.service) else { return };
-    if earlier.episode.symptom == Symptom::Silent {
-        let Some(mut silence) = resume_silence(sent, earlier) else { return };
+    if earlier.episode.symptom.lacks_rows() {
+        let Some(mut silence) = resume_silence(system, sent, earlier) else { return };
         let time = silence.episode.time();
         let is_same = |it: &mut Finding| {
             it.is_of_same_series(earlier) && it.episode.since < time.end && it.episode.time().end > time.start
@@ -84,19 +147,27 @@ fn continue_finding(system: &System, earlier: &Finding, findings: &mut Vec<Findi
         Measure::Messages => Some(more_errors(system, &earlier.service, sent, Some(earlier))),
         measure => Series::all(system, &earlier.service, measure).iter().find_map(|series| series.resume(earlier)),
     };
-    let Some(resumed) = resumed else { return };
+    let Some(resumed) = resumed else {
+        let awaits_users = earlier.has_paged && earlier.measure == Measure::Requests && earlier.episode.until.is_none();
+        findings.extend(awaits_users.then(|| earlier.clone()));
+        return;
+    };
     findings.retain(|it| !it.is_of_same_series(earlier) || it.episode.time().end <= earlier.episode.time().start);
     findings.extend(resumed.into_iter().map(|it| match it.episode.since {
         since if since != earlier.episode.since => Finding { read_from: system.read_from, ..it },
-        since if since < system.read_from => {
-            Finding { episode: it.episode, extent: it.extent, harm: it.harm, ..earlier.clone() }
-        }
+        since if since < system.read_from => Finding {
+            episode: it.episode,
+            extent: it.extent,
+            harm: it.harm,
+            has_paged: it.has_paged,
+            ..earlier.clone()
+        },
         _ => Finding { read_from: earlier.read_from, deploy: earlier.deploy.clone(), ..it },
     }));
 }
 
-/// Continues an earlier silence. Returns `None` if late rows have shown that the silence was brief or never happened.
-fn resume_silence(sent: &Sent, earlier: &Finding) -> Option<Finding> {
+/// Continues an earlier silence or drop. Returns `None` if late rows have shown that it was brief or never happened.
+fn resume_silence(system: &System, sent: &Sent, earlier: &Finding) -> Option<Finding> {
     let missed = match &earlier.environment {
         _ if earlier.measure == Measure::Messages => vec![&sent.messages],
         Some(environment) => of_users(&sent.requests, environment, earlier.operation.as_ref()),
@@ -105,7 +176,13 @@ fn resume_silence(sent: &Sent, earlier: &Finding) -> Option<Finding> {
     let is_back = |figures: &Figures| {
         figures.last > earlier.episode.since && earlier.trickle_max.is_none_or(|most| figures.count > most)
     };
-    let found = merged(missed).into_values().find(is_back).map(|figures| figures.first);
+    let found = match (earlier.episode.symptom, &earlier.environment) {
+        (Symptom::LessTraffic, Some(environment)) => {
+            let before = of_users(&sent.earlier.requests, environment, None);
+            Traffic::new(system, &missed, &before).recovery(earlier.episode.since, earlier.usually.per_minute?)
+        }
+        _ => merged(missed).into_values().find(is_back).map(|figures| figures.first),
+    };
     let until = found.into_iter().chain(earlier.episode.until).min();
     let was_brief = until.is_some_and(|until| until - earlier.episode.since < SETTLED);
     (!was_brief).then(|| Finding { episode: Episode { until, ..earlier.episode }, ..earlier.clone() })
@@ -121,21 +198,29 @@ fn is_clear_outage(system: &System, silence: &Finding) -> bool {
     // the one instance whose rows are on time.
     if silence.trickle_max.is_none() {
         let own = sent.requests.iter().filter(|(it, _)| silence.environment.as_ref() == Some(&it.environment));
-        let latest = own.filter_map(|(_, minutes)| minutes.values().next_back());
-        reported_until = latest.map(|figures| figures.last).fold(reported_until, Micros::max);
+        reported_until = reported_until.max(last_row(own.map(|(_, minutes)| minutes)).unwrap_or_default());
     }
     let is_whole = silence.operation.is_none() && silence.episode.until.is_none();
     is_whole && reported_until.min(system.observed.end) - silence.episode.since >= CLEAR_OUTAGE
 }
 
-fn harm_of_silence(system: &System, silence: &Finding) -> Harm {
-    let has_lasted = system.observed.end - silence.episode.since >= LASTING;
-    let pages = !silence.may_be_daily && (has_lasted || is_clear_outage(system, silence));
-    match silence.operation {
-        // The operation may have been retired, so its alert must not hide failures of the others.
-        Some(_) => Harm { severity: Severity::Error, size: NOTABLE, pages },
-        None => Harm { severity: Severity::Critical, size: 1.0, pages },
-    }
+/// Rates an open finding that has no bad requests to count. All but a whole service's silence get a small size, so that
+/// their alerts hide no further fault.
+fn harm_without_rows(system: &System, finding: &Finding) -> Option<Harm> {
+    let age = system.observed.end - finding.episode.since;
+    let is_dead = || !finding.may_be_daily && (age >= LASTING || is_clear_outage(system, finding));
+    let (severity, size, pages) = match finding.episode.symptom {
+        _ if finding.episode.until.is_some() => return None,
+        Symptom::Silent if finding.operation.is_none() => (Severity::Critical, 1.0, is_dead()),
+        Symptom::Silent => (Severity::Error, NOTABLE, is_dead()),
+        Symptom::LessTraffic if !finding.may_be_daily => (Severity::Warning, NOTABLE, age >= SETTLED),
+        // The last requests were bad, and came before the time that was read.
+        Symptom::Failing | Symptom::Slow if finding.has_paged && finding.extent.all == 0.0 => {
+            (Severity::Warning, NOTABLE, false)
+        }
+        _ => return None,
+    };
+    Some(Harm { severity, size, pages })
 }
 
 fn more_errors(system: &System, service: &str, sent: &Sent, earlier: Option<&Finding>) -> Vec<Finding> {
@@ -143,12 +228,14 @@ fn more_errors(system: &System, service: &str, sent: &Sent, earlier: Option<&Fin
     if earlier.is_none() && !rules::may_have_episodes(&[(&sent.messages, Bad::Failed)], shares) {
         return Vec::new();
     }
-    let days = baseline::on_earlier_days(&system.judged()).map(|time| {
-        let has_rows = sent.earlier.messages.range(time.clone()).next().is_some();
-        has_rows.then(|| rules::message_tally(&sent.earlier.messages, time))
-    });
+    let mut buckets = days::buckets(system, &sent.earlier.messages);
+    days::remove_faults(&mut buckets, |day| day.iter().map(|it| rules::message_tally(it, it.first..it.last)).collect());
+    let sums = days::sums(system, &buckets);
+    let times = days::on_earlier_days(&system.judged());
+    let days = std::array::from_fn(|day| Some(rules::message_tally(sums[day].as_ref()?, times[day].clone())));
     let known = earlier.map(|finding| EarlierFinding { episode: finding.episode, usual: finding.usual });
-    let judged = rules::more_errors(&sent.messages, &system.observed, Past { known, earlier: baseline::of_days(days) });
+    let past = Past { known, earlier: baseline::of_days(days, system.observed.end) };
+    let judged = rules::more_errors(&sent.messages, &system.observed, past);
     let finding = |episode: &Episode| {
         let messages = during(&sent.messages, &counted_time(episode, &judged.minutes));
         // Logged errors count as harm only in a service without known requests. Otherwise the requests show the harm.
@@ -179,11 +266,28 @@ fn from_silence(service: &str, measure: Measure, silence: Silence) -> Finding {
     }
 }
 
+/// Finds the drops in the user requests of each of a service's environments.
+fn drops(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for environment in BTreeSet::from_iter(sent.requests.keys().map(|it| &it.environment)) {
+        let [recent, before] = [&sent.requests, &sent.earlier.requests].map(|all| of_users(all, environment, None));
+        for drop in Traffic::new(system, &recent, &before).drops() {
+            findings.push(Finding {
+                environment: Some(environment.clone()),
+                ..from_silence(service, Measure::Requests, drop)
+            });
+        }
+    }
+    findings
+}
+
 /// Finds a service's silences at three levels: all requests, the user requests in one environment, and one busy
 /// operation. A narrower silence is reported only if no wider one covers it.
 fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
+    let is_watched = sent.is_down || sent.requests.keys().any(|it| is_probe(&it.name));
     let find = |measure: Measure, recent: &[&Minutes], earlier: &[&Minutes], may_be_absent: bool| {
-        let traffic = Traffic::new(system, recent, earlier);
+        let mut traffic = Traffic::new(system, recent, earlier);
+        traffic.is_watched = is_watched;
         let absence = may_be_absent.then(|| traffic.absence()).flatten();
         Vec::from_iter(absence.into_iter().chain(traffic.silences()).map(|it| from_silence(service, measure, it)))
     };
@@ -217,10 +321,10 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
                 let since = finding.episode.since;
                 let is_renamed =
                     beginnings.range(since - LASTING..since + CALM).any(|at| *at >= system.read_from + LASTING);
-                // A trickle has pauses. Such a pause is a silence that has ended, and must not hide the open one.
-                let is_trickling = finding.trickle_max.is_some() && finding.episode.until.is_none();
+                // A silence that has ended must not hide an open one: only health checks or a trickle may be back.
+                let is_open = finding.episode.until.is_none();
                 let covers = |wider: &Finding| {
-                    wider.episode.overlaps(&finding.episode) && (wider.episode.until.is_none() || !is_trickling)
+                    wider.episode.overlaps(&finding.episode) && (wider.episode.until.is_none() || !is_open)
                 };
                 if !is_renamed && !findings.iter().any(covers) {
                     findings.push(Finding {

@@ -1,23 +1,22 @@
 //! Looks for failures and slowness in a series: the operations that share a service, an environment and a [`Measure`],
 //! such as the requests to `api` in production. The operations are judged together, and one by one.
 use super::baseline::{self, Baseline};
-use super::figures::{Figures, Micros, Minutes, during, merged, quantiles};
+use super::figures::{Figures, Micros, Minutes, during, last_row, merged, quantiles};
 use super::findings::{Extent, Finding, Measure, Outcome, Usually};
 use super::harm::Harm;
 use super::rules::{self, EarlierFinding, Episode, Judged, MINUTES_MAX, Past, Shares, Symptom};
+use super::search::SETTLED;
 use super::silence;
 use super::system::{Operation, Operations, System};
 use super::tally::{Bad, Tally};
 use crate::requests::is_probe;
-use metlog_model::time::{MINUTE, minute_of};
+use metlog_model::time::minute_of;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The duration in ms above which a request is slow, for an operation that has no [`Baseline`] yet. The value is finite
 /// because limits are stored as JSON, which has no infinity.
 const NO_LIMIT: f64 = 1e15;
-/// An open episode is dropped if no request has come for this long, since nothing shows whether the fault persists.
-const FORGOTTEN: Micros = 30 * MINUTE;
 /// The shortest wait in a queue, in ms, that can be a symptom. Queues exist to absorb bursts.
 pub(crate) const WAIT_MIN: f64 = 10_000.0;
 
@@ -69,7 +68,8 @@ impl<'s> Series<'s> {
         };
         let mut environments: BTreeMap<&String, Vec<Member<'s>>> = BTreeMap::new();
         for (operation @ Operation { environment, name }, minutes) in recent.into_iter().flatten() {
-            let baseline = Baseline::new(minutes, earlier.and_then(|it| it.get(operation)), &system.judged());
+            let baseline =
+                Baseline::new(system, minutes, earlier.and_then(|it| it.get(operation)).unwrap_or(&Minutes::new()));
             let member = Member { name, minutes, is_probe: is_probe(name), baseline };
             environments.entry(environment).or_default().push(member);
         }
@@ -111,7 +111,8 @@ impl<'s> Series<'s> {
     }
 
     fn judge(&self, question: &Question<'_>) -> Vec<Finding> {
-        let has_only_probes = self.members.iter().all(|member| member.is_probe);
+        let had_users = question.earlier.is_some_and(|it| it.outcomes.keys().any(|name| !is_probe(name)));
+        let has_only_probes = !had_users && self.members.iter().all(|member| member.is_probe);
         let members = Vec::from_iter(self.members.iter().filter(|member| match question.operation {
             Some(name) => name == member.name,
             None => has_only_probes || !member.is_probe,
@@ -123,20 +124,25 @@ impl<'s> Series<'s> {
             return Vec::new();
         }
         let end = self.system.observed.end;
-        let past = Past { known, earlier: earlier_samples(&members, question) };
-        let mut judged = rules::judge(question.symptom, &operations, shares, end, past);
-        if let Some(lasting) = judged.episodes.last_mut().filter(|episode| episode.until.is_none()) {
-            let minutes = merged(members.iter().map(|member| member.minutes));
-            // The episode of a call or an operation also ends when the traffic stops, as after a rollback. A whole
-            // service that gets no requests has not recovered, however.
-            if question.operation.is_some() || self.measure != Measure::Requests {
-                lasting.until = silence::given_up(&minutes, lasting.since, end);
-            }
-            if lasting.until.is_none() && minutes.values().all(|figures| end - figures.last > FORGOTTEN) {
-                judged.episodes.pop();
-            }
+        let past = Past { known, earlier: earlier_samples(&members, question, end) };
+        let judged = rules::judge(question.symptom, &operations, shares, end, past);
+        let finding = |episode: Episode| self.finding(question, &members, &judged, episode);
+        let mut findings = Vec::from_iter(judged.episodes.iter().copied().map(finding));
+        let Some(open) = findings.pop_if(|it| it.episode.until.is_none()) else { return findings };
+        let minutes = merged(members.iter().map(|member| member.minutes));
+        // Once somebody was paged, time passes only while the service answers users. A dead service has not recovered.
+        let users = self.members.iter().filter(|member| !member.is_probe).map(|member| member.minutes);
+        let awaits_users = open.has_paged && self.measure == Measure::Requests;
+        let now = if awaits_users { last_row(users).unwrap_or(open.episode.since) } else { end };
+        // The episode of a call or an operation also ends when its traffic stops, as after a rollback.
+        let is_part = question.operation.is_some() || self.measure != Measure::Requests;
+        match silence::given_up(&minutes, open.episode.since, now).filter(|_| is_part) {
+            Some(until) => findings.push(finding(Episode { until: Some(until), ..open.episode })),
+            // Nothing has shown for a long time whether the fault persists.
+            None if now - last_row([&minutes]).unwrap_or(open.episode.since) > 2 * SETTLED => (),
+            None => findings.push(open),
         }
-        judged.episodes.iter().map(|episode| self.finding(question, &members, &judged, *episode)).collect()
+        findings
     }
 
     /// Builds the finding for an episode. `members` are the operations that were judged.
@@ -172,20 +178,20 @@ impl<'s> Series<'s> {
             let all: f64 = users.map(|member| during(member.minutes, &time).count).sum();
             finding.harm = Harm::new(&episode, judged, self.shares(question), extent.all / all.max(extent.all));
         }
+        finding.has_paged = finding.harm.is_some_and(|harm| harm.pages)
+            || question.earlier.is_some_and(|it| it.has_paged && it.episode.overlaps(&episode));
         finding
     }
 }
 
 /// Returns the baseline samples of `members` from before the recent minutes, if there are any.
-fn earlier_samples(members: &[&Member<'_>], question: &Question<'_>) -> Option<Tally> {
+fn earlier_samples(members: &[&Member<'_>], question: &Question<'_>, now: Micros) -> Option<Tally> {
     let tally = |pick: &dyn Fn(&Baseline) -> Option<&Figures>| {
         let own = members.iter().filter_map(|member| Some((pick(&member.baseline)?, question.criterion(member))));
         Some(Tally::new(&Vec::from_iter(own))).filter(|tally| tally.all > 0.0)
     };
-    let of_days = baseline::of_days(std::array::from_fn(|day| tally(&|it| it.days[day].as_ref())));
-    let daily = of_days.into_iter().chain(tally(&|it| it.weekend.as_ref()));
-    let worse = daily.max_by(|one, two| one.share().total_cmp(&two.share()));
-    worse.or_else(|| tally(&|it| it.earlier_hour.as_ref().filter(|_| question.symptom == Symptom::Slow)))
+    let of_days = baseline::of_days(std::array::from_fn(|day| tally(&|it| it.days[day].as_ref())), now);
+    of_days.or_else(|| tally(&|it| it.earlier_hour.as_ref().filter(|_| question.symptom == Symptom::Slow)))
 }
 
 /// Returns the time over which an episode's [`Extent`] is counted. The first minute may be only partly bad, and is left

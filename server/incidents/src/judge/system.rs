@@ -1,6 +1,6 @@
 //! The input of the rules: the [`Figures`], by minute, of all services and of the peers that the services call. A peer
 //! is a database, a cache, a queue or a host.
-use super::baseline::{DAYS, on_earlier_days};
+use super::days::{DAYS, on_earlier_days};
 use super::deploys::Deploy;
 use super::figures::{Figures, Micros, Minutes, merged};
 use super::rules::CALM;
@@ -60,6 +60,10 @@ pub struct Sent {
     /// The time up to which the source has reported all requests, even if there were none. The value is 0 for a source
     /// that sends nothing without requests, and whose rows may be late.
     pub reported_until: Micros,
+    /// True if the service is scraped, and no instance answers any more.
+    pub is_down: bool,
+    /// The environments of the service's spans, or else of its messages.
+    pub(crate) environments: BTreeSet<String>,
     /// The figures of the service's log messages. Messages with the severity `error` or worse count as errors.
     pub messages: Minutes,
     /// How long a sample of the service's jobs waited in a queue, by the minute in which each job began to run.

@@ -11,6 +11,7 @@
 use super::figures::{Figures, Micros, Minutes};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// A share or a duration is unusual once it has grown by this factor. Load alone moves both by less.
 pub(super) const FACTOR: f64 = 2.0;
@@ -24,6 +25,8 @@ pub(super) const DIFFERS: f64 = 7.0;
 /// A clump is a burst of bad requests that is over within a minute. It therefore touches at most this many minutes of
 /// the clock.
 pub(super) const CLUMP_MINUTES: usize = 2;
+/// Some hours are cut into at most this many periods, so that a fault of some minutes spoils only a few periods.
+const PERIODS: usize = 12;
 
 /// What makes a request bad.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -162,6 +165,30 @@ pub(super) fn clump_size(minutes: &[Tally], usual: f64) -> f64 {
 pub(super) fn clump_size_in(minutes: &[Tally], usual_size: f64) -> f64 {
     let worst = minutes.iter().map(|minute| minute.bad).fold(1.0, f64::max);
     usual_size.min(CLUMP_MINUTES as f64 * worst)
+}
+
+/// Returns the median by `key`. With an even number of values, returns the lower of the two in the middle.
+pub(super) fn median<T: Copy>(mut values: Vec<T>, key: impl Fn(&T) -> f64) -> Option<T> {
+    values.sort_by(|one, two| key(one).total_cmp(&key(two)));
+    values.get(values.len().checked_sub(1)? / 2).copied()
+}
+
+/// Groups consecutive minutes into periods that have enough samples. `counts` has the number of samples in each minute.
+/// The last minutes are left out if they do not fill a period.
+pub(super) fn periods(counts: impl ExactSizeIterator<Item = f64>) -> Vec<Range<usize>> {
+    let length = counts.len().div_ceil(PERIODS);
+    let mut periods = Vec::new();
+    let mut start = 0;
+    let mut samples = 0.0;
+    for (at, count) in counts.enumerate() {
+        samples += count;
+        if at + 1 - start >= length && samples >= SAMPLES_MIN {
+            periods.push(start..at + 1);
+            start = at + 1;
+            samples = 0.0;
+        }
+    }
+    periods
 }
 
 #[cfg(test)]

@@ -11,14 +11,14 @@ use arrow::error::ArrowError;
 use parking_lot::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-const BYTES_MAX: usize = 16 << 20;
+const BYTES_MAX: usize = 24 << 20;
 /// How long a result about recent spans is kept. Expiry frees the results that nobody asks for any more.
 const AGE_MAX: Duration = Duration::from_mins(10);
 /// How long a result about the past is kept if it has a digest. That digest changes each hour anyway.
 const PAST_AGE_MAX: Duration = Duration::from_hours(1);
 /// How long a result without a digest is kept. Such a result covers one hour of an earlier day, and the alert rule for
 /// incidents keeps asking for that hour for about this long.
-const HOUR_AGE_MAX: Duration = Duration::from_hours(5);
+const HOUR_AGE_MAX: Duration = Duration::from_hours(6);
 
 /// The results of recent queries.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use super::kept::Kept;
 use super::operations::{Chosen, SPANS_MIN};
 use super::warehouse::{Error, Warehouse, condition, rows, within};
 use super::{histograms, messages, queues, timers};
-use crate::judge::baseline::{DAYS, on_earlier_days};
+use crate::judge::days::{self, DAYS};
 use crate::judge::figures::Micros;
 use crate::judge::system::{Sent, Source, System};
 use crate::requests::REQUESTS;
@@ -17,28 +17,29 @@ use metlog_model::table::Table;
 use metlog_model::time::{HOUR, MINUTE};
 use std::ops::Range;
 
-/// The length of a bucket. `baseline::SLACK`, by which the earlier times are widened, must be a multiple of this
+/// The length of a bucket. `days::SLACK`, by which the earlier times are widened, must be a multiple of this
 /// length.
 const BUCKET: Micros = 10 * MINUTE;
-/// For a service without earlier days, one bucket is read at each of these distances before the recent minutes. The
-/// buckets reveal a slowdown that fills all recent minutes.
-const EARLIER_HOURS: [Micros; 2] = [3 * HOUR, 12 * HOUR];
+/// One bucket is also read at each of these distances before the recent minutes. In a service without earlier days, the
+/// buckets reveal a slowdown that took hours to build up.
+const EARLIER_HOURS: [Micros; 4] = [HOUR, 3 * HOUR, 6 * HOUR, 12 * HOUR];
 /// Limits the result for an earlier day whose span names contained IDs. The rows with the most spans are enough.
 const ROWS_PER_HOUR_MAX: Micros = 3_000;
 
-/// The times that are read: from the start of the recent minutes to the end of their last hour, on each earlier day.
-fn times(system: &System) -> [Range<Micros>; DAYS.len()] {
-    on_earlier_days(&(system.read_from..(system.observed.end - 1).div_euclid(HOUR) * HOUR + HOUR))
+/// Returns the times before the recent minutes that a judgement of `system` needs.
+pub fn earlier_times(system: &System) -> Vec<Range<Micros>> {
+    let hours = EARLIER_HOURS.map(|ago| system.read_from - ago..system.read_from - ago + BUCKET);
+    days::times(system).into_iter().chain(hours).collect()
 }
 
 /// Gives each service its earlier days, and adds the services that sent only then. `jobs` is the number of recent
 /// producers' and consumers' spans.
 pub(super) async fn add(kept: &Kept<'_>, system: &mut System, chosen: &Chosen, jobs: f64) -> Result<(), Error> {
-    let days = times(system);
-    let has = |is_meant: fn(&Sent) -> bool| if system.services.values().any(is_meant) { &days[..] } else { &[] };
+    let times = earlier_times(system);
+    let has = |is_meant: fn(&Sent) -> bool| if system.services.values().any(is_meant) { &times[..] } else { &[] };
     let (spans, timed, accesses, logged) = try_join!(
-        requests(kept, &days, chosen),
-        timers::read(kept, &days, BUCKET),
+        requests(kept, &times, chosen),
+        timers::read(kept, &times, BUCKET),
         messages::accesses(kept, has(|sent| sent.source == Source::AccessLog), BUCKET),
         messages::counts(kept, has(|sent| sent.requests.is_empty() && !sent.messages.is_empty()), BUCKET),
     )?;
@@ -63,23 +64,13 @@ pub(super) async fn add(kept: &Kept<'_>, system: &mut System, chosen: &Chosen, j
             sent.earlier.messages.entry(row.at).or_default().add(&row.figures);
         }
     }
-    if system.services.values().any(|sent| sent.source == Source::Spans && lacks_days(sent)) {
-        let hours = EARLIER_HOURS.map(|ago| system.read_from - ago..system.read_from - ago + BUCKET);
-        let mut rows = requests(kept, &hours, chosen).await?;
-        rows.retain(|row| system.services.get(&row.service).is_some_and(lacks_days));
-        add_spans(system, rows);
-    }
-    queues::add_earlier_waits(kept, system, &days, jobs, BUCKET).await
+    queues::add_earlier_waits(kept, system, &times[..DAYS.len()], jobs, BUCKET).await
 }
 
 /// Like [`add`], for the services whose requests come from Prometheus histograms.
 pub(super) async fn add_histograms(kept: &Kept<'_>, system: &mut System, names: &Names) -> Result<(), Error> {
-    let days = times(system);
-    histograms::add_earlier(kept, system, names, &days, BUCKET).await
-}
-
-fn lacks_days(sent: &Sent) -> bool {
-    !sent.requests.is_empty() && sent.earlier.requests.is_empty()
+    let times = earlier_times(system);
+    histograms::add_earlier(kept, system, names, &times, BUCKET).await
 }
 
 /// Reads the request spans in `times`. Like the query for the recent minutes, this one is answered from tallies, the

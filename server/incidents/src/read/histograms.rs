@@ -2,10 +2,10 @@
 //! resets and duplicate samples.
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, select, within};
 use crate::conventions::{self, COUNTERS, HISTOGRAMS};
-use crate::judge::figures::{Bin, Figures, Micros, Minutes, during};
+use crate::judge::figures::{Bin, Figures, Micros, Minutes, during, last_row};
 use crate::judge::harm::LASTING;
 use crate::judge::system::{Charts, Operation, Operations, Sent, Source, System};
-use crate::requests::{PROBES, is_more_complete};
+use crate::requests::{GRPC_HEALTH, PROBES, is_more_complete};
 use futures::future::try_join_all;
 use futures::try_join;
 use metlog_model::time::{HOUR, MINUTE, minute_of};
@@ -19,11 +19,13 @@ const ROUTE_LABELS: [&str; 6] = ["http_route", "route", "handler", "uri", "path"
 static LABEL: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"(\w+)=("(?:[^"\\]|\\.)*")"#).expect("a constant pattern is valid"));
 
-/// Maps each Prometheus `job` to the names from [`HISTOGRAMS`] and [`COUNTERS`] that the job has.
+/// Maps each Prometheus `job` to the names from [`HISTOGRAMS`] and [`COUNTERS`] that the job has, and to `up` if
+/// the job is scraped.
 pub(super) type Names = BTreeMap<String, Vec<String>>;
 
 pub(super) async fn names(warehouse: &dyn Warehouse, time: &str) -> Result<Names, Error> {
     let wanted = HISTOGRAMS.iter().map(|name| format!("{name}_count")).chain(COUNTERS.map(str::to_owned));
+    let wanted = wanted.chain(["up".to_owned()]);
     let sql = format!("select job, name from samples where {time} and {} group by 1, 2", one_of("name", wanted));
     let mut names = Names::new();
     for (job, name) in select(warehouse, sql, |row| Ok((row.text("job")?, row.text("name")?))).await? {
@@ -81,39 +83,36 @@ pub(super) async fn add(
             }
             system.services.entry(job).or_default().offer(sent);
         }
-        add_scrapes(warehouse, system, &series.histogram, &jobs, end).await?;
     }
-    Ok(())
+    add_scrapes(warehouse, system, names, end).await
 }
 
-/// Looks up the last scrapes of the jobs whose requests have just stopped, and records up to when each job has
-/// reported. A scraper writes the series `up` even if a scrape fails, so a dead job can be told from late samples.
-async fn add_scrapes(
-    warehouse: &dyn Warehouse,
-    system: &mut System,
-    histogram: &str,
-    jobs: &[&str],
-    end: Micros,
-) -> Result<(), Error> {
-    let has_just_stopped = |job: &&&str| {
-        let sent = system.services.get(**job).filter(|sent| sent.charts.is_some());
-        let latest = sent.and_then(|sent| sent.requests.values().next()?.values().next_back());
-        latest.is_some_and(|figures| (MINUTE..LASTING).contains(&(end - figures.last)))
-    };
-    let stopped = Vec::from_iter(jobs.iter().filter(has_just_stopped));
+/// Looks up the last scrapes of the services whose requests have stopped. Records which services are down, and up to
+/// when each histogram has reported. A scraper writes the series `up` even if a scrape fails, so a dead job can be told
+/// from an idle one, and from late samples.
+async fn add_scrapes(warehouse: &dyn Warehouse, system: &mut System, names: &Names, end: Micros) -> Result<(), Error> {
+    let latest = |job: &String| last_row(system.services.get(job)?.requests.values());
+    let stopped = Vec::from_iter(names.keys().filter(|job| latest(job).is_some_and(|at| end - at >= MINUTE)));
     if stopped.is_empty() {
         return Ok(());
     }
     let sql = format!(
-        "select job, max(timestamp) as tried, max(timestamp) filter (where name != 'up') as answered from samples \
-         where {} and {} and {} group by 1",
+        "select job, max(timestamp) as tried, max(timestamp) filter (where name != 'up' or value = 1) as answered, \
+           count(*) filter (where name = 'up' and value = 0) > 0 as has_failed \
+         from samples where {} and {} and {} group by 1",
         within(&(end - LASTING - MINUTE..end)),
-        one_of("name", ["up".to_owned(), format!("{histogram}_count")]),
+        one_of("name", HISTOGRAMS.iter().map(|name| format!("{name}_count")).chain(["up".to_owned()])),
         one_of("job", stopped)
     );
-    let read = |row: &Row<'_>| Ok((row.text("job")?, row.time("tried")?, row.optional_time("answered")?));
-    for (job, tried, answered) in select(warehouse, sql, read).await? {
+    let read = |row: &Row<'_>| {
+        Ok((row.text("job")?, row.time("tried")?, row.optional_time("answered")?, row.flag("has_failed")?))
+    };
+    for (job, tried, answered, has_failed) in select(warehouse, sql, read).await? {
         let Some(sent) = system.services.get_mut(&job) else { continue };
+        sent.is_down = has_failed && answered.is_none_or(|at| tried - at >= MINUTE);
+        if sent.charts.is_none() {
+            continue;
+        }
         sent.reported_until = tried;
         // The job was active in its last minute only until the last successful scrape.
         let latest = sent.requests.values_mut().find_map(|minutes| minutes.values_mut().next_back());
@@ -240,8 +239,9 @@ fn matchers(jobs: &[&str]) -> String {
     let jobs = jobs.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
     // The pattern requires a slash, so that it does not match the label `endpoint="metrics"` that the Prometheus
     // operator gives every series.
-    let routes = ROUTE_LABELS.map(|label| format!(r#", {label}!~".*/({})/?""#, PROBES.join("|")));
-    format!(r#"{{job=~"{jobs}"{}}}"#, routes.concat())
+    let routes = ROUTE_LABELS.map(|label| format!(r#", {label}!~"(?i).*/({})/*""#, PROBES.replace('*', "[*]")));
+    let calls = ["grpc_service", "rpc_service", "rpc_method"].map(|label| format!(r#", {label}!~".*{GRPC_HEALTH}.*""#));
+    format!(r#"{{job=~"{jobs}"{}{}}}"#, routes.concat(), calls.concat())
 }
 
 /// Returns PromQL for the growth of counters in the last minute, by job and status.

@@ -6,7 +6,7 @@
 //! - `traces` and `evidence` run only if something is wrong, and read only the first minutes of the fault.
 //! - `cache` stores results between judgements: `spans` uses the cache for recent spans, and `kept` for the past.
 pub(crate) mod cache;
-mod earlier;
+pub(crate) mod earlier;
 mod error;
 pub(crate) mod evidence;
 mod figures;

@@ -144,6 +144,7 @@ async fn only_if<T>(is_needed: bool, rows: impl Future<Output = Result<Vec<T>, E
 fn add_rows(system: &mut System, spans: &[Versioned], messages: &[Versioned]) {
     for row in spans {
         let sent = system.services.entry(row.counted.service.clone()).or_default();
+        sent.environments.insert(row.counted.operation.environment.clone());
         if row.is_request {
             sent.is_traced = true;
             row.counted.add_to(&mut sent.requests);
@@ -152,6 +153,9 @@ fn add_rows(system: &mut System, spans: &[Versioned], messages: &[Versioned]) {
     }
     for row in messages {
         let sent = system.services.entry(row.counted.service.clone()).or_default();
+        if !sent.is_traced {
+            sent.environments.insert(row.counted.operation.environment.clone());
+        }
         sent.messages.entry(row.counted.at).or_default().add(&row.counted.figures);
         row.add_to(&mut sent.messages_by_version);
     }

@@ -59,7 +59,14 @@ fn health_checks_hide_no_silence_and_a_renamed_route_is_none() {
 
 #[test]
 fn a_trickle_of_requests_hides_no_silence() {
-    let cases = [(20, 5, &["{Silent} api"][..]), (20, 12, &["{Silent} api over"]), (4, 5, &[])];
+    let cases = [
+        (20, 5, &["{Silent} api"][..]),
+        (20, 12, &["{Silent} api over"]),
+        (4, 3, &[]),
+        (4, 7, &["{LessTraffic} api"]),
+        (4, 15, &["{LessTraffic} api over"]),
+        (2, 7, &[]),
+    ];
     for (one_in, minutes, expected) in cases {
         for onset in onsets() {
             let recording = traffic(onset + minutes * MINUTE, |recording, number, at| {

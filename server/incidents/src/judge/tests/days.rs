@@ -2,24 +2,24 @@
 use super::recording::record;
 use crate::judge::figures::{Micros, Minutes};
 use crate::judge::sample::{Role, Span};
-use crate::{Memory, Operation, Report, Sent, Severity, System, on_earlier_days};
+use crate::{Memory, Operation, Report, Sent, Severity, System, earlier_times};
 use metlog_model::time::{DAY, HOUR, MINUTE, SECOND};
 
 /// Noon on a Wednesday.
-const WEDNESDAY: Micros = 20_005 * DAY + 12 * HOUR;
-const SATURDAY: Micros = WEDNESDAY + 3 * DAY;
+pub(super) const WEDNESDAY: Micros = 20_005 * DAY + 12 * HOUR;
+pub(super) const SATURDAY: Micros = WEDNESDAY + 3 * DAY;
 
 /// A request's duration in ms, and whether it failed; `None` if there is no request.
-type Request = Option<(f64, bool)>;
-const WELL: Request = Some((30.0, false));
+pub(super) type Request = Option<(f64, bool)>;
+pub(super) const WELL: Request = Some((30.0, false));
 
 /// Returns the severity and description of each open incident of a service with `days` days of history. `request` is
 /// called for every five seconds of the history, with the time before `now`.
-fn judged(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> Vec<(Option<Severity>, String)> {
+pub(super) fn judged(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> Vec<(Option<Severity>, String)> {
     lasting(stored(now, days, request))
 }
 
-fn stored(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> System {
+pub(super) fn stored(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> System {
     let read_from = now - 2 * HOUR;
     let figures = |time: std::ops::Range<Micros>| {
         let mut minutes = Minutes::new();
@@ -31,23 +31,24 @@ fn stored(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> System
         minutes
     };
     let mut system = System { read_from, observed: read_from..now, judged_from: now - 5 * MINUTE, ..System::default() };
+    let times = earlier_times(&system);
     let sent = system.services.entry("api".to_owned()).or_default();
     let recent = figures(read_from..now);
     sent.requests.extend((!recent.is_empty()).then_some((Operation::default(), recent)));
-    for (at, minute) in on_earlier_days(&(read_from..now)).into_iter().flat_map(figures) {
+    for (at, minute) in times.into_iter().flat_map(figures) {
         let buckets = sent.earlier.requests.entry(Operation::default()).or_default();
         buckets.entry(at - at % (10 * MINUTE)).or_default().add(&minute);
     }
     system
 }
 
-fn lasting(system: System) -> Vec<(Option<Severity>, String)> {
+pub(super) fn lasting(system: System) -> Vec<(Option<Severity>, String)> {
     let mut incidents = Report::from_figures(system, &|_| Vec::new(), &Memory::default()).incidents;
     incidents.retain(|incident| incident.until.is_none());
     incidents.iter().map(|incident| (incident.severity(), incident.text())).collect()
 }
 
-fn severities(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> Vec<Option<Severity>> {
+pub(super) fn severities(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> Vec<Option<Severity>> {
     judged(now, days, request).into_iter().map(|(severity, _)| severity).collect()
 }
 

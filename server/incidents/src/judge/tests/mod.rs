@@ -1,6 +1,7 @@
 //! Helpers that the tests of the rules share: seeds, random numbers and a short notation for incidents.
 mod changes;
 mod days;
+mod deaths;
 mod long;
 mod quiet;
 mod recording;

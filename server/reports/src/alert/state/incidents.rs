@@ -130,9 +130,11 @@ impl Tracked {
     /// a harmful incident in `incidents`.
     fn has_become(&self, incident: &Incident, incidents: &[Incident]) -> bool {
         let is_orphan = named(incidents, &self.alert.labels).is_none_or(|own| own.harm.is_none());
-        let is_there =
-            self.alert.labels.get("environment").is_none_or(|it| it.is_empty() || *it == incident.environment);
-        is_orphan && is_there && self.course.as_ref().is_some_and(|course| course.is_same_fault(incident))
+        // An alert that an earlier release raised may name no environment or several, and may have no course.
+        let includes = |names: &String| names.is_empty() || names.split(" and ").any(|it| it == incident.environment);
+        let has_cause = self.alert.labels.get("cause") == Some(&incident.cause);
+        let is_same = self.course.as_ref().map_or(has_cause, |course| course.is_same_fault(incident));
+        is_orphan && is_same && self.alert.labels.get("environment").is_none_or(includes)
     }
 }
 

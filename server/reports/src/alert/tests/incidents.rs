@@ -77,6 +77,7 @@ fn incident(members: &[&str], began: i64, harm: Option<(Severity, f64)>) -> Inci
     Incident {
         cause: members[0].to_owned(),
         environment: String::new(),
+        environments: [].into(),
         symptom,
         since,
         began: since,
@@ -216,4 +217,15 @@ fn a_rule_keeps_its_own_severity_and_another_query_alerts_on_each_row() {
     pager.rule.sql = "select cause, environment, affected from :incidents where state = 'failing'".to_owned();
     assert_eq!(pager.news(1, &[incident(&["Redis"], 0, None)]), ["Firing warning: Redis suffers."]);
     assert_eq!(pager.news(2, &[]), ["Resolved warning: Redis suffers."]);
+}
+
+#[test]
+fn an_alert_that_was_raised_without_its_environment_goes_on() {
+    let only_in = |name: &str| Incident { environment: name.to_owned(), ..web(0, Severity::Critical, 1.0)[0].clone() };
+    for label in ["", "live and test"] {
+        let mut pager = Pager::new();
+        assert_eq!(pager.news(2, &[only_in(label)]).len(), 1);
+        assert_eq!(pager.news(30, &["live", "test"].map(only_in)), NOTHING);
+        assert_eq!(pager.open(), 1);
+    }
 }

@@ -5,9 +5,7 @@ use super::chance::Chance;
 use super::story::{Change, Event, Story};
 use crate::range::Micros;
 use metlog_incidents::figures::{Bin, Figures, Minutes};
-use metlog_incidents::{
-    Charts, Operation, Operations, Peer, Role, Sent, Source, Span, System, Target, on_earlier_days,
-};
+use metlog_incidents::{Charts, Operation, Operations, Peer, Role, Sent, Source, Span, System, Target, earlier_times};
 use metlog_model::time::{HOUR, MINUTE, SECOND, minute_of};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -247,7 +245,7 @@ impl<'s> Traffic<'s> {
         let observed = read_from.max(self.story.time.start)..now;
         let mut system = System { read_from, observed, judged_from, ..System::default() };
         system.peers.extend(self.callees.iter().map(peer));
-        let days = on_earlier_days(&(read_from..now / HOUR * HOUR + HOUR));
+        let days = earlier_times(&system);
         let late =
             Vec::from_iter(self.story.events.iter().filter(|it| it.change == Change::Late && it.time.contains(&now)));
         for (subject, minutes) in &self.minutes {

@@ -12,7 +12,7 @@ use crate::text::visible;
 use crate::view::traces::peers;
 use maud::{Markup, html};
 use metlog_incidents::figures::{Figures, Minutes};
-use metlog_incidents::{Episode, Node, Report, Symptom};
+use metlog_incidents::{Episode, Node, Report};
 use metlog_model::time::{MINUTE, minute_of};
 use metlog_reports::number::counted;
 use metlog_reports::range::{Micros, Range};
@@ -53,7 +53,7 @@ impl<'l> Line<'l> {
         // Start the recent period no earlier than the last change of state, so that the numbers do not mix both states.
         // For a quiet service, reach back to the last minute with requests.
         let changed = |episode: &Episode| match episode.until {
-            None if episode.symptom == Symptom::Silent => minute_of(episode.since) + MINUTE,
+            None if episode.symptom.lacks_rows() => minute_of(episode.since) + MINUTE,
             until => minute_of(until.unwrap_or(episode.since)),
         };
         let quiet = minutes.keys().next_back().copied().unwrap_or(end);

@@ -1,0 +1,213 @@
+//! Works out a sender's usual traffic: how many rows to expect at some time, and how long the sender may pause. The
+//! outages of the earlier [`days`] are filled in first.
+//!
+//! How long a pause may be depends on the pauses that the sender ordinarily makes:
+//!
+//! | sender | longest ordinary pause | can be silent after |
+//! |---|---|---|
+//! | a busy service | 1 second | 1 minute |
+//! | a service with irregular bursts | 10 minutes | 40 minutes |
+//! | a job on a fixed schedule | 10 minutes | 25 minutes |
+use super::days::{self, DAYS, Daily, Oddity, SLACK, is_weekend_somewhere, typical};
+use super::figures::{Micros, Minutes};
+use super::system::System;
+use super::tally::{FACTOR, SAMPLES_MIN, median};
+use metlog_model::time::{DAY, MINUTE};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// A pause must be longer than this to be a silence, since even a busy service's rows arrive in batches.
+pub(super) const SILENCE_MIN: Micros = MINUTE;
+/// The fewest minutes with rows from which a rate or a schedule is inferred.
+pub(super) const BUSY_MINUTES_MIN: usize = 5;
+/// A scheduled job is silent after this many of its usual pauses. Two runs are then missing, and the second run is not
+/// just late.
+const SCHEDULED_PAUSES: f64 = 2.5;
+/// Any other sender is silent after this multiple of its longest ordinary pause, since clients come in bursts.
+pub(super) const PAUSES: f64 = 4.0;
+/// Traffic has dropped if at most this share of the usual rows is left.
+pub(super) const DROPPED: f64 = 1.0 / 3.0;
+
+/// The rows of one minute, or of one bucket of an earlier day.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rows {
+    pub(super) first: Micros,
+    pub(super) last: Micros,
+    pub(super) count: f64,
+    pub(super) samples: f64,
+}
+
+pub(super) fn added_up(operations: &[&Minutes]) -> Vec<Rows> {
+    let mut sums: BTreeMap<Micros, Rows> = BTreeMap::new();
+    for (at, it) in operations.iter().copied().flatten() {
+        let sum = sums.entry(*at).or_insert(Rows { first: it.first, last: it.last, count: 0.0, samples: 0.0 });
+        sum.first = sum.first.min(it.first);
+        sum.last = sum.last.max(it.last);
+        sum.count += it.count;
+        sum.samples += it.stored;
+    }
+    sums.into_values().collect()
+}
+
+/// Estimates the number of rows in `time`, assuming that each bucket's rows are evenly spread from its first to its
+/// last.
+pub(super) fn count_in(rows: &[Rows], time: Range<Micros>) -> f64 {
+    let mut count = 0.0;
+    for it in &rows[rows.partition_point(|it| it.last < time.start)..] {
+        if it.first >= time.end {
+            break;
+        }
+        let overlap = time.end.min(it.last + 1) - time.start.max(it.first);
+        count += it.count * overlap.max(0) as f64 / (it.last + 1 - it.first) as f64;
+    }
+    count
+}
+
+/// Returns the pauses between consecutive minutes or buckets.
+fn pauses(rows: &[Rows]) -> impl Iterator<Item = Range<Micros>> {
+    rows.windows(2).map(|two| two[0].last..two[1].first)
+}
+
+/// Returns the rows that `hole` would have had at the mean rate of the rest of the day, or `None` if the rest is too
+/// short to count as steady traffic.
+fn filling(day: &[Rows], hole: &Range<Micros>) -> Option<Rows> {
+    let length = hole.end - hole.start;
+    let part = length as f64 / (day.last()?.last - day[0].first - length) as f64;
+    let mut filling = Rows { first: hole.start, last: hole.end - 1, count: 0.0, samples: 0.0 };
+    for rows in day.iter().filter(|rows| !hole.contains(&rows.first)) {
+        filling.count += part * rows.count;
+        filling.samples += part * rows.samples;
+    }
+    (part <= FACTOR).then_some(filling)
+}
+
+/// Returns the times between the busy buckets of a day in which more rows are missing than chance explains.
+fn holes(day: &[Rows], days_ago: i64) -> Vec<Oddity> {
+    let busy_min = median(day.to_vec(), |rows| rows.count).map_or(0.0, |usual| DROPPED * usual.count);
+    let busy = Vec::from_iter(day.iter().copied().filter(|rows| rows.count > busy_min));
+    let long = pauses(&busy).map(|time| time.start + 1..time.end).filter(|time| time.end - time.start > SILENCE_MIN);
+    let holes = long.filter(|time| filling(day, time).is_some_and(|missing| FACTOR * missing.samples >= SAMPLES_MIN));
+    holes.map(|time| Oddity { days_ago, time, share: 1.0 }).collect()
+}
+
+fn fill(day: &mut Vec<Rows>, hole: &Range<Micros>) {
+    if let Some(filling) = filling(day, hole) {
+        day.retain(|rows| !hole.contains(&rows.first));
+        day.insert(day.partition_point(|rows| rows.first < hole.start), filling);
+    }
+}
+
+/// How many rows the earlier days had in some time.
+pub(super) struct Expected {
+    pub(super) usual: f64,
+    /// The count in the emptiest such time within [`SLACK`].
+    pub(super) least: f64,
+    /// True if there are several days, and at least half had about equally many rows.
+    pub(super) is_agreed: bool,
+}
+
+/// The usual traffic of a service, or of some of its operations.
+pub(super) struct Habits<'h> {
+    system: &'h System,
+    /// The rows of each earlier day, moved to today and without the day's outages. `None` for a day without rows.
+    pub(super) days: Daily<Option<Vec<Rows>>>,
+    /// The longest pause that is ordinary at any time of day.
+    pause: Micros,
+    pub(super) is_scheduled: bool,
+}
+
+impl<'h> Habits<'h> {
+    pub(super) fn new(system: &'h System, recent: &[Rows], earlier: &[Rows]) -> Habits<'h> {
+        let mut days: Daily<Option<Vec<Rows>>> = Daily::default();
+        let mut found = Vec::new();
+        // A daily pause may reach beyond the hours that were read on one day, and not on another.
+        let mut lulls = Vec::new();
+        for ((day, time), days_ago) in days.iter_mut().zip(days::times(system)).zip(DAYS) {
+            let ago = days_ago * DAY;
+            let own = earlier.iter().filter(|rows| time.contains(&rows.first));
+            let own = Vec::from_iter(own.map(|it| Rows { first: it.first + ago, last: it.last + ago, ..*it }));
+            let Some(last) = own.last() else { continue };
+            let edges = [time.start + ago..own[0].first, last.last..time.end + ago];
+            lulls.extend(edges.map(|time| Oddity { days_ago, time, share: 1.0 }));
+            found.extend(holes(&own, days_ago));
+            *day = Some(own);
+        }
+        lulls.extend(found.iter().cloned());
+        let todays = holes(recent, 0);
+        // Today's last holes may be the crash loop that is being judged.
+        found.extend(todays.iter().filter(|it| it.time.start < system.observed.end - SLACK).cloned());
+        let count = days.iter().flatten().count();
+        let mut pause = 0;
+        for (day, days_ago) in days.iter_mut().zip(DAYS).filter_map(|(day, ago)| Some((day.as_mut()?, ago))) {
+            for hole in found.iter().filter(|it| it.days_ago == days_ago) {
+                if hole.is_frequent(&found, count) {
+                    pause = pause.max(longest_pause(day, &hole.time));
+                } else if !hole.is_daily(&lulls) {
+                    fill(day, &hole.time);
+                }
+            }
+        }
+        // Today stands in for missing days. Its holes were outages if the sender was busy for most of the time.
+        let mut today = recent.to_vec();
+        if todays.iter().map(Oddity::length).sum::<Micros>() < recent.len() as Micros * MINUTE {
+            todays.iter().for_each(|hole| fill(&mut today, &hole.time));
+        }
+        let always = Micros::MIN..Micros::MAX;
+        let whole_days = days.each_ref().map(|day| day.as_ref().filter(|day| day[0].first < system.observed.end));
+        let model = typical(whole_days, false, |day| longest_pause(day, &always) as f64);
+        let longest = longest_pause(model.unwrap_or(&today), &always);
+        // A scheduled job has equally long pauses between runs, and only brief pauses within a run.
+        let lengths = pauses(model.unwrap_or(&today)).map(|time| time.end - time.start);
+        let long = Vec::from_iter(lengths.filter(|pause| 5 * pause > longest));
+        let is_scheduled = long.len() + 1 >= BUSY_MINUTES_MIN && long.iter().all(|pause| 5 * pause >= 4 * longest);
+        Habits { system, pause: if is_scheduled || model.is_none() { longest } else { pause }, days, is_scheduled }
+    }
+
+    /// Returns how long a pause that begins at `since` can last without being a silence.
+    pub(super) fn pause_max(&self, since: Micros) -> Micros {
+        let daily = self.days.each_ref().map(|day| Some(longest_pause(day.as_ref()?, &(since - SLACK..since + SLACK))));
+        let longest = typical(daily, false, |pause| *pause as f64).unwrap_or_default().max(self.pause);
+        (longest as f64 * if self.is_scheduled { SCHEDULED_PAUSES } else { PAUSES }) as Micros
+    }
+
+    /// Returns the number of rows in `time` on the typical day.
+    pub(super) fn count(&self, time: &Range<Micros>) -> Option<f64> {
+        let counts = self.days.each_ref().map(|day| Some(count_in(day.as_ref()?, time.clone())));
+        typical(counts, is_weekend_somewhere(time.start), |count| -count)
+    }
+
+    /// Estimates how many rows to expect in `time`, after today's rows `before`. A day is scaled down if today has been
+    /// quieter. Returns `None` if no earlier day shows that time.
+    pub(super) fn expected(&self, before: &[Rows], time: &Range<Micros>) -> Option<Expected> {
+        let today: f64 = before.iter().map(|rows| rows.count).sum();
+        // The time before a day's first row, as on the day of the installation, cannot explain why traffic has stopped
+        // once it was well under way.
+        let is_under_way = before.len() as Micros * MINUTE >= SLACK / 2;
+        let estimate = |slack: Micros| {
+            let counts = self.days.each_ref().map(|day| {
+                let day = day.as_ref()?;
+                let shifts = (-slack..=slack).step_by(MINUTE as usize);
+                let shifts = shifts.filter(|shift| !is_under_way || time.start + shift >= day[0].first);
+                let least = shifts.map(|shift| count_in(day, time.start + shift..time.end + shift)).reduce(f64::min)?;
+                let so_far = count_in(day, self.system.read_from..time.start);
+                Some(least * if today < so_far { today / so_far } else { 1.0 })
+            });
+            typical(counts, before.is_empty() || is_weekend_somewhere(time.start), |count| -count)
+        };
+        let least = estimate(SLACK)?;
+        let count = self.count(time)?;
+        let counts = self.days.iter().flatten().map(|day| count_in(day, time.clone()));
+        let alike = counts.clone().filter(|other| (count / FACTOR..count * FACTOR).contains(other)).count();
+        Some(Expected {
+            usual: estimate(0).unwrap_or(least),
+            least,
+            is_agreed: alike > 1 && 2 * alike >= counts.count(),
+        })
+    }
+}
+
+/// Returns the length of the longest pause that overlaps `time`.
+fn longest_pause(rows: &[Rows], time: &Range<Micros>) -> Micros {
+    let own = pauses(rows).filter(|pause| pause.start < time.end && time.start < pause.end);
+    own.map(|pause| pause.end - pause.start).max().unwrap_or_default()
+}
