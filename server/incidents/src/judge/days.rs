@@ -10,8 +10,9 @@
 //! | one and two weeks ago from 12:00 to 12:30 | a habit at that time |
 //! | several times on each day | a habit at any time |
 use super::figures::{Figures, Micros, Minutes};
+use super::rules::BEGINS;
 use super::system::System;
-use super::tally::{BAD_MIN, DIFFERS, FACTOR, Tally, median, periods, surprise};
+use super::tally::{BAD_MIN, FACTOR, Tally, median, periods, surprise};
 use metlog_model::time::{DAY, HOUR};
 use std::ops::Range;
 
@@ -97,20 +98,24 @@ pub(super) fn buckets<'m>(system: &System, earlier: &'m Minutes) -> Daily<Vec<&'
 /// Removes the buckets of each day's faults. `tally` counts the bad samples in each of a day's buckets.
 pub(super) fn remove_faults(days: &mut Daily<Vec<&Figures>>, tally: impl Fn(&[&Figures]) -> Vec<Tally>) {
     let mut oddities = Vec::new();
+    // The oddities that chance cannot explain. The others can still confirm a daily habit.
+    let mut certain = Vec::new();
     for (day, days_ago) in days.iter().zip(DAYS) {
         let buckets = tally(day);
         let sums = periods(buckets.iter().map(|it| it.all)).into_iter().map(|period| Tally::sum(&buckets[period]));
         let Some(usual) = median(sums.collect(), |sum| sum.share()).map(Tally::expected_share) else { continue };
-        let is_high = |tally: &Tally| tally.share() >= FACTOR * usual;
-        for run in buckets.split(|bucket| !is_high(bucket)).filter(|run| !run.is_empty()).map(Tally::sum) {
-            if run.bad >= BAD_MIN && surprise(run, usual) >= DIFFERS {
-                let time = run.first + days_ago * DAY..run.last + 1 + days_ago * DAY;
-                oddities.push(Oddity { days_ago, time, share: run.share() });
-            }
+        let whole = Tally::sum(&buckets);
+        let runs = buckets.split(|bucket| bucket.share() < FACTOR * usual).map(Tally::sum);
+        for run in runs.filter(|run| run.bad >= BAD_MIN) {
+            let time = run.first + days_ago * DAY..run.last + 1 + days_ago * DAY;
+            let oddity = Oddity { days_ago, time, share: run.share() };
+            let rest = Tally { all: whole.all - run.all, bad: whole.bad - run.bad, ..whole }.expected_share();
+            certain.extend((run.share() > rest && surprise(run, rest) >= BEGINS).then(|| oddity.clone()));
+            oddities.push(oddity);
         }
     }
     let count = days.iter().filter(|day| !day.is_empty()).count();
-    for fault in oddities.iter().filter(|it| !it.is_daily(&oddities) && !it.is_frequent(&oddities, count)) {
+    for fault in certain.iter().filter(|it| !it.is_daily(&oddities) && !it.is_frequent(&certain, count)) {
         for day in days.iter_mut() {
             day.retain(|bucket| !fault.time.contains(&(bucket.first + fault.days_ago * DAY)));
         }

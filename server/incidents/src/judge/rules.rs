@@ -32,7 +32,7 @@ const EXCESS_MIN: f64 = 0.1;
 const USUAL_MIN: f64 = 0.001;
 /// The [`surprise`] that begins an episode. Chance reaches this value less than once in a million times. The bar is so
 /// high because thousands of minutes and operations are judged each day.
-const BEGINS: f64 = 14.0;
+pub(super) const BEGINS: f64 = 14.0;
 /// The most minutes with requests that are judged together. A longer time says little about the present.
 pub(super) const MINUTES_MAX: usize = 15;
 /// An episode ends at the latest when requests have been good for this long, since a quiet service has too few samples

@@ -94,7 +94,7 @@ fn environments(system: &System, finding: &Finding) -> BTreeSet<String> {
 fn remove_overlaps(findings: &mut Vec<Finding>, end: Micros) {
     let spans = |outer: &Finding, inner: &Finding| {
         let is_there = outer.environment.as_ref().zip(inner.environment.as_ref()).is_none_or(|(one, two)| one == two);
-        let lasts = inner.episode.until.map_or(end + 1, |until| until - CALM) <= outer.episode.time().end;
+        let lasts = inner.episode.until.unwrap_or(end) - LASTING <= outer.episode.time().end;
         outer.service == inner.service && is_there && outer.episode.since <= inner.episode.since + CALM && lasts
     };
     let is_silence = |it: &Finding| it.episode.symptom == Symptom::Silent;

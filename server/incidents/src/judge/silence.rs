@@ -114,11 +114,14 @@ impl<'t> Traffic<'t> {
         if !keeps_coming || time.end - since <= self.habits().pause_max(since).saturating_add(self.running(since)) {
             return None;
         }
-        let Expected { usual, least, is_agreed } = self.habits().expected(before, &time).unwrap_or_else(|| {
+        let Expected { usual, least, is_agreed } = self.habits().expected(before, &time).or_else(|| {
             let starts = (before[0].first..since - 2 * LASTING).step_by(MINUTE as usize);
             let least = starts.map(|start| self.rate(start..start + LASTING)).fold(rate, f64::min);
-            Expected { usual: rate * minutes, least: least * minutes, is_agreed: false }
-        });
+            // Without earlier days, a gradual fall may be the evening.
+            let first = count_in(later, since..since + LASTING);
+            let is_sudden = FACTOR * (first + first.sqrt()) < least * (LASTING / MINUTE) as f64;
+            is_sudden.then_some(Expected { usual: rate * minutes, least: least * minutes, is_agreed: false })
+        })?;
         let came: f64 = own.iter().map(|rows| rows.count).sum();
         let standard_error = came / own.iter().map(|rows| rows.samples).sum::<f64>().sqrt();
         let has_dropped = came - standard_error <= DROPPED * usual && FACTOR * (came + 2.0 * standard_error) < least;

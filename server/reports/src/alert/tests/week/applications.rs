@@ -1,4 +1,5 @@
 //! Defines the 19 simulated services, grouped into applications that do not call each other.
+use super::chance::Chance;
 
 /// The pattern in which requests arrive over a week.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -66,33 +67,40 @@ fn path(rhythm: Rhythm, per_minute: f64, spread: f64, hops: &[Hop]) -> Path {
     Path { rhythm, per_minute, hops: hops.to_vec(), spread }
 }
 
-pub(super) fn all() -> Vec<Application> {
+pub(super) fn all(chance: &mut Chance) -> Vec<Application> {
     use Rhythm::{Batches, Cron, Nightly, Office, Probes, Public};
     let traced = |paths: Vec<Path>| Application { telemetry: Telemetry::Spans, paths };
     let alone = |telemetry, rhythm, name, per_minute, ms| Application {
         telemetry,
         paths: vec![path(rhythm, per_minute, 0.6, &[serves(name, "", ms)])],
     };
+    // Many routes of users have a word that also names health checks.
+    let item = *chance.pick(&["GET /item", "GET /health-plans/{id}", "GET /api/health/records"]);
+    let pay = *chance.pick(&["POST /pay", "POST /ready-meals", "POST /api/metrics/query"]);
+    let orders = *chance.pick(&["GET /orders", "GET /health/orders", "GET /shipping"]);
+    let say = *chance.pick(&["POST /say", "POST /ping/{user}"]);
+    let probe = *chance.pick(&["GET /healthz", "GET /actuator/health/", "grpc.health.v1.Health/Check"]);
     let web = |route| serves("web", route, 15.0);
     vec![
         traced(vec![
-            path(Public, 300.0, 0.5, &[web("GET /item"), serves("catalog", "GET", 8.0), answers("PostgreSQL", 12.0)]),
+            path(Public, 300.0, 0.5, &[web(item), serves("catalog", "GET", 8.0), answers("PostgreSQL", 12.0)]),
             path(Public, 120.0, 0.5, &[web("GET /cart"), serves("cart", "GET", 5.0), answers("Redis", 4.0)]),
-            path(Public, 25.0, 0.4, &[web("POST /pay"), serves("payments", "POST", 10.0), answers("psp", 220.0)]),
+            path(Public, 25.0, 0.4, &[web(pay), serves("payments", "POST", 10.0), answers("psp", 220.0)]),
             // A rare route, which has always been slow.
             path(Public, 0.1, 0.8, &[serves("web", "GET /export", 4_000.0)]),
             path(Public, 20.0, 0.6, &[serves("mailer", "send", 60.0), answers("smtp", 150.0)]),
         ]),
         traced(vec![path(Public, 60.0, 0.7, &[serves("search", "GET /", 20.0), serves("recs", "GET /", 40.0)])]),
         traced(vec![
-            path(Office, 15.0, 0.7, &[serves("backoffice", "GET /orders", 80.0)]),
-            path(Probes, 4.0, 0.3, &[serves("backoffice", "GET /healthz", 1.0)]),
+            path(Office, 15.0, 0.7, &[serves("backoffice", orders, 80.0)]),
+            path(Probes, 4.0, 0.3, &[serves("backoffice", probe, 1.0)]),
         ]),
         // Long polls and websockets.
         traced(vec![
-            path(Public, 30.0, 0.5, &[serves("chat", "POST /say", 20.0)]),
+            path(Public, 30.0, 0.5, &[serves("chat", say, 20.0)]),
             path(Public, 20.0, 1.2, &[serves("chat", "GET /poll", 6_000.0)]),
             path(Public, 2.0, 1.2, &[serves("chat", "GET /socket", 120_000.0)]),
+            path(Probes, 6.0, 0.3, &[serves("chat", probe, 1.0)]),
         ]),
         alone(Telemetry::Spans, Nightly, "billing", 40.0, 300.0),
         alone(Telemetry::Spans, Cron(10), "sync", 200.0, 100.0),

@@ -19,9 +19,9 @@ use story::{Fault, Kind, Story};
 use traffic::Traffic;
 
 const WEEK: Micros = 7 * DAY;
-/// The number of faults of each kind in a week.
-const FAULTS_PER_KIND: usize = 3;
-const KINDS: [Kind; 8] = [
+/// The number of faults of each kind in a week, besides those that precede a later one.
+const FAULTS_PER_KIND: usize = 2;
+const KINDS: [Kind; 10] = [
     Kind::Outage,
     Kind::SomeFail,
     Kind::Slow,
@@ -29,16 +29,18 @@ const KINDS: [Kind; 8] = [
     Kind::CrashLoop,
     Kind::DeathLoop,
     Kind::SlowThenOutage,
+    Kind::FailuresThenDeath,
     Kind::Leak,
+    Kind::LostTraffic,
 ];
 /// A service counts as busy from this many samples a minute.
 const BUSY: f64 = 30.0;
 /// The deadline for notifying that all requests of a busy service fail, or that the service has stopped (its death) if
 /// other data confirms that.
 const CLEAR_SECONDS_MAX: i64 = 180;
-/// The deadline for a death, in which a service stops sending, if it looks like late rows: five minutes of waiting,
-/// plus the time to the next evaluation.
-const UNWITNESSED_SECONDS_MAX: i64 = 365;
+/// The deadline for any death of a steady service, which may look like late rows: five minutes of waiting, plus the time
+/// to the next evaluation.
+const DEATH_SECONDS_MAX: i64 = 360;
 
 #[derive(Debug, Default)]
 struct Score {
@@ -52,26 +54,25 @@ struct Score {
     repeated: usize,
     /// The faults that were notified as slowness, and not again when all requests failed.
     hidden: usize,
-    /// The crash loops of busy services whose alert resolved while the loop continued.
+    /// The deaths, and the crash loops of busy services, whose alert resolved while they lasted.
     resolved_early: usize,
     /// For each time that all requests of a busy service failed, the seconds until the notification.
     outage_seconds: Vec<i64>,
-    /// The seconds until the notification, for each busy service that stopped. On the first day, a death is notified
-    /// only if the callers suffer.
+    /// The seconds until the notification, for each death of a busy service that other data confirms.
     death_seconds: Vec<i64>,
-    /// The seconds until the notification, for each death that looks the same as rows that are four minutes late.
-    unwitnessed_death_seconds: Vec<i64>,
+    /// The seconds until the notification, for each other death of a steady service.
+    other_death_seconds: Vec<i64>,
     /// The alerts that were still open at the end, hours after the last fault.
     left_open: usize,
 }
 
 impl Score {
-    fn add(&mut self, seed: u64, story: &Story, mut pages: Vec<Page>) {
+    fn add(&mut self, seed: u64, story: &Story, start: Micros, mut pages: Vec<Page>) {
         for fault in &story.faults {
             let time = fault.time.start..fault.time.end + 5 * MINUTE;
             let own = Vec::from_iter(pages.extract_if(.., |page| time.contains(&page.at)));
-            if !self.add_fault(fault, &own) {
-                println!("seed {seed}, day {}: {fault:?} gave {own:#?}", (time.start - story.time.start) / DAY);
+            if time.start >= start && !self.add_fault(fault, &own) {
+                println!("seed {seed}, day {}: {fault:?} gave {own:?}", (time.start - story.time.start) / DAY);
             }
         }
         for page in &pages {
@@ -85,13 +86,14 @@ impl Score {
     fn add_fault(&mut self, fault: &Fault, pages: &[Page]) -> bool {
         self.faults += 1;
         let seconds = pages.first().map_or(i64::MAX, |page| (page.at - fault.time.start) / SECOND);
-        let is_late = self.add_delay(fault, seconds, !pages.is_empty());
+        let is_late = self.add_delay(fault, seconds);
         let Some(first) = pages.first() else { return false };
-        let gets_worse = matches!(fault.kind, Kind::SlowThenOutage | Kind::Leak);
+        let gets_worse = matches!(fault.kind, Kind::SlowThenOutage | Kind::FailuresThenDeath | Kind::Leak);
         let is_repeated = pages.len() > 1 + usize::from(gets_worse);
         let is_hidden = fault.kind == Kind::SlowThenOutage && !pages.iter().any(|page| page.summary.contains(" fail"));
         let is_busy_loop = matches!(fault.kind, Kind::CrashLoop | Kind::DeathLoop) && fault.samples >= BUSY;
-        let is_resolved_early = is_busy_loop && first.resolved.is_some_and(|at| at < fault.time.end);
+        let is_dead = matches!(fault.kind, Kind::Death | Kind::FailuresThenDeath);
+        let is_resolved_early = (is_busy_loop || is_dead) && first.resolved.is_some_and(|at| at < fault.time.end);
         self.told += 1;
         self.resolved_early += usize::from(is_resolved_early);
         self.rightly_named += usize::from(first.cause == fault.node);
@@ -102,13 +104,15 @@ impl Score {
 
     /// Records the delay of a fault's notification, if that kind of fault has a deadline. Returns true if the deadline
     /// was missed.
-    fn add_delay(&mut self, fault: &Fault, seconds: i64, was_told: bool) -> bool {
+    fn add_delay(&mut self, fault: &Fault, seconds: i64) -> bool {
+        let is_busy = fault.samples >= BUSY;
         let (delays, limit) = match fault.kind {
-            _ if fault.samples < BUSY => return false,
-            Kind::Outage | Kind::CrashLoop => (&mut self.outage_seconds, CLEAR_SECONDS_MAX),
-            Kind::Death | Kind::DeathLoop if !was_told => return false,
-            Kind::Death | Kind::DeathLoop if fault.has_witness => (&mut self.death_seconds, CLEAR_SECONDS_MAX),
-            Kind::Death | Kind::DeathLoop => (&mut self.unwitnessed_death_seconds, UNWITNESSED_SECONDS_MAX),
+            Kind::Outage | Kind::CrashLoop if is_busy => (&mut self.outage_seconds, CLEAR_SECONDS_MAX),
+            _ if !fault.is_steady || fault.may_be_evening => return false,
+            Kind::Death | Kind::DeathLoop if is_busy && fault.has_witness => {
+                (&mut self.death_seconds, CLEAR_SECONDS_MAX)
+            }
+            Kind::Death | Kind::DeathLoop => (&mut self.other_death_seconds, DEATH_SECONDS_MAX),
             _ => return false,
         };
         delays.push(seconds);
@@ -116,32 +120,28 @@ impl Score {
     }
 }
 
-/// Simulates and scores one week. With an even seed, metlog is installed as the week begins. With an odd seed, the
-/// previous week is already stored.
+/// Simulates and scores one week. With an even seed, metlog is installed as the week begins. With an odd seed, up to 16
+/// days are already stored.
 fn examine(seed: u64, score: &mut Score) {
     let mut chance = Chance(seed);
     let start = (20_000 + seed as Micros % 7) * DAY + chance.time(0..DAY) / HOUR * HOUR;
-    let stored = start - seed as Micros % 2 * WEEK..start + WEEK;
+    let stored = start - seed as Micros % 2 * (chance.time(HOUR..16 * DAY) / HOUR * HOUR)..start + WEEK;
     let zone = chance.pick(&[-8, 0, 1, 10]) * HOUR;
-    let stories = applications::all().into_iter().map(|it| Story::new(it, stored.clone(), zone, &mut chance));
+    let stories =
+        applications::all(&mut chance).into_iter().map(|it| Story::new(it, stored.clone(), zone, &mut chance));
     let mut stories = Vec::from_iter(stories);
     // An application gets faults in proportion to its paths.
     let places = Vec::from_iter(stories.iter().enumerate().flat_map(|(at, it)| vec![at; it.application.paths.len()]));
     for kind in KINDS.repeat(FAULTS_PER_KIND) {
         while !stories[*chance.pick(&places)].plant(kind, start + 2 * HOUR..stored.end - 10 * HOUR, &mut chance) {}
     }
-    // The stored week has faults too. They shape the baseline, but are not scored.
-    if stored.start < start {
-        for kind in KINDS.repeat(FAULTS_PER_KIND) {
-            while !stories[*chance.pick(&places)].plant(kind, stored.start..start - 10 * HOUR, &mut chance) {}
-        }
-    }
-    for story in &mut stories {
-        story.faults.retain(|fault| fault.time.start >= start);
+    // The stored days have faults too. They shape the baseline, but are not scored.
+    for _ in 0..(start - stored.start - 10 * HOUR) / (6 * HOUR) {
+        stories[*chance.pick(&places)].plant(*chance.pick(&KINDS), stored.start..start - 10 * HOUR, &mut chance);
     }
     for story in &stories {
         let (pages, open) = pager::pages(story, &Traffic::new(story, &mut chance), start..stored.end - HOUR);
-        score.add(seed, story, pages);
+        score.add(seed, story, start, pages);
         score.left_open += open;
     }
     score.days += 7;
@@ -160,17 +160,17 @@ fn random_weeks_wake_somebody_once_for_each_fault_and_rarely_otherwise() {
         examine(seed, &mut score);
     }
     println!("{score:?}");
-    assert!(score.needless <= score.days, "more than one needless alert a day");
+    assert!(2 * score.needless < score.days, "a needless alert every other day");
     assert!(10 * score.told >= 9 * score.faults, "less than 90 % of the faults were told");
     assert!(10 * score.rightly_named >= 9 * score.told, "less than 90 % had the right cause");
     assert!(20 * score.repeated <= score.told, "more than one fault in twenty was told too often");
     assert!(score.left_open <= score.needless, "the alert of a fault did not resolve");
     assert_eq!(score.hidden, 0, "an open alert hid an outage");
-    assert_eq!(score.resolved_early, 0, "a service that kept dying was declared recovered");
+    assert_eq!(score.resolved_early, 0, "a dead service was declared recovered");
     assert!(score.outage_seconds.iter().all(|seconds| *seconds <= CLEAR_SECONDS_MAX), "an outage was told late");
     assert!(score.death_seconds.iter().all(|seconds| *seconds <= CLEAR_SECONDS_MAX), "a dead service was told late");
     assert!(
-        score.unwitnessed_death_seconds.iter().all(|seconds| *seconds <= UNWITNESSED_SECONDS_MAX),
-        "late rows were awaited too long"
+        score.other_death_seconds.iter().all(|seconds| *seconds <= DEATH_SECONDS_MAX),
+        "a death was not told within six minutes"
     );
 }

@@ -24,6 +24,8 @@ pub(super) enum Change {
     CallsWait,
     /// The node gets no work.
     Idle,
+    /// This share of the requests no longer reaches the node.
+    Loses(f64),
     /// The node's rows arrive four minutes late. An event without a node delays the rows of all services.
     Late,
     /// Only this share of all traces is kept from now on. The flag says whether the spans state their sampling rate.
@@ -50,7 +52,9 @@ pub(super) enum Kind {
     /// A crash loop in which the node sends nothing, not even failures.
     DeathLoop,
     SlowThenOutage,
+    FailuresThenDeath,
     Leak,
+    LostTraffic,
 }
 
 /// A planted fault, which must lead to a notification.
@@ -63,6 +67,10 @@ pub(super) struct Fault {
     pub(super) samples: f64,
     /// False if the node's death would look exactly like late rows.
     pub(super) has_witness: bool,
+    /// True if ten samples a minute would have come throughout the hours around the fault's beginning.
+    pub(super) is_steady: bool,
+    /// True if the node's death would look exactly like an office's first evening.
+    pub(super) may_be_evening: bool,
 }
 
 pub(super) struct Story {
@@ -187,23 +195,53 @@ impl Story {
             || (has_callee && has_bystander)
     }
 
-    /// Plants a fault in a random node, and returns true. Returns false instead if the fault would affect too few
-    /// requests, or lie close to another fault.
+    /// Returns true if no earlier day had traffic at this time, and no caller, health check or scrape watches the node.
+    fn may_be_evening(&self, path: &Path, node: &str, at: Micros) -> bool {
+        let was_busy = |days: i64| at - days * DAY >= self.time.start && self.rate(path, at - days * DAY) > 0.0;
+        let is_checked = self.application.paths.iter().any(|it| it.rhythm == Rhythm::Probes);
+        let is_watched = is_checked || path.hops[0].node != node || self.application.telemetry == Telemetry::Histogram;
+        !is_watched && ![1, 3, 7].into_iter().any(was_busy)
+    }
+
+    /// Plants a fault in a random node, and mostly another at about the same time of an earlier day. Returns false if
+    /// the fault does not fit there.
     pub(super) fn plant(&mut self, kind: Kind, within: Range<Micros>, chance: &mut Chance) -> bool {
         let path = chance.pick(&self.application.paths).clone();
         let hop = *chance.pick(&path.hops);
         let start = chance.time(within);
-        let end = start
-            + match kind {
-                Kind::Leak => 8 * HOUR,
-                Kind::CrashLoop | Kind::DeathLoop | Kind::SlowThenOutage => HOUR,
-                _ => chance.time(15 * MINUTE..50 * MINUTE),
-            };
-        let minutes = Vec::from_iter((start..end).step_by(MINUTE as usize).map(|at| self.samples(&path, at)));
+        let length = match kind {
+            Kind::Leak => 8 * HOUR,
+            Kind::Outage | Kind::SomeFail | Kind::Slow | Kind::Death => chance.time(15 * MINUTE..50 * MINUTE),
+            _ => HOUR,
+        };
+        if !self.plant_at(kind, &path, hop, start..start + length, chance) {
+            return false;
+        }
+        let ago = if kind == Kind::Leak { WEEK } else { chance.pick(&[1, 1, 3, 7, 7, 14]) * DAY };
+        let length = if kind == Kind::Death { chance.time(15 * MINUTE..2 * HOUR) } else { length };
+        let middle = start - ago + chance.time(-50 * MINUTE..50 * MINUTE);
+        if middle - length / 2 >= self.time.start + 2 * HOUR {
+            self.plant_at(kind, &path, hop, middle - length / 2..middle + length / 2, chance);
+        }
+        true
+    }
+
+    /// Plants one fault, and returns true. Returns false instead if the fault would affect too few requests, or lie
+    /// close to another fault.
+    fn plant_at(&mut self, kind: Kind, path: &Path, hop: Hop, time: Range<Micros>, chance: &mut Chance) -> bool {
+        let Range { start, end } = time;
+        let minutes = Vec::from_iter((start..end).step_by(MINUTE as usize).map(|at| self.samples(path, at)));
         let is_met = minutes.chunks(10).all(|some| some.iter().sum::<f64>() >= 2.0 * some.len() as f64);
         let is_near = |other: &Fault| other.time.start < end + HOUR && start < other.time.end + HOUR;
-        let is_death = matches!(kind, Kind::Death | Kind::DeathLoop);
-        let is_possible = path.rhythm != Rhythm::Probes && (!is_death || hop.operation.is_some());
+        let is_possible = match kind {
+            _ if path.rhythm == Rhythm::Probes => false,
+            Kind::Death | Kind::DeathLoop | Kind::FailuresThenDeath => hop.operation.is_some(),
+            // A loss is sent only if several earlier days agree.
+            Kind::LostTraffic => {
+                path.rhythm == Rhythm::Public && hop.node == path.hops[0].node && start > self.time.start + 3 * DAY
+            }
+            _ => true,
+        };
         if !is_met || !is_possible || self.faults.iter().any(is_near) {
             return false;
         }
@@ -217,20 +255,17 @@ impl Story {
             Kind::CrashLoop => bouts.map(|at| (at..at + 8 * MINUTE, Change::Fails(1.0))).collect(),
             Kind::DeathLoop => bouts.map(|at| (at..at + 8 * MINUTE, Change::Dead)).collect(),
             Kind::SlowThenOutage => vec![(start..end, slow), (end - 20 * MINUTE..end, Change::Fails(1.0))],
+            Kind::FailuresThenDeath => vec![(start..end, Change::Fails(0.4)), (start + 10 * MINUTE..end, Change::Dead)],
+            Kind::LostTraffic => vec![(start..end, Change::Loses(chance.between(0.75, 0.92)))],
             Kind::Leak => vec![(start..end, Change::Creeps(10.0))],
         };
-        // Half of the faults also happened exactly a week earlier. Deaths are exempt, since a repeated death would look
-        // like a weekly pause.
-        let is_second_time = !is_death && start - WEEK >= self.time.start && chance.next() < 0.5;
-        for (time, change) in changes {
-            if is_second_time {
-                self.events.push(Event { node: hop.node, time: time.start - WEEK..time.end - WEEK, change });
-            }
-            self.events.push(Event { node: hop.node, time, change });
-        }
+        self.events.extend(changes.into_iter().map(|(time, change)| Event { node: hop.node, time, change }));
         let samples = minutes[..4].iter().copied().fold(f64::INFINITY, f64::min);
-        let has_witness = self.has_witness(&path, hop.node);
-        self.faults.push(Fault { kind, node: hop.node, time: start..end, samples, has_witness });
+        let has_witness = self.has_witness(path, hop.node);
+        let mut around = (self.time.start.max(start - HOUR)..start + 2 * HOUR).step_by(7 * MINUTE as usize);
+        let is_steady = path.rhythm != Rhythm::Batches && around.all(|at| self.samples(path, at) >= 10.0);
+        let may_be_evening = self.may_be_evening(path, hop.node, start);
+        self.faults.push(Fault { kind, node: hop.node, time, samples, has_witness, is_steady, may_be_evening });
         true
     }
 }

@@ -63,6 +63,7 @@ impl Condition {
                 Change::Creeps(factor) => it.slowness *= 1.0 + part * progress * (factor - 1.0),
                 Change::Dead => it.dead = it.dead.max(part),
                 Change::Idle => it.idle = it.idle.max(part),
+                Change::Loses(share) => it.idle = it.idle.max(part * share),
                 Change::CallsFail(share) => it.failing_calls = part * share,
                 Change::CallsWait => it.call_slowness = 1.0 + 30.0 * part,
                 Change::Late | Change::Sampled(..) | Change::Restart => (),
@@ -296,6 +297,9 @@ impl<'s> Traffic<'s> {
                 };
                 let sent = system.services.entry(service.to_owned()).or_default();
                 sent.offer(metric);
+                let is_dead =
+                    |it: &Event| it.change == Change::Dead && covered(it, &(arrived - MINUTE..arrived)) == 1.0;
+                sent.is_down = is_scraped && self.story.events.iter().any(is_dead);
                 if sent.source != Source::Spans {
                     sent.earlier.requests = named("", earlier);
                 }
