@@ -67,10 +67,10 @@ impl Oddity {
         self.time.end - self.time.start
     }
 
-    /// Returns those of `all` that are at least half as large, since restarts do not make a long outage usual.
+    /// Returns those of `all` that are at least a quarter as large, since restarts do not make a long outage usual.
     fn alike<'o>(&self, all: &'o [Oddity]) -> impl Iterator<Item = &'o Oddity> {
         let size = |it: &Oddity| it.share * it.length() as f64;
-        all.iter().filter(move |other| FACTOR * size(other) >= size(self))
+        all.iter().filter(move |other| FACTOR * FACTOR * size(other) >= size(self))
     }
 
     /// Returns true if another day has such an oddity at the same time, or two other days have one within [`SLACK`].
@@ -81,12 +81,12 @@ impl Oddity {
         near.iter().any(|it| 2 * overlap(it) >= self.length().max(it.length()) || it.days_ago != near[0].days_ago)
     }
 
-    /// Returns true if there are more such oddities than `days`. Those within [`SLACK`] count as one, as in a crash
-    /// loop. `all` must be ordered by day and time.
+    /// Returns true if there are more such oddities than `days`, or than three. Those within [`SLACK`] count as one, as
+    /// in a crash loop. `all` must be ordered by day and time.
     pub(super) fn is_frequent(&self, all: &[Oddity], days: usize) -> bool {
         let mut separate = Vec::from_iter(self.alike(all));
         separate.dedup_by(|next, first| next.days_ago == first.days_ago && next.time.start - first.time.start <= SLACK);
-        separate.len() > days
+        separate.len() > days.min(DAYS.len() - 1)
     }
 }
 

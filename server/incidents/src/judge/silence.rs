@@ -119,7 +119,8 @@ impl<'t> Traffic<'t> {
             let least = starts.map(|start| self.rate(start..start + LASTING)).fold(rate, f64::min);
             // Without earlier days, a gradual fall may be the evening.
             let first = count_in(later, since..since + LASTING);
-            let is_sudden = FACTOR * (first + first.sqrt()) < least * (LASTING / MINUTE) as f64;
+            let is_sudden =
+                FACTOR * least > rate && FACTOR * (first + first.sqrt()) < least * (LASTING / MINUTE) as f64;
             is_sudden.then_some(Expected { usual: rate * minutes, least: least * minutes, is_agreed: false })
         })?;
         let came: f64 = own.iter().map(|rows| rows.count).sum();

@@ -137,7 +137,8 @@ impl<'h> Habits<'h> {
         // Today's last holes may be the crash loop that is being judged.
         found.extend(todays.iter().filter(|it| it.time.start < system.observed.end - SLACK).cloned());
         let count = days.iter().flatten().count();
-        let mut pause = 0;
+        let usual_today = found.iter().filter(|it| it.days_ago == 0 && it.is_frequent(&found, count));
+        let mut pause = usual_today.map(|hole| longest_pause(recent, &hole.time)).max().unwrap_or_default();
         for (day, days_ago) in days.iter_mut().zip(DAYS).filter_map(|(day, ago)| Some((day.as_mut()?, ago))) {
             for hole in found.iter().filter(|it| it.days_ago == days_ago) {
                 if hole.is_frequent(&found, count) {
