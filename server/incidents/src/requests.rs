@@ -1,4 +1,5 @@
 //! Which rows are a service's requests or calls, and which are errors.
+use std::sync::LazyLock;
 
 /// The filter for messages that are errors.
 pub const ERRORS: &str = "severity<=error";
@@ -26,19 +27,23 @@ pub fn access_nanos() -> String {
 }
 
 /// The last segments of the routes of health checks and scrapes, separated by `|`.
-pub(crate) const PROBES: &str = "health|healthz|_health|healthcheck|health-check|health_check|health/check|health/live|\
-     health/**|livez|liveness|ready|readyz|readiness|ping|_ping|metrics|prometheus";
+pub(crate) const PROBES: &str = "health|healthy|healthz|_health|health.php|healthcheck|health-check|health_check|\
+     health/check|health/db|health/live|health/started|health/startup|health/**|health/{*path}|healthz/live|livez|\
+     liveness|ready|readyz|readiness|ping|_ping|metrics|prometheus";
+static ENDINGS: LazyLock<Vec<&str>> = LazyLock::new(|| PROBES.split('|').collect());
 /// gRPC's standard service for health checks.
 pub(crate) const GRPC_HEALTH: &str = "grpc.health.v1.Health";
 
 /// True if an operation is a health check or a scrape, for which no user waits. `GET /api/health` is one, but neither
-/// `GET /health-plans` nor `GET /api/health/records`.
+/// `GET /health-plans`, `GET /patients/{id}/health` nor `POST /metrics`.
 pub(crate) fn is_probe(operation: &str) -> bool {
-    let route = operation.trim_end_matches('/').to_ascii_lowercase();
-    let mut starts = PROBES.split('|').filter_map(|probe| route.strip_suffix(probe));
-    // Some frameworks leave out a route's first slash.
-    starts.any(|start| start.ends_with('/') || matches!(start, "" | "get " | "head "))
-        || operation.contains(GRPC_HEALTH)
+    let route = operation.split('?').next().unwrap_or_default().trim_end_matches('/').to_ascii_lowercase();
+    let is_plain = |start: &str| {
+        let writes = matches!(start.split_once(' '), Some(("post" | "put" | "patch" | "delete", _)));
+        // Some frameworks leave out a route's first slash.
+        matches!(start, "" | "get " | "head ") || (start.ends_with('/') && !writes && !start.contains(['{', '<', ':']))
+    };
+    ENDINGS.iter().filter_map(|probe| route.strip_suffix(probe)).any(is_plain) || operation.contains(GRPC_HEALTH)
 }
 
 /// Returns true if a metric with `samples` samples should be used instead of `spans` request spans, because the spans

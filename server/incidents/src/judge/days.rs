@@ -10,7 +10,8 @@
 //! | one and two weeks ago from 12:00 to 12:30 | a habit at that time |
 //! | several times on each day | a habit at any time |
 use super::figures::{Figures, Micros, Minutes};
-use super::rules::BEGINS;
+use super::rules::{BEGINS, COMMON};
+use super::search::SETTLED;
 use super::system::System;
 use super::tally::{BAD_MIN, FACTOR, Tally, median, periods, surprise};
 use metlog_model::time::{DAY, HOUR};
@@ -81,11 +82,13 @@ impl Oddity {
         near.iter().any(|it| 2 * overlap(it) >= self.length().max(it.length()) || it.days_ago != near[0].days_ago)
     }
 
-    /// Returns true if there are more such oddities than `days`, or than three. Those within [`SLACK`] count as one, as
-    /// in a crash loop. `all` must be ordered by day and time.
+    /// Returns true if there are more such oddities than `days`, or than three. Brief ones within [`SLACK`] count as
+    /// one, as in a crash loop. `all` must be ordered by day and time.
     pub(super) fn is_frequent(&self, all: &[Oddity], days: usize) -> bool {
         let mut separate = Vec::from_iter(self.alike(all));
-        separate.dedup_by(|next, first| next.days_ago == first.days_ago && next.time.start - first.time.start <= SLACK);
+        separate.dedup_by(|next, first| {
+            next.length() < SETTLED && next.days_ago == first.days_ago && next.time.start - first.time.start <= SLACK
+        });
         separate.len() > days.min(DAYS.len() - 1)
     }
 }
@@ -110,7 +113,7 @@ pub(super) fn remove_faults(days: &mut Daily<Vec<&Figures>>, tally: impl Fn(&[&F
             let time = run.first + days_ago * DAY..run.last + 1 + days_ago * DAY;
             let oddity = Oddity { days_ago, time, share: run.share() };
             let rest = Tally { all: whole.all - run.all, bad: whole.bad - run.bad, ..whole }.expected_share();
-            certain.extend((run.share() > rest && surprise(run, rest) >= BEGINS).then(|| oddity.clone()));
+            certain.extend((run.share() > rest.max(COMMON) && surprise(run, rest) >= BEGINS).then(|| oddity.clone()));
             oddities.push(oddity);
         }
     }

@@ -52,7 +52,7 @@ pub(super) const OUTAGE: f64 = 0.5;
 pub(super) const NOTABLE: f64 = 0.01;
 /// The share of requests that are slower than the p95 by definition. If a service has no earlier days to compare with,
 /// the same share of failures is an episode too.
-const COMMON: f64 = 0.05;
+pub(super) const COMMON: f64 = 0.05;
 
 /// What is wrong. The variants are ordered from the worst to the mildest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

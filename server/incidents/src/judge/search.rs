@@ -284,10 +284,13 @@ fn drops(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
 /// Finds a service's silences at three levels: all requests, the user requests in one environment, and one busy
 /// operation. A narrower silence is reported only if no wider one covers it.
 fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
-    let is_watched = sent.is_down || sent.requests.keys().any(|it| is_probe(&it.name));
+    let probes = sent.requests.iter().filter(|(it, _)| is_probe(&it.name));
+    let last_probe = last_row(probes.map(|(_, minutes)| minutes));
     let find = |measure: Measure, recent: &[&Minutes], earlier: &[&Minutes], may_be_absent: bool| {
         let mut traffic = Traffic::new(system, recent, earlier);
-        traffic.is_watched = is_watched;
+        let is_whole = recent.len() == sent.requests.len();
+        traffic.is_unchecked = is_whole && last_probe > last_row(recent.iter().copied()).map(|last| last - LASTING);
+        traffic.is_down = is_whole && sent.is_down;
         let absence = may_be_absent.then(|| traffic.absence()).flatten();
         Vec::from_iter(absence.into_iter().chain(traffic.silences()).map(|it| from_silence(service, measure, it)))
     };
@@ -308,7 +311,6 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
     }
     // The trickle may consist of health checks. The search below leaves these out, and gives a clearer finding.
     findings.retain(|it| it.trickle_max.is_none());
-    let beginnings = BTreeSet::from_iter(requests.values().filter_map(|minutes| minutes.keys().next().copied()));
     let count = |all: &[&Minutes]| all.iter().flat_map(|minutes| minutes.values()).map(|it| it.count).sum::<f64>();
     for environment in BTreeSet::from_iter(operations.iter().map(|it| &it.environment)) {
         let busy_min = MISSED_SHARE * count(&of_users(requests, environment, None));
@@ -319,8 +321,10 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
             let [recent, before] = [requests, &earlier.requests].map(|all| of_users(all, environment, name));
             for finding in find(Measure::Requests, &recent, &before, name.is_none()) {
                 let since = finding.episode.since;
-                let is_renamed =
-                    beginnings.range(since - LASTING..since + CALM).any(|at| *at >= system.read_from + LASTING);
+                // An operation can go on under another name, but all of them only in another environment.
+                let heirs = requests.iter().filter(|(it, _)| name.is_some() || it.environment != *environment);
+                let near = since.max(system.read_from + 2 * LASTING) - LASTING..since + CALM;
+                let is_renamed = heirs.filter_map(|(_, minutes)| minutes.keys().next()).any(|at| near.contains(at));
                 // A silence that has ended must not hide an open one: only health checks or a trickle may be back.
                 let is_open = finding.episode.until.is_none();
                 let covers = |wider: &Finding| {

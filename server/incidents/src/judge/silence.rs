@@ -39,8 +39,10 @@ pub(super) struct Traffic<'t> {
     earlier: &'t [&'t Minutes],
     /// Worked out only once rows seem to be missing.
     habits: OnceCell<Habits<'t>>,
-    /// True if health checks or scrapes show that the sender is meant to keep running.
-    pub(super) is_watched: bool,
+    /// True if the sender's health checks have stopped with its last rows.
+    pub(super) is_unchecked: bool,
+    /// True if the sender's scrapes fail.
+    pub(super) is_down: bool,
 }
 
 impl<'t> Traffic<'t> {
@@ -51,7 +53,8 @@ impl<'t> Traffic<'t> {
             recent: added_up(operations),
             earlier,
             habits: OnceCell::new(),
-            is_watched: false,
+            is_unchecked: false,
+            is_down: false,
         }
     }
 
@@ -115,7 +118,7 @@ impl<'t> Traffic<'t> {
             return None;
         }
         let Expected { usual, least, is_agreed } = self.habits().expected(before, &time).or_else(|| {
-            let starts = (before[0].first..since - 2 * LASTING).step_by(MINUTE as usize);
+            let starts = (before[0].first..since - LASTING).step_by(MINUTE as usize);
             let least = starts.map(|start| self.rate(start..start + LASTING)).fold(rate, f64::min);
             // Without earlier days, a gradual fall may be the evening.
             let first = count_in(later, since..since + LASTING);
@@ -177,24 +180,35 @@ impl<'t> Traffic<'t> {
         let until = self.recent.get(back).map(|rows| rows.first);
         let time = since..until.unwrap_or(self.system.observed.end);
         let length = time.end - time.start;
-        let pause_max = (length > SILENCE_MIN).then(|| self.habits().pause_max(since).max(SILENCE_MIN))?;
+        let habits = (length > SILENCE_MIN).then(|| self.habits())?;
+        // Against signs of a death, the lulls of a single day prove nothing. Failing scrapes also leave no slack.
+        let is_last = from > 0 && from == self.recent.len() && !habits.is_scheduled;
+        let is_down = is_last && self.is_down;
+        let doubts_days = is_last && (self.is_down || self.is_unchecked) && habits.days.iter().flatten().count() <= 1;
+        let pause_max = if is_down || doubts_days { SILENCE_MIN } else { habits.pause_max(since).max(SILENCE_MIN) };
         if length <= pause_max || length <= pause_max.saturating_add(self.running(since)) {
             return None;
         }
         let before = &self.recent[..from];
         let last_minutes = &before[from.saturating_sub(2 * BUSY_MINUTES_MIN)..];
-        let by_days = self.habits().expected(before, &time);
+        let by_days = habits.expected(before, &time).filter(|it| !doubts_days || FACTOR * it.least > it.usual);
         let expected = match &by_days {
+            Some(by_days) if is_down => by_days.usual,
+            // Traffic that has already dropped has longer pauses than the earlier days had.
+            Some(by_days) if from == back && from >= 2 * BUSY_MINUTES_MIN => {
+                let busiest = last_minutes.iter().map(|rows| rows.count).fold(0.0, f64::max);
+                by_days.least.min(busiest * length as f64 / MINUTE as f64)
+            }
             Some(by_days) => by_days.least,
             None if from == back => self.recent_rate(before, last_minutes)? * length as f64,
             None => self.recent_rate(before, last_minutes).and(lowest_rate(before))? * length as f64,
         };
-        let sampled = if from > 0 { last_minutes } else { self.habits().days.iter().flatten().next()? };
+        let sampled = if from > 0 { last_minutes } else { habits.days.iter().flatten().next()? };
         let samples: f64 = sampled.iter().map(|rows| rows.samples).sum();
         let sample_rate = samples / sampled.iter().map(|rows| rows.count).sum::<f64>();
         let missing = expected * sample_rate;
         let came = sample_rate * self.recent[from..back].iter().map(|rows| rows.count).sum::<f64>();
-        let is_enough = missing >= if self.habits().is_scheduled { 1.0 } else { SAMPLES_MIN };
+        let is_enough = missing >= if habits.is_scheduled { 1.0 } else { SAMPLES_MIN };
         // By chance, the count that arrived may be two standard errors below the true rate.
         (is_enough && came + 2.0 * came.sqrt() < TRICKLE * missing).then(|| Silence {
             episode: Episode { symptom: Symptom::Silent, since, until, milder_since: None },
@@ -224,7 +238,8 @@ impl<'t> Traffic<'t> {
         counts.sort_by(f64::total_cmp);
         // Take the lower of mean and median. A burst inflates the mean, and the median ignores minutes without rows.
         let rate = (counts.iter().sum::<f64>() / length as f64).min(counts[counts.len() / 2] / MINUTE as f64);
-        (has_enough && before.len() >= BUSY_MINUTES_MIN && (self.is_watched || !is_job)).then_some(rate)
+        (has_enough && before.len() >= BUSY_MINUTES_MIN && (self.is_unchecked || self.is_down || !is_job))
+            .then_some(rate)
     }
 }
 

@@ -10,6 +10,7 @@
 //! | a job on a fixed schedule | 10 minutes | 25 minutes |
 use super::days::{self, DAYS, Daily, Oddity, SLACK, is_weekend_somewhere, typical};
 use super::figures::{Micros, Minutes};
+use super::search::SETTLED;
 use super::system::System;
 use super::tally::{FACTOR, SAMPLES_MIN, median};
 use metlog_model::time::{DAY, MINUTE};
@@ -134,8 +135,10 @@ impl<'h> Habits<'h> {
         }
         lulls.extend(found.iter().cloned());
         let todays = holes(recent, 0);
-        // Today's last holes may be the crash loop that is being judged.
-        found.extend(todays.iter().filter(|it| it.time.start < system.observed.end - SLACK).cloned());
+        // Today's last brief holes may be the crash loop that is being judged.
+        found.extend(
+            todays.iter().filter(|it| it.length() >= SETTLED || it.time.start < system.observed.end - SLACK).cloned(),
+        );
         let count = days.iter().flatten().count();
         let usual_today = found.iter().filter(|it| it.days_ago == 0 && it.is_frequent(&found, count));
         let mut pause = usual_today.map(|hole| longest_pause(recent, &hole.time)).max().unwrap_or_default();
@@ -167,8 +170,11 @@ impl<'h> Habits<'h> {
     /// Returns how long a pause that begins at `since` can last without being a silence.
     pub(super) fn pause_max(&self, since: Micros) -> Micros {
         let daily = self.days.each_ref().map(|day| Some(longest_pause(day.as_ref()?, &(since - SLACK..since + SLACK))));
-        let longest = typical(daily, false, |pause| *pause as f64).unwrap_or_default().max(self.pause);
-        (longest as f64 * if self.is_scheduled { SCHEDULED_PAUSES } else { PAUSES }) as Micros
+        let daily = typical(daily, false, |pause| *pause as f64).unwrap_or_default();
+        let allowed =
+            |pause: Micros| (pause as f64 * if self.is_scheduled { SCHEDULED_PAUSES } else { PAUSES }) as Micros;
+        // A long pause at a fixed time, such as for maintenance, varies far less than the pauses between bursts.
+        allowed(self.pause).max(allowed(daily).min(daily + SETTLED))
     }
 
     /// Returns the number of rows in `time` on the typical day.

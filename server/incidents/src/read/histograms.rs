@@ -239,7 +239,8 @@ fn matchers(jobs: &[&str]) -> String {
     let jobs = jobs.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
     // The pattern requires a slash, so that it does not match the label `endpoint="metrics"` that the Prometheus
     // operator gives every series.
-    let routes = ROUTE_LABELS.map(|label| format!(r#", {label}!~"(?i).*/({})/*""#, PROBES.replace('*', "[*]")));
+    let probes = Vec::from_iter(PROBES.split('|').map(regex::escape)).join("|").replace('\\', r"\\");
+    let routes = ROUTE_LABELS.map(|label| format!(r#", {label}!~"(?i)[^{{<:]*/({probes})/*""#));
     let calls = ["grpc_service", "rpc_service", "rpc_method"].map(|label| format!(r#", {label}!~".*{GRPC_HEALTH}.*""#));
     format!(r#"{{job=~"{jobs}"{}{}}}"#, routes.concat(), calls.concat())
 }

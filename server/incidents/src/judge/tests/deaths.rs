@@ -78,6 +78,30 @@ fn a_pause_that_two_days_share_is_usual_only_around_that_time() {
 }
 
 #[test]
+fn a_daily_pause_excuses_little_more_than_its_own_length() {
+    let pauses = [1, 3, 7].map(|day| (day, -20..10));
+    let dead_for =
+        |minutes| severities(WEDNESDAY, 7, |ago| WELL.filter(|_| ago > minutes * MINUTE && !is_in(&pauses, ago)));
+    assert_eq!([40, 50].map(dead_for), [vec![], vec![Some(Critical)]]);
+}
+
+#[test]
+fn signs_of_a_death_outweigh_the_lulls_of_one_day_and_a_near_evening() {
+    let dead = |days, lulls: &[Stretch]| {
+        stored(WEDNESDAY, days, |ago| WELL.filter(|_| ago > 6 * MINUTE && !is_in(lulls, ago)))
+    };
+    for lulls in [&[(1, 10..600)][..], &[(1, -30..600)], &[(1, -110..-95), (1, -20..-5)]] {
+        let found = lasting(with_operation(dead(1, lulls), "", "/healthz", dead(1, lulls)));
+        assert_eq!(found[0].0, Some(Critical), "{lulls:?}");
+    }
+    for (closing, expected) in [(40, Some(Critical)), (-6, None)] {
+        let mut office = dead(7, &[1, 3, 7].map(|day| (day, closing..600)));
+        office.services.get_mut("api").unwrap().is_down = true;
+        assert_eq!(lasting(office).pop().and_then(|(severity, _)| severity), expected);
+    }
+}
+
+#[test]
 fn the_time_before_the_installation_is_no_lull() {
     for age in [DAY - 30 * MINUTE, DAY + 30 * MINUTE] {
         assert_eq!(severities(WEDNESDAY, 1, |ago| WELL.filter(|_| (6 * MINUTE..age).contains(&ago))), [Some(Critical)]);
@@ -181,14 +205,27 @@ fn a_gentle_slowdown_is_sent_before_it_is_tenfold_even_on_the_first_day() {
 
 #[test]
 fn only_the_end_of_a_route_tells_a_health_check() {
-    for name in
-        ["GET /healthz", "/api/Health/", "GET health/", "ping", "GET /health/live", "grpc.health.v1.Health/Check"]
-    {
+    for name in [
+        "GET /healthz",
+        "/api/Health/",
+        "GET health/",
+        "ping",
+        "/health?full=1",
+        "GET /health/live",
+        "grpc.health.v1.Health/Check",
+    ] {
         assert!(is_probe(name), "{name}");
     }
-    for name in
-        ["GET /health-plans/{id}", "POST /api/metrics/query", "/api/health/records", "/shipping", "process metrics", ""]
-    {
+    for name in [
+        "GET /health-plans/{id}",
+        "POST /api/metrics/query",
+        "/api/health/records",
+        "/shipping",
+        "POST /v1/metrics",
+        "GET /patients/{id}/health",
+        "process metrics",
+        "",
+    ] {
         assert!(!is_probe(name), "{name}");
     }
 }

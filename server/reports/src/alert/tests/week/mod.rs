@@ -52,7 +52,7 @@ struct Score {
     rightly_named: usize,
     /// The faults that were notified more than once, or more than twice if the fault got worse.
     repeated: usize,
-    /// The faults that were notified as slowness, and not again when all requests failed.
+    /// The faults that were notified while mild, and not again when no request was served.
     hidden: usize,
     /// The deaths, and the crash loops of busy services, whose alert resolved while they lasted.
     resolved_early: usize,
@@ -90,7 +90,12 @@ impl Score {
         let Some(first) = pages.first() else { return false };
         let gets_worse = matches!(fault.kind, Kind::SlowThenOutage | Kind::FailuresThenDeath | Kind::Leak);
         let is_repeated = pages.len() > 1 + usize::from(gets_worse);
-        let is_hidden = fault.kind == Kind::SlowThenOutage && !pages.iter().any(|page| page.summary.contains(" fail"));
+        let lacks = |word: &str| !pages.iter().any(|page| page.summary.contains(word));
+        let is_hidden = match fault.kind {
+            Kind::SlowThenOutage => lacks(" fail"),
+            Kind::FailuresThenDeath => fault.is_steady && pages.len() == 1 && lacks("silent"),
+            _ => false,
+        };
         let is_busy_loop = matches!(fault.kind, Kind::CrashLoop | Kind::DeathLoop) && fault.samples >= BUSY;
         let is_dead = matches!(fault.kind, Kind::Death | Kind::FailuresThenDeath);
         let is_resolved_early = (is_busy_loop || is_dead) && first.resolved.is_some_and(|at| at < fault.time.end);
