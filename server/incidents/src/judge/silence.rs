@@ -182,7 +182,8 @@ impl<'t> Traffic<'t> {
         let length = time.end - time.start;
         let habits = (length > SILENCE_MIN).then(|| self.habits())?;
         // Against signs of a death, the lulls of a single day prove nothing. Failing scrapes also leave no slack.
-        let is_last = from > 0 && from == self.recent.len() && !habits.is_scheduled;
+        let is_job = habits.is_scheduled && habits.pause_max(since) > LASTING;
+        let is_last = from > 0 && from == self.recent.len() && !is_job;
         let is_down = is_last && self.is_down;
         let doubts_days = is_last && (self.is_down || self.is_unchecked) && habits.days.iter().flatten().count() <= 1;
         let pause_max = if is_down || doubts_days { SILENCE_MIN } else { habits.pause_max(since).max(SILENCE_MIN) };
