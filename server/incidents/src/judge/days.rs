@@ -61,6 +61,8 @@ pub(super) struct Oddity {
     pub(super) time: Range<Micros>,
     /// The share of the requests that were bad or missing.
     pub(super) share: f64,
+    /// True if the oddity may be part of a crash loop, because nothing in it lasted for [`SETTLED`].
+    pub(super) is_brief: bool,
 }
 
 impl Oddity {
@@ -87,7 +89,7 @@ impl Oddity {
     pub(super) fn is_frequent(&self, all: &[Oddity], days: usize) -> bool {
         let mut separate = Vec::from_iter(self.alike(all));
         separate.dedup_by(|next, first| {
-            next.length() < SETTLED && next.days_ago == first.days_ago && next.time.start - first.time.start <= SLACK
+            next.is_brief && next.days_ago == first.days_ago && next.time.start - first.time.start <= SLACK
         });
         separate.len() > days.min(DAYS.len() - 1)
     }
@@ -111,7 +113,7 @@ pub(super) fn remove_faults(days: &mut Daily<Vec<&Figures>>, tally: impl Fn(&[&F
         let runs = buckets.split(|bucket| bucket.share() < FACTOR * usual).map(Tally::sum);
         for run in runs.filter(|run| run.bad >= BAD_MIN) {
             let time = run.first + days_ago * DAY..run.last + 1 + days_ago * DAY;
-            let oddity = Oddity { days_ago, time, share: run.share() };
+            let oddity = Oddity { days_ago, time, share: run.share(), is_brief: run.last - run.first < SETTLED };
             let rest = Tally { all: whole.all - run.all, bad: whole.bad - run.bad, ..whole }.expected_share();
             certain.extend((run.share() > rest.max(COMMON) && surprise(run, rest) >= BEGINS).then(|| oddity.clone()));
             oddities.push(oddity);

@@ -86,9 +86,16 @@ fn filling(day: &[Rows], hole: &Range<Micros>) -> Option<Rows> {
 fn holes(day: &[Rows], days_ago: i64) -> Vec<Oddity> {
     let busy_min = median(day.to_vec(), |rows| rows.count).map_or(0.0, |usual| DROPPED * usual.count);
     let busy = Vec::from_iter(day.iter().copied().filter(|rows| rows.count > busy_min));
-    let long = pauses(&busy).map(|time| time.start + 1..time.end).filter(|time| time.end - time.start > SILENCE_MIN);
+    let rate = |rows: Rows| rows.count / MINUTE.max(rows.last - rows.first) as f64;
+    let long = busy.windows(2).filter_map(|two| {
+        let time = two[0].last + 1..two[1].first;
+        let length = time.end - time.start;
+        // At dawn, traffic wavers around `busy_min` without any hole.
+        let is_deep = || FACTOR * count_in(day, time.clone()) < rate(two[0]).min(rate(two[1])) * length as f64;
+        (length > SILENCE_MIN && is_deep()).then_some(time)
+    });
     let holes = long.filter(|time| filling(day, time).is_some_and(|missing| FACTOR * missing.samples >= SAMPLES_MIN));
-    holes.map(|time| Oddity { days_ago, time, share: 1.0 }).collect()
+    holes.map(|time| Oddity { days_ago, is_brief: longest_pause(day, &time) < SETTLED, time, share: 1.0 }).collect()
 }
 
 fn fill(day: &mut Vec<Rows>, hole: &Range<Micros>) {
@@ -129,16 +136,14 @@ impl<'h> Habits<'h> {
             let own = Vec::from_iter(own.map(|it| Rows { first: it.first + ago, last: it.last + ago, ..*it }));
             let Some(last) = own.last() else { continue };
             let edges = [time.start + ago..own[0].first, last.last..time.end + ago];
-            lulls.extend(edges.map(|time| Oddity { days_ago, time, share: 1.0 }));
+            lulls.extend(edges.map(|time| Oddity { days_ago, time, share: 1.0, is_brief: false }));
             found.extend(holes(&own, days_ago));
             *day = Some(own);
         }
         lulls.extend(found.iter().cloned());
         let todays = holes(recent, 0);
         // Today's last brief holes may be the crash loop that is being judged.
-        found.extend(
-            todays.iter().filter(|it| it.length() >= SETTLED || it.time.start < system.observed.end - SLACK).cloned(),
-        );
+        found.extend(todays.iter().filter(|it| !it.is_brief || it.time.start < system.observed.end - SLACK).cloned());
         let count = days.iter().flatten().count();
         let usual_today = found.iter().filter(|it| it.days_ago == 0 && it.is_frequent(&found, count));
         let mut pause = usual_today.map(|hole| longest_pause(recent, &hole.time)).max().unwrap_or_default();
