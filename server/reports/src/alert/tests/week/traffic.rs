@@ -5,9 +5,7 @@ use super::chance::Chance;
 use super::story::{Change, Event, Story};
 use crate::range::Micros;
 use metlog_incidents::figures::{Bin, Figures, Minutes};
-use metlog_incidents::{
-    Charts, Operation, Operations, Peer, Role, Sent, Source, Span, System, Target, on_earlier_days,
-};
+use metlog_incidents::{Charts, Operation, Operations, Peer, Role, Sent, Source, Span, System, Target, earlier_times};
 use metlog_model::time::{HOUR, MINUTE, SECOND, minute_of};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -65,6 +63,7 @@ impl Condition {
                 Change::Creeps(factor) => it.slowness *= 1.0 + part * progress * (factor - 1.0),
                 Change::Dead => it.dead = it.dead.max(part),
                 Change::Idle => it.idle = it.idle.max(part),
+                Change::Loses(share) => it.idle = it.idle.max(part * share),
                 Change::CallsFail(share) => it.failing_calls = part * share,
                 Change::CallsWait => it.call_slowness = 1.0 + 30.0 * part,
                 Change::Late | Change::Sampled(..) | Change::Restart => (),
@@ -247,7 +246,7 @@ impl<'s> Traffic<'s> {
         let observed = read_from.max(self.story.time.start)..now;
         let mut system = System { read_from, observed, judged_from, ..System::default() };
         system.peers.extend(self.callees.iter().map(peer));
-        let days = on_earlier_days(&(read_from..now / HOUR * HOUR + HOUR));
+        let days = earlier_times(&system);
         let late =
             Vec::from_iter(self.story.events.iter().filter(|it| it.change == Change::Late && it.time.contains(&now)));
         for (subject, minutes) in &self.minutes {
@@ -298,6 +297,9 @@ impl<'s> Traffic<'s> {
                 };
                 let sent = system.services.entry(service.to_owned()).or_default();
                 sent.offer(metric);
+                let is_dead =
+                    |it: &Event| it.change == Change::Dead && covered(it, &(arrived - MINUTE..arrived)) == 1.0;
+                sent.is_down = is_scraped && self.story.events.iter().any(is_dead);
                 if sent.source != Source::Spans {
                     sent.earlier.requests = named("", earlier);
                 }
