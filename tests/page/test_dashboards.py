@@ -169,5 +169,5 @@ def test_pasted_rule_has_its_runbook_and_no_raw_placeholders(start_metlog):
     shown = metlog.get(page).decode()
     assert "‹job› is down" in shown and "{{" not in text(shown)
     assert dict(links(shown))["Runbook"] == "https://wiki.example.org/down"
-    on_page = ["Down: 1" in metlog.get(f"/services?service={name}").decode() for name in ["mailer", "shop"]]
+    on_page = ["mailer is down" in metlog.get(f"/services?service={name}").decode() for name in ["mailer", "shop"]]
     assert on_page == [True, False]

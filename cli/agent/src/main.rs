@@ -31,7 +31,7 @@ fn run() -> Result<(), Failure> {
         Command::Listen(options) => listen::run(&options),
         Command::Status(options) => status::run(&options),
         Command::Health(options) => health::run(&options),
-        Command::Check(options) => check::run(Program::Agent, &options),
+        Command::Check(options) => check::run(Program::Agent, &options, |_| Ok(String::new())),
         Command::Reload(options) => reload::run(&options),
         Command::Recover(options) => recover::run(Program::Agent, &options),
         Command::Completions { shell } => print(&completions::script(shell)),

@@ -1,6 +1,7 @@
 //! The commands of `metlog`. Most have a file or directory of their own name. `import` is in `open`, `listen` is in
 //! `up`, and `compact`, `delete` and `verify` are in `warehouse`. Most of the commands that `metlog-agent` also has are
 //! in the crate `metlog-daemon`.
+pub mod check_rules;
 pub mod completions;
 pub mod ddl;
 pub mod decode;

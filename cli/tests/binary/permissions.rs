@@ -241,6 +241,8 @@ const SAVING: &[Line] = &[
     ("POST /reports/{name}/copy", Refused, "/reports/top-tokens/copy sql=select+1"),
     ("GET /reports/{name}/edit", Nothing, "/reports/x/edit"),
     ("POST /reports/{name}/edit", Refused, "/reports/x/edit sql=select+1"),
+    ("GET /alerts/import", Refused, "/alerts/import"),
+    ("POST /alerts/import", Refused, "/alerts/import rules=groups:"),
     ("GET /alerts/new", Refused, "/alerts/new"),
     ("POST /alerts/new", Refused, "/alerts/new sql=select+*+from+messages"),
     ("POST /alerts/test", Nothing, "/alerts/test receiver=x"),

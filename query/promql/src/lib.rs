@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //!
-//! - Only workers parse or evaluate what a user wrote.
+//! - In a server, only workers parse or evaluate what a user wrote.
 //! - An unsupported function or syntax fails with an error that names it.
 //! - A result from partial data has a warning.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -36,7 +36,9 @@ mod worker;
 
 pub use api::{OPENAPI, router};
 pub use catalog::FUNCTIONS;
-pub use request::rows_request;
+pub use pattern::translate as translate_pattern;
+pub use request::{rows_request, rule_request};
 pub use settings::Settings;
+pub use syntax::check;
 pub use timing::{Timing, duration};
 pub use worker::evaluate;

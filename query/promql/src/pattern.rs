@@ -26,7 +26,8 @@ pub(crate) fn anchored(pattern: &str) -> Result<Regex, Error> {
     })
 }
 
-fn translate(pattern: &str) -> String {
+/// Rewrites a pattern from RE2's syntax to that of the `regex` crate.
+pub fn translate(pattern: &str) -> String {
     let mut out = String::new();
     let mut rest = pattern;
     let mut in_class = false;

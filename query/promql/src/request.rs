@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Request {
     /// Evaluate an expression, and return the result as a table.
     Rows(Evaluation),
+    /// Like `Rows`, with a note for each metric in the expression that has no series.
+    Rule(Evaluation),
     /// Evaluate an expression, and return the body of an HTTP response. The variants below also return such a body.
     Query(Evaluation),
     Series(Lookup),
@@ -52,4 +54,10 @@ impl Request {
 /// by `value`.
 pub fn rows_request(expression: &str, timing: Timing) -> String {
     Request::Rows(Evaluation { expression: expression.to_owned(), timing, lookback: None, limit: None }).encode()
+}
+
+/// Like [`rows_request`], for an alert rule. The table has a note for each metric that has no series at all, since a
+/// rule on such a metric would look healthy.
+pub fn rule_request(expression: &str, timing: Timing) -> String {
+    Request::Rule(Evaluation { expression: expression.to_owned(), timing, lookback: None, limit: None }).encode()
 }

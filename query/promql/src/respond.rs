@@ -1,5 +1,6 @@
 //! Answers a request from storage. This runs in a query worker.
 use crate::eval::{self, LOOKBACK, Limits, Notes, QueryResult, SERIES_MAX};
+use crate::labels::{Comparison, Matcher, NAME};
 use crate::request::{Evaluation, Limit, Lookup, Request};
 use crate::storage::{Metadata, Selection, Storage};
 use crate::{json, missing_samples, rows, syntax};
@@ -11,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Answers a request. Returns a table for [`Request::Rows`], and otherwise a single cell with the body of the response.
+/// Answers a request. Returns a table for [`Request::Rows`] and [`Request::Rule`], and otherwise a single cell with the
+/// body of the response.
 ///
 /// # Errors
 /// [`ErrorKind::Request`] for an expression that does not parse, `UNEVALUABLE` for one that cannot be
@@ -26,6 +28,11 @@ pub(crate) fn respond(
     let body = match request {
         Request::Rows(evaluation) => {
             let (result, bound) = evaluate(evaluation, storage, &limits)?;
+            return rows::from_result(&result, bound, config);
+        }
+        Request::Rule(evaluation) => {
+            let (mut result, bound) = evaluate(evaluation, storage, &limits)?;
+            note_missing_metrics(&mut result.notes, storage)?;
             return rows::from_result(&result, bound, config);
         }
         Request::Query(evaluation) => {
@@ -52,6 +59,20 @@ fn evaluate(evaluation: &Evaluation, storage: &dyn Storage, limits: &Limits) -> 
     let mut outcome = eval::evaluate(&parsed, *timing, lookback.unwrap_or(LOOKBACK), storage, limits)?;
     truncate(&mut outcome.series, *limit, &mut outcome.notes);
     Ok((outcome, missing_samples::bound(&parsed.expression)))
+}
+
+/// Adds a note for each unmatched metric that has no series with other labels either.
+fn note_missing_metrics(notes: &mut Notes, storage: &dyn Storage) -> Result<(), Error> {
+    for (name, &(start, end)) in &notes.unmatched {
+        let matchers = &[Matcher::new(NAME, Comparison::Equal, name)?];
+        // A failure of this lookup must not fail the rule, whose result is already known.
+        let found = storage.label_values(NAME, &Selection { matchers, start, end, function: None });
+        if found.is_ok_and(|names| names.is_empty()) && storage.gap().is_none() {
+            let hint = if name.contains(':') { " Recording rules must run outside metlog." } else { "" };
+            notes.infos.insert(format!("The metric `{name}` has no series in the time that the rule reads.{hint}"));
+        }
+    }
+    Ok(())
 }
 
 fn notes_on_gap(storage: &dyn Storage) -> Notes {

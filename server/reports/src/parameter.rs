@@ -146,6 +146,14 @@ pub(crate) fn promql_names(text: &str) -> Vec<&str> {
     distinct(text, found_in_promql(text))
 }
 
+/// Returns true if PromQL has `$name` only inside strings and without braces, as in `{name="mssql$sales"}`. In an alert
+/// rule, that is plain text unless the report declares the parameter.
+pub fn may_be_text(promql: &str, name: &str) -> bool {
+    let places = Vec::from_iter(found_in_promql(promql).into_iter().filter(|place| name_at(promql, *place) == name));
+    let is_plain = |&(start, _, is_in_string): &Place| is_in_string && !promql[start..].starts_with("${");
+    !places.is_empty() && places.iter().all(is_plain)
+}
+
 /// A parameter's position: the offset of the colon or dollar sign, the end offset, and whether it is inside a string.
 pub(crate) type Place = (usize, usize, bool);
 

@@ -170,6 +170,9 @@ impl Prepared {
     /// If PromQL cannot be evaluated for the time range.
     pub fn query(&self, make: fn(String, &Permissions) -> Query, permissions: &Permissions) -> Result<Query, Error> {
         Ok(match self.timing.clone().transpose()? {
+            Some(timing) if self.round.is_some() => {
+                make(metlog_promql::rule_request(&self.filled.sql, timing), permissions).for_evaluator()
+            }
             Some(timing) => make(metlog_promql::rows_request(&self.filled.sql, timing), permissions).for_evaluator(),
             None => make(self.filled.sql.clone(), permissions).with_moment(self.as_of),
         })

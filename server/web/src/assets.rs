@@ -59,6 +59,7 @@ assets! {
     "explore.js",
     "promql.js",
     "draft.js",
+    "import.js",
     "completion.js",
     "elements.js",
     "refresh.js",

@@ -15,7 +15,7 @@ const SUBJECTS: &[(&str, &str, &str)] = &[
     ("fleet", "tests/fleet tests/reload", "server/fleet server/http query/read listener/src sink cli/daemon cli/agent"),
     ("warehouse", "tests/warehouse tests/stores", "warehouse sink listener/src query/engine cli/src cli/daemon"),
     ("queries", "tests/query tests/graphite", "query warehouse server/reports sink/src/graphite"),
-    ("metrics", "tests/metrics tests/prometheus", "query/promql query/engine listener/src schemas/formats warehouse"),
+    ("metrics", "tests/metrics tests/prometheus", "query/promql query/engine listener/src schemas/formats warehouse server/reports"),
     ("cluster", "tests/cluster", "server/cluster server/fleet query/engine cli/src/startup"),
     ("manual", "tests/manual", "README.md docs/start docs/guides docs/reference/deploying.md docker cli server/http"),
     ("openapi", "tests/query/openapi.py", "query server/http server/src server/fleet listener/src"),

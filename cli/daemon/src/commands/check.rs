@@ -17,16 +17,22 @@ use metlog_store::Store;
 const NOT_CHECKED: &str = "Not checked: whether the addresses are free, and whether the data directory is writable";
 
 /// Validates the file, and prints a short summary and any warnings. With `--online`, also probes the sinks. With
-/// `--lines`, prints what becomes of those log lines instead of the summary.
+/// `--lines`, prints what becomes of those log lines instead of the summary. `check_rules` checks the alert rules, and
+/// returns their part of the summary.
 ///
 /// # Errors
 /// Exit code 2 if the file is invalid. With `--online`, exit code 1 if a sink or a certificate is unusable.
-pub fn run(program: Program, options: &CheckOptions) -> Result<(), Failure> {
+pub fn run(
+    program: Program,
+    options: &CheckOptions,
+    check_rules: fn(&Config) -> Result<String, Failure>,
+) -> Result<(), Failure> {
     let config = config::load_for(program, Some(&options.config), None, &AddressOptions::default())?;
     if let Some(lines) = &options.lines {
         return super::trial::run(&config, lines, options.logger.as_deref());
     }
-    print(&format!("{}: fine\n{}", options.config.display(), summary(&config)))?;
+    let rules = check_rules(&config)?;
+    print(&format!("{}: fine\n{}{rules}", options.config.display(), summary(&config)))?;
     config.warn_of_unused();
     // The scrape jobs' files may exist only on the hosts that the configuration is for.
     config.scrape_file_problems().iter().for_each(|problem| tracing::warn!("{problem}"));

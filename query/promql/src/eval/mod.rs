@@ -38,7 +38,7 @@ use metlog_engine::{Error, ErrorKind};
 use natives::Natives;
 use series::{ABSENT, Emit, Grid, present, same_labels, update};
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
 
 /// How far back a selector looks for a sample, in milliseconds, unless the request says otherwise.
@@ -73,6 +73,9 @@ pub(crate) struct Notes {
     pub(crate) warnings: BTreeSet<String>,
     /// Less severe than warnings: an info may be a false alarm.
     pub(crate) infos: BTreeSet<String>,
+    /// The metric of each selector that matched no series, with the start and end of the time that the selector read.
+    /// The API does not return these.
+    pub(crate) unmatched: BTreeMap<String, (i64, i64)>,
 }
 
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use super::series::{ABSENT, Emit, is_present, present};
 use super::{Evaluator, Limits};
 use crate::functions::native::Native;
 use crate::functions::range::{self, OfHistograms, RangeFunction, RangeSamples, Reset};
-use crate::labels::Matcher;
+use crate::labels::{Comparison, Matcher, NAME};
 use crate::storage::{Selection, SeriesSamples, Track, VisitSamples, is_stale};
 use crate::timing::Timing;
 use crate::tree::{Range, Samples, Scalar, Shift, Vector};
@@ -28,7 +28,9 @@ fn count_until(times: &[i64], known: usize, limit: i64) -> usize {
 
 impl Evaluator<'_> {
     fn select(&self, selection: &Selection<'_>, visit: VisitSamples<'_>) -> Result<(), Error> {
+        let mut is_empty = true;
         self.storage.select(selection, &mut |labels, found| {
+            is_empty = false;
             self.limits.count_series()?;
             self.limits.work(match found {
                 SeriesSamples::Floats(times, _) => times.len(),
@@ -38,7 +40,12 @@ impl Evaluator<'_> {
                 }
             })?;
             visit(labels, found)
-        })
+        })?;
+        let name = selection.matchers.iter().find(|it| it.name == NAME && it.comparison == Comparison::Equal);
+        if let Some(name) = name.filter(|_| is_empty) {
+            self.notes.borrow_mut().unmatched.insert(name.value.clone(), (selection.start, selection.end));
+        }
+        Ok(())
     }
 
     /// Evaluates an instant selector. Each step gets `pick(time, value)` of the latest sample within the lookback.

@@ -45,6 +45,14 @@ pub(crate) fn parse(text: &str, timing: Timing) -> Result<Parsed, Error> {
     Ok(Parsed { expression, is_ordered: parser.is_ordered })
 }
 
+/// Checks an expression without evaluating it.
+///
+/// # Errors
+/// The first mistake, with its position.
+pub fn check(text: &str) -> Result<(), Error> {
+    parse(text, Timing::instant(0)?).map(drop)
+}
+
 /// Parses a selector without modifiers, as in `match[]`.
 ///
 /// # Errors

@@ -1,13 +1,14 @@
 //! Makes a rule from a report and its `[alert]` table.
-use super::details::Details;
-use super::instances::label_name;
+use super::details::{DESCRIPTION, Details, RUNBOOK};
+use super::instances::{Labels, label_name};
 use super::rule::{BUCKET, Comparison, DEFAULT_SEVERITY, PROMQL_MARK, Rule, RuleError};
+use super::template::Template;
 use crate::chart::{InvalidChart, TABLE};
 use crate::parameter::{INTERVAL, RATE_INTERVAL, Value as Literal, bucket_seconds};
 use crate::range::{Micros, Range, usual_length};
 use crate::report::{Problem, Report};
 use crate::statement::{Language, Statement};
-use metlog_document::value::{ValueError, any_text, list, scalar};
+use metlog_document::value::{ValueError, any_text, boolean, list, scalar};
 use metlog_document::{Document, Section};
 use metlog_model::duration::millis;
 use toml::de::DeValue;
@@ -62,6 +63,17 @@ impl Definition {
         if problems.is_empty() { Ok(Some(definition)) } else { Err(problems) }
     }
 
+    /// Parses a report that was translated from a rule of Prometheus.
+    ///
+    /// # Errors
+    /// Why the rule is refused. The message has no line numbers, since the user never sees the translated text.
+    pub fn from_translated(name: &str, text: &str) -> Result<Definition, RuleError> {
+        Definition::read(name, text).and_then(|found| found.ok_or_else(Vec::new)).map_err(|problems| RuleError {
+            name: name.to_owned(),
+            message: Vec::from_iter(problems.iter().map(Problem::without_line)).join("; "),
+        })
+    }
+
     fn from_report(report: &Report, root: &mut Section<'_>) -> Definition {
         let mut alert = root.section("alert");
         // A PromQL expression needs no threshold. As in Prometheus, every series in the result is then an alert.
@@ -104,14 +116,32 @@ impl Definition {
             rule.parameters.push((BUCKET.to_owned(), Literal::Seconds(bucket_seconds(&range))));
         }
         let receivers = alert.read("receiver", |value| list(value, any_text)).unwrap_or_default();
-        let details = Details {
-            description: report.answers.clone(),
-            labels: alert.texts("labels", label).into_iter().collect(),
-            runbook: alert.read("runbook", any_text).unwrap_or_default(),
-            is_chart: report.description.as_ref().is_some_and(|chart| chart.keys.kind() != "incidents"),
-        };
+        let details = details(report, &mut alert);
         alert.finish();
         Definition { rule, details, receivers }
+    }
+}
+
+fn details(report: &Report, alert: &mut Section<'_>) -> Details {
+    let runbook = alert.read("runbook", any_text).unwrap_or_default();
+    let mut annotations =
+        Labels::from([(DESCRIPTION.to_owned(), report.answers.clone()), (RUNBOOK.to_owned(), runbook)]);
+    annotations.extend(alert.texts("annotations", annotation));
+    let labels = Labels::from_iter(alert.texts("labels", label));
+    let is_from_prometheus = alert.read("prometheus", boolean).unwrap_or_default();
+    for (table, texts) in [("labels", &labels), ("annotations", &annotations)] {
+        for (name, text) in texts.iter().filter(|(_, text)| is_from_prometheus && text.contains("{{")) {
+            if let Err(why) = Template::check(text) {
+                alert.problem_in(table, name, why.to_string());
+            }
+        }
+    }
+    Details {
+        labels,
+        annotations,
+        keep_firing_for: alert.read("keep_firing_for", duration).unwrap_or(0),
+        is_from_prometheus,
+        is_chart: report.description.as_ref().is_some_and(|chart| chart.keys.kind() != "incidents"),
     }
 }
 
@@ -157,6 +187,10 @@ fn label(name: &str, text: &str) -> Result<(String, String), ValueError> {
         return Err(ValueError::Constraint { rule: "must be letters, digits and `_`, and not `alertname` or `rule`" });
     }
     Ok((name.to_owned(), text.to_owned()))
+}
+
+fn annotation(name: &str, text: &str) -> Result<(String, String), ValueError> {
+    if name.is_empty() { Err(ValueError::Empty) } else { Ok((name.to_owned(), text.to_owned())) }
 }
 
 /// Parses a threshold: a comparison such as `"> 5"`, `"any"`, or a plain number that must not be exceeded.

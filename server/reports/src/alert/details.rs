@@ -1,100 +1,165 @@
-//! The description, runbook and extra labels that a rule adds to its alerts, and the placeholders in these texts.
-use super::instances::{Evaluation, Labels, label_name};
-use crate::number::{rounded, short, span};
+//! The labels and annotations that a rule gives its alerts.
+//!
+//! A rule with `prometheus = true` differs from other rules:
+//!
+//! | | with the key | without |
+//! |---|---|---|
+//! | `__name__` and empty labels | dropped | kept |
+//! | `$labels` in an annotation | the labels of the series | the labels of the alert |
+//! | `{{ $value }}` | all digits | rounded |
+//! | an invalid template | makes the rule invalid | stays as written, and the rule has a note |
+use super::instances::{Labels, label_name};
+use super::template::{Error, Style, Template};
+use crate::range::Micros;
 use regex::{Captures, Regex};
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// Maximum length of an alert's description, in characters.
-const DESCRIPTION_MAX: usize = 1_000;
+/// The annotations that pages and messages show.
+pub(super) const SUMMARY: &str = "summary";
+pub(super) const DESCRIPTION: &str = "description";
+pub(super) const RUNBOOK: &str = "runbook_url";
+/// The most actions that are filled in one by one, in a template that does not work as a whole.
+const ACTIONS_MAX: usize = 50;
 
-/// Matches a placeholder in the syntax of Prometheus's templates: a label or the value, with an optional formatter.
-static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
-    let format = r#"(?<format>humanize\w*|printf\s+"[^"]*")"#;
-    let before = r#"(?<before>humanize\w*|printf\s+"[^"]*")"#;
-    let what = r"(?:(?:\$labels|\.Labels)\.(?<label>\w+)|(?<labels>\$labels)|\$value|\.Value)";
-    Regex::new(&format!(r"\{{\{{-?\s*(?:{before}\s+)?{what}\s*(?:\|\s*{format}\s*)?-?\}}\}}"))
-        .expect("a constant pattern is valid")
+/// Matches one `{{ … }}` of a template, and captures a keyword at the start, or else the first label or value.
+static ACTION: LazyLock<Regex> = LazyLock::new(|| {
+    let keyword = r"[-\s]*(?<keyword>if|else|end|with|range)\b";
+    let subject = r"[^{}]*?(?:(?:\$labels|\.Labels)\.(?<label>\w+)|(?<other>\$labels|\$value|\.Value))";
+    Regex::new(&format!(r"\{{\{{(?:{keyword}|{subject})[^{{}}]*\}}\}}")).expect("a constant pattern is valid")
 });
 
-/// A rule's description and labels. Both may have placeholders, such as `{{ $labels.job }}` and `{{ $value }}`.
+/// What a rule says besides its query and threshold. Labels and annotations are templates.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Details {
-    pub(super) description: String,
     /// The labels from `[alert.labels]`, which are added to every alert.
     pub labels: Labels,
-    /// The URL from `alert.runbook`, or the empty string.
-    pub(super) runbook: String,
+    /// The texts from `[alert.annotations]`, with the report's `answers` and the rule's `runbook`.
+    pub(super) annotations: Labels,
+    /// How long an alert keeps firing after its breach has ended.
+    pub(super) keep_firing_for: Micros,
+    /// True if the rule has `prometheus = true`.
+    pub(super) is_from_prometheus: bool,
     /// True if the rule's query is generated from a chart. The columns are then the chart's groups, whose names the
     /// author did not choose as labels. False for a chart of incidents, which has no groups.
     pub(super) is_chart: bool,
 }
 
+/// The value and the filled-in annotations of one alert.
+pub(super) struct Described {
+    pub value: f64,
+    pub annotations: Labels,
+}
+
 impl Details {
-    /// Returns the description of one alert, with the placeholders filled in.
-    pub(super) fn describe(&self, labels: &Labels, value: f64) -> String {
-        expand(&self.description, labels, value).chars().take(DESCRIPTION_MAX).collect()
-    }
-
-    /// Returns the URL of one alert's runbook, if the rule has one.
-    pub(super) fn runbook_of(&self, labels: &Labels, value: f64) -> Option<String> {
-        Some(expand(&self.runbook, labels, value)).filter(|url| !url.is_empty())
-    }
-
-    /// Returns the URL of the rule's runbook, unless a placeholder makes the URL differ between alerts.
+    /// Returns the URL of the rule's runbook, unless a template makes the URL differ between alerts.
     pub fn runbook(&self) -> Option<&str> {
-        Some(self.runbook.as_str()).filter(|url| !url.is_empty() && !url.contains("{{"))
+        self.annotations.get(RUNBOOK).map(String::as_str).filter(|url| !url.is_empty() && !url.contains("{{"))
     }
 
-    /// Rewrites a description for a page that is not about one alert: `{{ $labels.job }}` becomes `‹job›`.
-    pub fn in_general(description: &str) -> String {
-        let name = |found: &Captures<'_>| {
-            let other = if found.name("labels").is_some() { "labels" } else { "value" };
-            format!("‹{}›", found.name("label").map_or(other, |label| label.as_str()))
+    /// Returns the template for the headline of an alert, if the rule has one.
+    pub fn summary(&self) -> Option<&str> {
+        self.annotations.get(SUMMARY).map(String::as_str)
+    }
+
+    /// Rewrites a template for a page that is not about one alert: `{{ $labels.job }}` becomes `‹job›`.
+    pub fn in_general(template: &str) -> String {
+        let name = |found: &Captures<'_>| match (found.name("label"), found.name("other")) {
+            (Some(label), _) => format!("‹{}›", label.as_str()),
+            (_, Some(other)) => format!("‹{}›", other.as_str()[1..].to_lowercase()),
+            _ if &found["keyword"] == "else" => " / ".to_owned(),
+            _ => String::new(),
         };
-        PLACEHOLDER.replace_all(description, name).into_owned()
+        ACTION.replace_all(template, name).replace('\n', " ")
     }
 
-    /// Adds the rule's labels to each row that breaches the threshold, and makes the row's own label names valid. As in
-    /// Prometheus, the rule's labels override the labels of the row.
-    pub(super) fn label(&self, evaluation: Evaluation) -> Evaluation {
-        let labelled = evaluation.breaches.into_iter().map(|(of_row, value)| {
-            let of_row: Labels =
-                of_row.into_iter().map(|(name, text)| (label_name(&name, self.is_chart), text)).collect();
-            let own = self.labels.iter().map(|(name, text)| (name.clone(), expand(text, &of_row, value)));
-            (of_row.clone().into_iter().chain(own).collect(), value)
-        });
-        Evaluation { breaches: labelled.collect(), worst: evaluation.worst }
+    /// Makes an alert of each row that breaches the threshold, and returns the alerts by their labels. The rule's
+    /// labels override the labels of the row. Problems with templates are added to `notes`.
+    pub(super) fn describe(
+        &self,
+        breaches: BTreeMap<Labels, f64>,
+        notes: &mut Vec<String>,
+    ) -> BTreeMap<Labels, Described> {
+        let style = if self.is_from_prometheus { Style::Prometheus } else { Style::Rounded };
+        let mut own_labels = Vec::from_iter(self.labels.iter().map(|entry| Text::new(entry, style)));
+        let mut annotations = Vec::from_iter(self.annotations.iter().map(|entry| Text::new(entry, style)));
+        let rows = breaches.len();
+        let mut alerts = BTreeMap::new();
+        for (row, value) in breaches {
+            let row = if self.is_from_prometheus { of_series(row) } else { self.with_valid_names(row) };
+            let mut labels = self.with_valid_names(row.clone());
+            labels.extend(own_labels.iter_mut().map(|text| text.fill(&row, value)));
+            if self.is_from_prometheus {
+                labels.retain(|name, value| name != "__name__" && !value.is_empty());
+            }
+            let visible = if self.is_from_prometheus { &row } else { &labels };
+            let annotations = annotations.iter_mut().map(|text| text.fill(visible, value)).collect();
+            alerts.insert(labels, Described { value, annotations });
+        }
+        for Text { name, problem, .. } in own_labels.into_iter().chain(annotations) {
+            notes.extend(problem.map(|why| format!("The template of `{name}` does not work: {why}.")));
+        }
+        if alerts.len() < rows {
+            notes.push("Several rows end up with the same labels, and share one alert.".to_owned());
+        }
+        alerts
+    }
+
+    fn with_valid_names(&self, row: Labels) -> Labels {
+        row.into_iter().map(|(name, text)| (label_name(&name, self.is_chart), text)).collect()
     }
 }
 
-fn expand(text: &str, labels: &Labels, value: f64) -> String {
-    let fill = |found: &Captures<'_>| {
-        if let Some(name) = found.name("label") {
-            return labels.get(name.as_str()).cloned().unwrap_or_default();
+/// Returns the labels of a series, given the row of the series. A row has a prefix on names that are taken.
+fn of_series(mut row: Labels) -> Labels {
+    for name in ["alertname", "rule", "value"] {
+        if let Some(value) = row.remove(&format!("exported_{name}")) {
+            row.insert(name.to_owned(), value);
         }
-        if found.name("labels").is_some() {
-            return labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ");
-        }
-        match found.name("format").or(found.name("before")).map(|format| format.as_str()) {
-            Some("humanizePercentage") => format!("{}%", rounded(100.0 * value)),
-            Some("humanizeDuration") => span(value),
-            Some("humanize") => short(value),
-            _ => rounded(value),
-        }
-    };
-    PLACEHOLDER.replace_all(text, fill).into_owned()
+    }
+    row
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// One label or annotation of a rule, during one evaluation.
+struct Text<'t> {
+    name: &'t str,
+    written: &'t str,
+    style: Style,
+    /// `None` for plain text and for an invalid template.
+    template: Option<Template>,
+    problem: Option<Error>,
+}
 
-    #[test]
-    fn placeholders_are_filled_once_and_others_stay() {
-        let labels = Labels::from([("job".to_owned(), "{{ $value }}".to_owned())]);
-        let text =
-            "{{$labels.job}}|{{ $labels.no }}|{{ $value | humanizePercentage }}|{{ printf \"%.2f\" $value }}|{{ x }}";
-        assert_eq!(expand(text, &labels, 0.25), "{{ $value }}||25%|0.25|{{ x }}");
-        assert_eq!(Details::in_general(text), "‹job›|‹no›|‹value›|‹value›|{{ x }}");
+impl<'t> Text<'t> {
+    fn new((name, written): (&'t String, &'t String), style: Style) -> Text<'t> {
+        match written.contains("{{").then(|| Template::new(written, style)).transpose() {
+            Ok(template) => Text { name, written, style, template, problem: None },
+            Err(problem) => Text { name, written, style, template: None, problem: Some(problem) },
+        }
+    }
+
+    /// Returns the name and the text for one alert. A failing template never holds an alert back.
+    fn fill(&mut self, labels: &Labels, value: f64) -> (String, String) {
+        let text = match self.template.as_ref().map(|template| template.run(labels, value)) {
+            Some(Ok(text)) => text,
+            Some(Err(problem)) if self.style == Style::Prometheus => {
+                format!("<error expanding template: {}>", self.problem.insert(problem))
+            }
+            Some(Err(problem)) => {
+                self.problem = Some(problem);
+                self.fill_each_action(labels, value)
+            }
+            None => self.fill_each_action(labels, value),
+        };
+        (self.name.to_owned(), text)
+    }
+
+    /// Fills in each `{{ … }}` that works by itself, and leaves the rest as written.
+    fn fill_each_action(&self, labels: &Labels, value: f64) -> String {
+        let fill = |found: &Captures<'_>| {
+            let filled = Template::new(&found[0], self.style).and_then(|template| template.run(labels, value));
+            filled.unwrap_or_else(|_| found[0].to_owned())
+        };
+        ACTION.replacen(self.written, ACTIONS_MAX, fill).into_owned()
     }
 }

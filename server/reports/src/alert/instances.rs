@@ -5,6 +5,7 @@ use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Float64Type, Schema};
 use metlog_runtime::exposition::underscored;
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 /// An alert's labels: a row's strings, keyed by column.
@@ -12,8 +13,24 @@ pub type Labels = BTreeMap<String, String>;
 
 /// Maximum concurrent alerts per rule.
 pub const INSTANCES_MAX: usize = 1_000;
-/// Maximum length of a label value, in characters.
-const LABEL_CHARACTERS_MAX: usize = 200;
+/// The most bytes of a label's value that an alert keeps. A column of SQL can hold a whole stack trace.
+const LABEL_BYTES_MAX: usize = 4_096;
+/// The most characters of a label's value that pages and messages show. Alerts and silences that earlier releases stored
+/// have their labels cut to this length.
+const SHOWN_CHARACTERS_MAX: usize = 200;
+
+/// Returns as much of a label's value as pages and messages show.
+pub fn shortened(value: &str) -> &str {
+    value.char_indices().nth(SHOWN_CHARACTERS_MAX).map_or(value, |(end, _)| &value[..end])
+}
+
+/// Returns a label's value. The end of a very long text is replaced by a hash, so that different texts stay different.
+fn label_value(text: &str) -> String {
+    match text.split_at(text.floor_char_boundary(LABEL_BYTES_MAX)) {
+        (whole, "") => whole.to_owned(),
+        (start, rest) => format!("{start}…{}", hex::encode(&Sha256::digest(rest)[..8])),
+    }
+}
 
 /// What a rule's query returned.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -83,7 +100,7 @@ fn worst_of_each(
             let labels: Labels = texts
                 .iter()
                 .filter(|(_, column)| column.is_valid(row))
-                .map(|(name, column)| (name.clone(), column.value(row).chars().take(LABEL_CHARACTERS_MAX).collect()))
+                .map(|(name, column)| (name.clone(), label_value(column.value(row))))
                 .collect();
             found.breaches.entry(labels).and_modify(|known| *known = worse(*known, value)).or_insert(value);
             if found.breaches.len() > INSTANCES_MAX {

@@ -4,6 +4,7 @@
 //!
 //! - `definition` makes a `rule` and its `details` from a report's `[alert]` table.
 //! - `window` chooses the time range that a rule reads, and `instances` finds the threshold breaches in the rows.
+//! - `template` fills in the labels and annotations of each alert.
 //! - `state` decides which alerts are pending, firing or resolved.
 //! - `payload` formats alerts for each kind of receiver.
 //!
@@ -37,6 +38,7 @@ mod schedule;
 mod shared;
 mod silence;
 mod state;
+mod template;
 #[cfg(test)]
 mod tests;
 mod urgency;
@@ -44,12 +46,12 @@ mod window;
 
 pub use definition::Definition;
 pub use details::Details;
-pub use instances::{Evaluation, EvaluationError, Labels, compared_column, instances, values};
+pub use instances::{Evaluation, EvaluationError, Labels, compared_column, instances, shortened, values};
 pub use notify::TestError;
 pub use receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind, ReceiverStatus, Receivers, UnusableReceiver};
 pub use route::Route;
 pub use rule::{Rule, RuleError};
-pub use rules::RULES_MAX;
+pub use rules::{RULES_MAX, Rules, read_folder};
 pub use runner::{Alerts, Config, Seen};
 pub use saved::SavedRules;
 pub use shared::NotificationLog;

@@ -1,5 +1,6 @@
 //! Formats alerts for each kind of receiver: as Alertmanager's webhook body (version 4), as a request to Alertmanager's
 //! API, as a message for Slack, Teams or mail, and as an event for PagerDuty.
+use super::instances::shortened;
 use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
 use super::urgency::Urgency;
 use crate::exceptions::PAGE;
@@ -17,6 +18,8 @@ const NO_END: &str = "0001-01-01T00:00:00Z";
 const LINES_MAX: usize = 20;
 /// The most characters in the line for one alert.
 const CHARACTERS_MAX: usize = 350;
+/// The most characters of a description in a message.
+const DESCRIPTION_CHARACTERS_MAX: usize = 1_000;
 /// The most bytes of JSON for the lines of a card. Teams refuses a message of more than 28 KB.
 const TEAMS_BYTES_MAX: usize = 16_000;
 /// The longest subject. Mail programs do not show more.
@@ -48,6 +51,9 @@ fn annotations(Tracked { alert, context, .. }: &Tracked) -> Value {
     }
     if let Some(runbook) = context.as_ref().and_then(|it| it.runbook.as_deref()) {
         annotations["runbook_url"] = runbook.into();
+    }
+    for (name, text) in context.iter().flat_map(|it| &it.annotations) {
+        annotations[name] = text.as_str().into();
     }
     annotations
 }
@@ -86,7 +92,9 @@ fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
     if let Some([from, to]) = ranges.reduce(|one, two| [one[0].min(two[0]), one[1].max(two[1])]) {
         link.push_str(&format!("?from={}&to={}", iso(from), iso(to)));
         if let [one] = alerts {
-            link.extend(one.alert.labels.iter().map(|(name, value)| format!("&label.{name}={}", escaped(value))));
+            link.extend(
+                one.alert.labels.iter().map(|(name, value)| format!("&label.{name}={}", escaped(shortened(value)))),
+            );
         }
     }
     link
@@ -149,7 +157,7 @@ fn is_unprintable(c: char) -> bool {
 /// Returns one line with an alert's summary, threshold and labels.
 fn headline(tracked: &Tracked) -> String {
     let Alert { labels, summary, .. } = &tracked.alert;
-    let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={}", shortened(value))).collect();
     let labels = if labels.is_empty() { String::new() } else { format!(" ({})", labels.join(", ")) };
     let threshold = tracked.context.as_ref().and_then(|it| it.threshold.as_ref());
     let threshold = threshold.map(|threshold| format!(", threshold {threshold}")).unwrap_or_default();
@@ -214,7 +222,7 @@ fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
     for context in alerts.iter().take(LINES_MAX).filter_map(|tracked| tracked.context.as_ref()) {
         let runbook = context.runbook.as_ref().map(|url| format!("Runbook: {url}"));
         for text in [&context.description].into_iter().chain(&runbook) {
-            let line = text.replace(is_unprintable, " ");
+            let line: String = text.replace(is_unprintable, " ").chars().take(DESCRIPTION_CHARACTERS_MAX).collect();
             if !line.is_empty() && !lines.contains(&line) {
                 lines.push(line);
             }

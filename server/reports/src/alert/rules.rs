@@ -2,7 +2,7 @@
 use super::definition::Definition;
 use super::details::Details;
 use super::rule::{Rule, RuleError};
-use crate::report::{files_in, name_of, text_of};
+use crate::report::{Problem, ReportFile, files_in, is_rule_file, name_of};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -20,13 +20,43 @@ pub struct Rules {
     pub receivers: BTreeMap<String, Vec<String>>,
     /// The description, runbook and labels of each rule, by the rule's name.
     pub details: BTreeMap<String, Details>,
+    /// The recording rules in rule files, each as `NAME in FILE`.
+    pub skipped: Vec<String>,
 }
 
 impl Rules {
-    pub fn add(&mut self, Definition { rule, details, receivers }: Definition) {
+    pub(super) fn add(&mut self, Definition { rule, details, receivers }: Definition) {
         self.receivers.insert(rule.name.clone(), receivers);
         self.details.insert(rule.name.clone(), details);
         self.valid.push(rule);
+    }
+
+    /// Returns the error of the rule file that the rule called `name` came from, if that whole file is now invalid.
+    pub(super) fn error_of_file(&self, name: &str) -> Option<&RuleError> {
+        let mut of_files = self.errors.iter().filter(|error| is_rule_file(Path::new(&error.name)));
+        of_files.find(|file| name.strip_prefix(&file.name).is_some_and(|rest| rest.starts_with(':')))
+    }
+
+    /// Adds the rules of a file. If they do not all fit, none is added, so that the file raises only one alert.
+    fn add_file(&mut self, path: &Path) -> Result<(), Problem> {
+        let ReportFile { reports, skipped } = ReportFile::read(path)?;
+        let read = |(name, text): (String, Result<String, Problem>)| match text {
+            Ok(text) if is_rule_file(path) => Some(Definition::from_translated(&name, &text)),
+            Ok(text) => Definition::read(&name, &text).map_err(|all| RuleError::from_problems(&name, &all)).transpose(),
+            Err(problem) => Some(Err(RuleError::from_problems(&name, &[problem]))),
+        };
+        let found = Vec::from_iter(reports.into_iter().filter_map(read).take(RULES_MAX + 1));
+        if self.valid.len() + found.len() > RULES_MAX {
+            return Err(Problem::from_message(format!("there are more than {RULES_MAX} rules")));
+        }
+        for rule in found {
+            match rule {
+                Ok(definition) => self.add(definition),
+                Err(error) => self.errors.push(error),
+            }
+        }
+        self.skipped.extend(skipped.iter().map(|name| format!("{name} in {}", name_of(path))));
+        Ok(())
     }
 
     /// Returns the names of all rules, valid or not.
@@ -35,7 +65,7 @@ impl Rules {
     }
 }
 
-/// Reads the rules in a folder, sorted by name. A missing folder has no rules.
+/// Reads the rules in a folder. A missing folder has no rules.
 ///
 /// # Errors
 /// If the folder exists but cannot be listed. The rules may then still exist, so their alerts must not resolve.
@@ -46,14 +76,8 @@ pub fn read_folder(folder: &Path) -> std::io::Result<Rules> {
         files => files?,
     };
     for path in files {
-        let name = name_of(&path);
-        match text_of(&path).and_then(|text| Definition::read(&name, &text)) {
-            Ok(Some(_)) if rules.valid.len() >= RULES_MAX => {
-                rules.errors.push(RuleError { name, message: format!("there are more than {RULES_MAX} rules") });
-            }
-            Ok(Some(definition)) => rules.add(definition),
-            Ok(None) => (),
-            Err(problems) => rules.errors.push(RuleError::from_problems(&name, &problems)),
+        if let Err(problem) = rules.add_file(&path) {
+            rules.errors.push(RuleError::from_problems(&name_of(&path), &[problem]));
         }
     }
     Ok(rules)

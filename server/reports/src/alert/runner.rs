@@ -89,6 +89,8 @@ pub struct Alerts {
     pub(super) state: Mutex<State>,
     /// The rules that were valid when they were last read.
     pub(super) rules: Mutex<Vec<Rule>>,
+    /// The recording rules that the rule files had when they were last read.
+    pub(super) skipped: Mutex<Vec<String>>,
     /// The silences as they were last read. To avoid a deadlock, lock this before `state`.
     pub(super) silences: Mutex<LoadedSilences>,
     pub(super) log: OnceLock<NotificationLog>,
@@ -142,6 +144,7 @@ impl Alerts {
             saved_rules,
             state,
             rules,
+            skipped: Mutex::default(),
             silences,
             log,
             baselines,
@@ -248,6 +251,16 @@ impl Alerts {
             !user.is_restricted() || (state.is_of_saved_rule && self.saved_rules.is_visible(name, user))
         });
         rules
+    }
+
+    /// Returns the number of valid rules.
+    pub fn rule_count(&self) -> usize {
+        self.rules.lock().len()
+    }
+
+    /// Returns the recording rules in the rule files, which are not run. Restricted users see no rules from files.
+    pub fn skipped_for(&self, user: &Permissions) -> Vec<String> {
+        if user.is_restricted() { Vec::new() } else { self.skipped.lock().clone() }
     }
 
     /// Returns the library that stores the saved rules and the decisions about exceptions.

@@ -2,7 +2,7 @@
 //!
 //! Silences are saved items, so all servers of a warehouse share them. If the store cannot be read, the last known
 //! silences apply.
-use super::instances::Labels;
+use super::instances::{Labels, shortened};
 use super::runner::Alerts;
 use super::saved::REMOTE_INTERVAL;
 use super::state::{Audience, RuleState};
@@ -73,7 +73,9 @@ impl SavedSilence {
         own == rule
             && now < *until
             && (state.is_of_saved_rule || self.item.origin.loggers.is_none())
-            && required.iter().all(|(name, value)| labels.get(name) == Some(value))
+            && required
+                .iter()
+                .all(|(name, value)| labels.get(name).is_some_and(|it| it == value || shortened(it) == value))
     }
 }
 

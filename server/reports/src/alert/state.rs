@@ -5,7 +5,7 @@
 //! | none | a row breaches the threshold | pending |
 //! | pending | the breach has lasted for the rule's `for` | firing |
 //! | pending | the breach ends | the alert is dropped |
-//! | firing | the breach ends | resolved, or dropped if the alert was never posted |
+//! | firing | the breach has been over for `keep_firing_for` | resolved, or dropped if the alert was never posted |
 //! | resolved | the breach returns | firing |
 //! | resolved | the receiver accepts the resolution | the alert is dropped |
 //!
@@ -103,6 +103,9 @@ pub struct Tracked {
     /// The end of the latest window with a breach. An earlier window cannot resolve the alert.
     #[serde(default)]
     seen_until: Micros,
+    /// The end of the first window without a breach, while `keep_firing_for` keeps the alert firing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    absent_since: Option<Micros>,
     /// When the alert fired, if the breach was found while catching up on the past, and was already over by then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     found_late: Option<Micros>,
@@ -126,6 +129,9 @@ pub struct Context {
     /// The URL of the rule's runbook.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runbook: Option<String>,
+    /// The rule's annotations besides the summary, the description and the runbook.
+    #[serde(default, skip_serializing_if = "Labels::is_empty")]
+    pub annotations: Labels,
     /// The exception that the alert is about. The link then opens the exception's page instead of the report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exception: Option<ExceptionKey>,
@@ -170,6 +176,7 @@ impl Tracked {
             is_silenced: None,
             context: None,
             seen_until: now,
+            absent_since: None,
             found_late: None,
             fired: None,
             course: None,

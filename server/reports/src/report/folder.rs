@@ -1,39 +1,79 @@
-//! Lists and reads the report files in the reports folder.
+//! Lists and reads the files in the reports folder: reports in TOML, and Prometheus's rule files.
+use super::prometheus::{RuleFile, TranslatedRule};
 use metlog_document::Problem;
+use regex::Regex;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// Maximum size of a file.
-const FILE_BYTES_MAX: u64 = 256 * 1024;
+pub const FILE_BYTES_MAX: u64 = 256 * 1024;
 
-/// Returns the sorted paths of the report files in a folder.
+/// Matches a key that tells a rule file from other YAML in the folder, even if the file has a syntax error.
+static RULE_KEY: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r#"(?m)^[^#\n]*\b(?:groups|alert|record)["']?\s*:"#).expect("a constant pattern is valid")
+});
+
+/// What one file of the folder holds.
+#[derive(Debug, Default)]
+pub struct ReportFile {
+    /// The name of each report, with the TOML or the reason why a rule is refused.
+    pub reports: Vec<(String, Result<String, Problem>)>,
+    /// The names of the recording rules in a rule file.
+    pub skipped: Vec<String>,
+}
+
+/// Returns the sorted paths of the reports in a folder, followed by those of the rule files.
 ///
 /// # Errors
 /// If the folder cannot be listed.
 pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
-    files.sort();
+    files.retain(|path| is_rule_file(path) || path.extension().is_some_and(|extension| extension == "toml"));
+    files.sort_by_cached_key(|path| (is_rule_file(path), path.clone()));
     Ok(files)
 }
 
-/// Returns the name of the report in a file, which is the file's name without the extension.
-pub fn name_of(file: &Path) -> String {
-    file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
+/// Returns true if the file is named like a rule file. Hidden files, such as an editor's locks, are not.
+pub fn is_rule_file(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    !name.starts_with('.') && [".yml", ".yaml", ".rules"].iter().any(|extension| name.ends_with(extension))
 }
 
-/// Reads the text of a report's file.
-///
-/// # Errors
-/// If the file cannot be read, is not a regular file, or is too large.
-pub fn text_of(file: &Path) -> Result<String, Vec<Problem>> {
-    let text = match file.metadata() {
-        Ok(metadata) if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX => {
-            return Err(vec![Problem::from_message(format!(
-                "must be a regular file of at most {FILE_BYTES_MAX} bytes"
-            ))]);
+/// Returns a file's name without `.toml`, which is the name of the report in such a file.
+pub fn name_of(file: &Path) -> String {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    name.strip_suffix(".toml").unwrap_or(&name).to_owned()
+}
+
+impl ReportFile {
+    /// Reads a file. The rules called `Down` in `node.yml` get the names `node.yml:Down`, `node.yml:Down:2` and so on.
+    ///
+    /// # Errors
+    /// If the file cannot be read, is not a regular file, is too large, or is an invalid rule file.
+    pub fn read(file: &Path) -> Result<ReportFile, Problem> {
+        if file.metadata().is_ok_and(|metadata| !metadata.is_file() || metadata.len() > FILE_BYTES_MAX) {
+            return Err(Problem::from_message(format!("must be a regular file of at most {FILE_BYTES_MAX} bytes")));
         }
-        _ => std::fs::read_to_string(file),
-    };
-    text.map_err(|error| vec![Problem::from_message(format!("cannot be read: {error}"))])
+        let text = std::fs::read_to_string(file);
+        let text = text.map_err(|error| Problem::from_message(format!("cannot be read: {error}")))?;
+        if !is_rule_file(file) {
+            return Ok(ReportFile { reports: vec![(name_of(file), Ok(text))], skipped: Vec::new() });
+        }
+        if text.contains('\0') {
+            return Err(Problem::from_message("must be text in UTF-8".to_owned()));
+        }
+        if !RULE_KEY.is_match(&text) {
+            return Ok(ReportFile::default());
+        }
+        let RuleFile { alerts, skipped, .. } = RuleFile::read(&text)?;
+        let mut counts = BTreeMap::new();
+        let named = alerts.into_iter().map(|TranslatedRule { title, text }| {
+            let name = format!("{}:{}", name_of(file), title.replace([':', '/'], "_"));
+            let count = *counts.entry(name.clone()).and_modify(|count| *count += 1).or_insert(1);
+            (if count == 1 { name } else { format!("{name}:{count}") }, text)
+        });
+        Ok(ReportFile { reports: named.collect(), skipped })
+    }
 }

@@ -2,14 +2,16 @@
 mod chart;
 mod folder;
 mod parameter;
+mod prometheus;
 
 pub use chart::{CHART_KINDS, Chart, ChartKind, SUMMARIES, Summary};
-pub use folder::{files_in, name_of, text_of};
+pub use folder::{FILE_BYTES_MAX, ReportFile, files_in, is_rule_file, name_of};
 pub use metlog_document::Problem;
 pub use parameter::{InvalidInput, Parameter, ParameterType, chosen};
+pub use prometheus::{RuleFile, TranslatedRule};
 
 use crate::chart::{Keys, TABLE, Template};
-use crate::parameter::{OF_GRAFANA, TIME_ZONE};
+use crate::parameter::{OF_GRAFANA, TIME_ZONE, may_be_text};
 use crate::range::moment;
 use crate::saved::Item;
 use crate::statement::{Language, Statement};
@@ -125,6 +127,9 @@ impl Report {
             None => (language.names(&self.query.text), language.title()),
         };
         for name in used.iter().filter(|name| !is_built_in(name) && !is_declared(&self.parameters, name)) {
+            if language == Language::Promql && root.has("alert") && may_be_text(&self.query.text, name) {
+                continue;
+            }
             root.problem(language.key(), format!("`{}{name}` is not declared in [[parameters]]", language.sigil()));
         }
         for Parameter { name, .. } in self.parameters.iter().filter(|it| !used.contains(&it.name.as_str())) {

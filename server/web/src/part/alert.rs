@@ -2,7 +2,7 @@
 use crate::request::{RequestContext, segment};
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::alert::{Alert, OUTAGE, Phase, Rule, RuleState, Tracked};
+use metlog_reports::alert::{Alert, OUTAGE, Phase, Rule, RuleState, Tracked, shortened};
 use metlog_reports::exceptions::PAGE;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -71,5 +71,7 @@ pub(crate) fn runbook_of(tracked: &Tracked) -> Markup {
 }
 
 pub(crate) fn labels(labels: &BTreeMap<String, String>) -> Markup {
-    html! { @for (name, value) in labels { code { (visible(name)) "=" (visible(value)) } " " } }
+    html! { @for (name, value) in labels {
+        code { (visible(name)) "=" (visible(shortened(value))) @if shortened(value) != value { "…" } } " "
+    } }
 }

@@ -12,7 +12,7 @@ use super::rule::{Rule, RuleError};
 use super::rules::{Rules, read_folder};
 use super::runner::Alerts;
 use super::schedule::Schedule;
-use super::state::{Finding, OUTAGE, RuleState, State};
+use super::state::{OUTAGE, RuleState, State};
 use crate::range::Micros;
 use examine::{Examination, Occasion, Outcome};
 use futures::future::join_all;
@@ -83,13 +83,22 @@ impl Alerts {
     pub(super) async fn due_jobs(&self, now: Micros) -> Vec<Job> {
         let known: Vec<String> = self.state.lock().rules.keys().filter(|name| *name != OUTAGE).cloned().collect();
         let Some(found) = self.read_rules(&known).await else { return Vec::new() };
-        let names: Vec<&str> = found.names().collect();
+        // The rules of a file that has become invalid keep their alerts. Only the file raises an alert about that.
+        let suspended = Vec::from_iter(known.iter().filter_map(|name| Some((name, found.error_of_file(name)?))));
+        let names: Vec<&str> = found.names().chain(suspended.iter().map(|(name, _)| name.as_str())).collect();
+        self.skipped.lock().clone_from(&found.skipped);
         let before = std::mem::replace(&mut *self.rules.lock(), found.valid.clone());
         self.schedule.started.get_or_init(|| now);
         self.schedule.keep(&names);
         let mut state = self.state.lock();
         state.backlogs_since.get_or_insert(now);
         state.keep_rules(&names, now);
+        for (name, file) in suspended {
+            if let Some(own) = state.rules.get_mut(name) {
+                own.error = Some(format!("{}: {}", file.name, file.message));
+                own.gap = None;
+            }
+        }
         for RuleError { name, message } in &found.errors {
             let is_known = state.rules.get(name).is_some_and(|known| known.error.as_ref() == Some(message));
             if !is_known {
@@ -178,7 +187,6 @@ impl Alerts {
                 own.gap = gap;
                 own.examined = Some(examined);
                 for finding in findings {
-                    let finding = Finding { evaluation: details.label(finding.evaluation), ..finding };
                     own.record(rule, details, finding, now);
                 }
                 own.describe_exceptions(&exceptions);

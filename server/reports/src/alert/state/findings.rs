@@ -8,15 +8,15 @@
 //! | partial, for a count `< 5` | no, since the missing rows may be the reason | no |
 use super::incidents::named;
 use super::{BROKEN, Context, Phase, RuleState, Tracked};
-use crate::alert::details::Details;
-use crate::alert::instances::Evaluation;
+use crate::alert::details::{DESCRIPTION, Described, Details, RUNBOOK, SUMMARY};
+use crate::alert::instances::{Evaluation, Labels, shortened};
 use crate::alert::rule::{Comparison, Rule};
 use crate::incidents::is_paging_rule;
 use crate::range::Micros;
 use metlog_engine::Measure;
 use metlog_incidents::Incident;
 use metlog_model::time::MINUTE;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long an alert keeps firing if the breach was already over when found. The alert resolves sooner if the receiver
 /// accepts it.
@@ -68,9 +68,11 @@ impl RuleState {
         let caveat = gap.map(|why| format!(" (partial result: {why})")).unwrap_or_default();
         let mut kept = BTreeSet::new();
         let receivers = Vec::from_iter(self.route.receivers().cloned());
-        let copies = evaluation.breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
+        let mut breaches = details.describe(evaluation.breaches, &mut self.notes);
+        self.continue_shortened(&mut breaches);
+        let copies = breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
         let pages = is_paging_rule(&rule.sql);
-        for ((labels, &value), receiver) in copies {
+        for ((labels, &Described { value, ref annotations }), receiver) in copies {
             let mut new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
             let incident = named(&incidents, labels);
             if let Some(incident) = incident.filter(|_| pages) {
@@ -87,16 +89,20 @@ impl RuleState {
                 continue;
             }
             tracked.seen_until = end;
+            tracked.absent_since = None;
+            let mut annotations = annotations.clone();
+            annotations.retain(|_, text| !text.is_empty());
+            let summary = annotations.remove(SUMMARY);
+            let summary = summary.unwrap_or_else(|| format!("{}: {}", rule.title, compared.format_value(value)));
             let alert = &mut tracked.alert;
             alert.value = Some(value);
-            alert.summary = incident
-                .map_or_else(|| format!("{}: {}", rule.title, compared.format_value(value)), Incident::text)
-                + &caveat;
+            alert.summary = incident.map_or(summary, Incident::text) + &caveat;
             tracked.context = Some(Context {
-                description: details.describe(&alert.labels, value),
+                description: annotations.remove(DESCRIPTION).unwrap_or_default(),
                 threshold: threshold.clone(),
                 range: time_in_question(alert.since),
-                runbook: details.runbook_of(&alert.labels, value),
+                runbook: annotations.remove(RUNBOOK),
+                annotations,
                 exception: None,
                 is_incident: incident.is_some(),
             });
@@ -115,8 +121,40 @@ impl RuleState {
         let lasting =
             self.alerts.iter().filter(|(key, it)| !is_of_failure(key, it) && it.outlasts(certainty, end, now));
         kept.extend(lasting.map(|(key, _)| key.clone()));
+        if details.keep_firing_for > 0 {
+            self.keep_firing(&mut kept, details.keep_firing_for, end);
+        }
         self.keep_predecessors(&mut kept);
         self.resolve_all_but(&kept, now);
+    }
+
+    /// Adds the firing alerts to `kept` whose breach has been over for less than `length`. As in Prometheus, that time
+    /// counts from the first evaluation without the breach.
+    fn keep_firing(&mut self, kept: &mut BTreeSet<String>, length: Micros, end: Micros) {
+        for (key, tracked) in &mut self.alerts {
+            let would_resolve = tracked.alert.phase == Phase::Firing && !kept.contains(key);
+            if would_resolve && !is_of_failure(key, tracked) && end - *tracked.absent_since.get_or_insert(end) < length
+            {
+                kept.insert(key.clone());
+            }
+        }
+    }
+
+    /// Lets a breach continue an open alert that an earlier release stored with shortened labels. The alert would
+    /// otherwise be sent as resolved while the breach lasts.
+    fn continue_shortened(&self, breaches: &mut BTreeMap<Labels, Described>) {
+        let open = self.alerts.values().filter(|tracked| tracked.alert.phase != Phase::Resolved);
+        let open = BTreeSet::from_iter(open.map(|tracked| &tracked.alert.labels));
+        for labels in Vec::from_iter(breaches.keys().filter(|labels| !open.contains(labels)).cloned()) {
+            let short: Labels =
+                labels.iter().map(|(name, value)| (name.clone(), shortened(value).to_owned())).collect();
+            if open.contains(&short)
+                && !breaches.contains_key(&short)
+                && let Some(breach) = breaches.remove(&labels)
+            {
+                breaches.insert(short, breach);
+            }
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 mod gaps;
 mod incidents;
 mod notifications;
+mod prometheus;
 mod receivers;
 mod saved;
 mod servers;

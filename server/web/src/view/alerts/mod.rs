@@ -10,13 +10,13 @@ use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
-use crate::view::reports::edit;
+use crate::view::reports::{edit, import};
 use crate::view::route::Route;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use metlog_reports::alert::{Alerts, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, Rule, RuleState, SavedSilence};
-use metlog_reports::number::{rounded, span};
+use metlog_reports::number::{counted, rounded, span};
 use std::cmp::Reverse;
 
 const REFRESH_SECONDS: u32 = 5;
@@ -31,6 +31,8 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/alerts", show),
         Route::get(edit::NEW_ALERT, edit::new_alert),
         Route::post(edit::NEW_ALERT, edit::submit),
+        Route::get(import::IMPORT, import::show),
+        Route::post(import::IMPORT, import::submit),
         Route::post(receivers::TEST, receivers::test),
         Route::get(silences::NEW, silences::new),
         Route::post(silences::NEW, silences::create),
@@ -49,9 +51,17 @@ async fn show(request: RequestContext) -> Page {
     let (silenced, error) = alerts.silences_for(&request.rights, request.now).await;
     let mut rows = alerts.snapshot_for(&request.rights);
     if request.rights.can_edit() {
-        page.now(
-            html! { p.actions.top { a.button.primary href=(request.link(edit::NEW_ALERT, &[])) { "New alert" } } },
-        );
+        page.now(html! { p.actions.top {
+            a.button.primary href=(request.link(edit::NEW_ALERT, &[])) { "New alert" }
+            a.button href=(request.link(import::IMPORT, &[])) { "Import rules" }
+        } });
+    }
+    let skipped = alerts.skipped_for(&request.rights);
+    if !skipped.is_empty() {
+        page.now(html! { details.card #skipped {
+            summary { "Skipped: " (counted(skipped.len() as u64, "recording rule")) ", which metlog does not run" }
+            ul { @for name in &skipped { li { (visible(name)) } } }
+        } });
     }
     if request.rights.is_restricted() {
         page.now(html! { p.note { "Rules that may read other loggers than yours are not shown." } });

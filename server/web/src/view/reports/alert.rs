@@ -8,11 +8,11 @@ use crate::part::marks::Marks;
 use crate::part::measure::pinned;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::text::visible;
+use crate::text::{visible, visible_lines};
 use arrow::array::RecordBatch;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
-use metlog_reports::alert::{Definition, Labels, Phase, Rule, values};
+use metlog_reports::alert::{Definition, Details, Labels, Phase, Rule, shortened, values};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::chart::POINTS_MAX;
 use metlog_reports::exceptions;
@@ -41,10 +41,22 @@ pub(super) fn rule_of(report: &Report) -> Option<Rule> {
     Rule::read(&report.name, &report.text).ok().flatten().filter(|_| !report.is_built_in)
 }
 
-/// Renders a link to the rule's runbook, if all alerts of the rule share one runbook.
+/// Returns true if the report has a rule, even an invalid one.
+pub(super) fn is_rule(report: &Report) -> bool {
+    !report.is_built_in && Rule::read(&report.name, &report.text) != Ok(None)
+}
+
+/// Renders a link to the rule's runbook, if all alerts of the rule share one runbook. For a report without a
+/// description, the rule's summary comes first.
 pub(super) fn runbook(report: &Report) -> Markup {
     let definition = Definition::read(&report.name, &report.text).ok().flatten();
-    alert::runbook(definition.as_ref().and_then(|it| it.details.runbook()))
+    let details = definition.map(|it| it.details).unwrap_or_default();
+    html! {
+        @if let Some(summary) = details.summary().filter(|_| report.answers.is_empty()) {
+            (visible(&Details::in_general(summary)))
+        }
+        (alert::runbook(details.runbook()))
+    }
 }
 
 /// Describes in words when a rule fires.
@@ -90,18 +102,23 @@ pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Opti
     Some(split.flatten().map_or((query, rule), |rule| (rule.statement(), rule)))
 }
 
-/// Renders the rule's current alerts. If the URL names an alert by labels and that alert has resolved, says so too.
+/// Renders the rule's error, notes and current alerts. If the URL names an alert by labels and that alert has resolved,
+/// says so too.
 pub(super) async fn status(request: RequestContext, name: String, description: String) -> Markup {
     let Some((_, state, _)) = alert::with_silences(&request).await.into_iter().find(|(rule, ..)| *rule == name) else {
         return html! {};
     };
     let named = request.parameters.iter().filter_map(|(key, value)| Some((key.strip_prefix("label.")?, value)));
     let named: Labels = named.map(|(label, value)| (label.to_owned(), value.clone())).collect();
+    let is_named =
+        |labels: &Labels| labels.keys().eq(named.keys()) && labels.values().map(|it| shortened(it)).eq(named.values());
     let mut current: Vec<_> = state.alerts.values().filter(|it| it.alert.phase != Phase::Resolved).collect();
-    current.sort_by_key(|it| (it.alert.labels != named, it.alert.phase != Phase::Firing));
-    let last = state.history.iter().find(|change| change.labels == named && change.at >= request.range.start);
+    current.sort_by_key(|it| (!is_named(&it.alert.labels), it.alert.phase != Phase::Firing));
+    let last = state.history.iter().find(|change| is_named(&change.labels) && change.at >= request.range.start);
     let ended = last.filter(|change| change.phase == Phase::Resolved);
-    html! { @if !current.is_empty() || ended.is_some() {
+    let remarks =
+        html! { @for remark in state.error.iter().chain(&state.notes) { p.banner.warn { (visible(remark)) } } };
+    html! { (remarks) @if !current.is_empty() || ended.is_some() {
         ul.banner.alerts.bad[current.iter().any(|it| it.alert.phase == Phase::Firing)] #alert-state {
             @if let Some(change) = ended { li {
                 (badge(change.phase)) " " (visible(&change.summary)) " " (labels(&change.labels))
@@ -115,7 +132,10 @@ pub(super) async fn status(request: RequestContext, name: String, description: S
                 (alert::runbook_of(tracked))
                 // A description without placeholders is already at the top of the page.
                 @if let Some(context) = tracked.context.as_ref().filter(|it| it.description != description) {
-                    div.note { (visible(&context.description)) }
+                    div.note { (visible_lines(&context.description)) }
+                }
+                @for (name, text) in tracked.context.iter().flat_map(|it| &it.annotations) {
+                    div.note { (visible(name)) ": " (visible_lines(text)) }
                 }
             } }
             @if current.len() > ALERTS_MAX { li { (current.len() - ALERTS_MAX) " more" } }

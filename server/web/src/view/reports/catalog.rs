@@ -1,7 +1,7 @@
 //! Finds all reports: built in, in the configured folder, and saved in the warehouse. The reports are read again for
 //! every request.
 use crate::request::RequestContext;
-use metlog_reports::report::{Problem, Report, files_in, name_of, text_of};
+use metlog_reports::report::{Problem, Report, ReportFile, files_in, is_rule_file, name_of};
 use metlog_reports::saved::{self, Item, Kind, Library};
 use std::path::Path;
 
@@ -140,9 +140,13 @@ impl ReportCatalog {
         }
         for path in files.into_iter().take(FILES_MAX) {
             let file = path.display().to_string();
-            match text_of(&path).and_then(|text| Report::read(&name_of(&path), &text)) {
-                Ok(report) => self.reports.push(Report { file: Some(file), ..report }),
-                Err(problems) => self.add_broken(file, problems),
+            let reports = ReportFile::read(&path).map_or_else(|why| vec![(name_of(&path), Err(why))], |it| it.reports);
+            for (name, text) in reports {
+                match text.map_err(|problem| vec![problem]).and_then(|text| Report::read(&name, &text)) {
+                    Ok(report) => self.reports.push(Report { file: Some(file.clone()), ..report }),
+                    Err(problems) if is_rule_file(&path) => self.add_broken(name, problems),
+                    Err(problems) => self.add_broken(file.clone(), problems),
+                }
             }
         }
     }

@@ -56,6 +56,10 @@ impl Fields {
     }
 
     pub(in crate::view) fn input(&self, label: &str, name: &str, placeholder: &str) -> Markup {
+        // A browser removes the line breaks from the value of an `input`.
+        if self.get(name).contains('\n') {
+            return self.area(label, name, 3);
+        }
         html! { label { (label) input name=(name) value=(self.get(name)) placeholder=(placeholder) autocomplete="off" spellcheck="false"; } }
     }
 

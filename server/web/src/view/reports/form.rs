@@ -80,6 +80,7 @@ fn parameter_names(fields: &Fields) -> Vec<String> {
         fields.0.iter().position(|(key, _)| *key == field).unwrap_or(usize::MAX)
     });
     names.retain(|name| !is_built_in(name) || is_declared(fields, name));
+    names.retain(|name| !super::pasted::is_plain_text(fields, name));
     names
 }
 
@@ -145,7 +146,7 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Definition>), Vec<
         query: description.as_ref().map(|description| description.keys.to_table()),
         parameters: parameter_names(fields).iter().map(String::as_str).map(parameter).collect(),
         chart: Some(chart).filter(|chart| !chart.is_empty()),
-        alert: threshold.map(alert),
+        alert: threshold.map(alert).map(|alert| super::annotations::add_to_table(fields, alert)),
     };
     parse(&toml::to_string(&file).map_err(|error| vec![error.to_string()])?)
 }
@@ -217,13 +218,11 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
             fields.set(&format!("chart.{key}"), value);
         }
     }
-    if let Some(Definition { rule, details, receivers }) = definition {
+    if let Some(Definition { rule, receivers, .. }) = definition {
         fields.set("alert.comparison", rule.comparison.symbol());
         if rule.comparison.symbol() != ANY {
             fields.set("alert.threshold", rule.threshold.to_string());
         }
-        let labels: Vec<String> = details.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        fields.set("alert.labels", labels.join("\n"));
         let mut receivers = receivers.into_iter();
         fields.set(RECEIVER, receivers.next().unwrap_or_default());
         fields.0.extend(receivers.map(|name| (ALSO.to_owned(), name)));
@@ -234,6 +233,7 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
             fields.set(&format!("alert.{key}"), value.unwrap_or_default());
         }
     }
+    super::annotations::add_fields(text, &mut fields);
     Ok(fields)
 }
 
@@ -334,6 +334,7 @@ fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
                 @if fields.get(&field("multiple")) == "true" { (fields.area("Defaults, one per line", &field("default"), 1)) }
                 @else { (fields.input("Default", &field("default"), "")) }
                 (fields.area("Choices, one per line", &field("choices"), fields.get(&field("choices")).lines().count().clamp(1, 5)))
+                (super::annotations::show(fields))
             } div.row {
                 div.grow { (fields.area("Or choices from SQL, or label_values(metric, label)", &field("query"), 2)) }
                 label.check {

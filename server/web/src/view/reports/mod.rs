@@ -9,6 +9,7 @@
 //! | `draft`, `dashboard` | the code that is shared with dashboards |
 //! | `alert`, `threshold` | show a report's rule, and suggest a threshold |
 mod alert;
+mod annotations;
 pub(super) mod catalog;
 pub(super) mod choices;
 pub(super) mod dashboard;
@@ -17,6 +18,7 @@ mod draw;
 pub(super) mod edit;
 pub(super) mod fields;
 pub(super) mod form;
+pub(super) mod import;
 mod number;
 mod pasted;
 pub(super) mod threshold;
@@ -128,7 +130,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
         (origin(&request, report))
         (block::restricted(&request))
     });
-    if alert::rule_of(report).is_some() {
+    if alert::is_rule(report) {
         page.when_ready(alert::status(request.clone(), report.name.clone(), report.answers.clone()));
     }
     page.now(fields::form(&parameters, &request, &typed));

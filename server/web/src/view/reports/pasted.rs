@@ -1,93 +1,56 @@
 //! Converts a Prometheus alerting rule, pasted as YAML in place of a query, into the fields of the report form.
-//!
-//! | in the rule | field |
-//! |---|---|
-//! | `alert: Down` | `title` |
-//! | `expr: up == 0` | `sql`, with the language set to PromQL |
-//! | `for: 5m` | `alert.for` |
-//!
-//! A key without a matching field is an error, so that no part of a rule is dropped silently. Only the `name` of a
-//! group of rules is ignored.
 use super::draft::Fields;
-use super::form::ANY;
+use super::form::{self, ANY};
+use metlog_reports::parameter::may_be_text;
+use metlog_reports::report::{Problem, RuleFile};
 use metlog_reports::statement::Language;
-use saphyr_parser::{Event, Parser};
 
 /// Why a pasted rule cannot be converted.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(super) enum Error {
-    #[error("The pasted rule cannot be read in line {line}: {reason}.")]
-    Syntax { line: usize, reason: String },
-    #[error("Paste one rule at a time.")]
+    #[error("The pasted rule is refused: {0}.")]
+    Refused(String),
+    #[error("Paste one rule at a time, or choose “Import rules” on the Alerts page.")]
     Several,
-    #[error("The pasted rule has `{0}`, which metlog's alerts do not have.")]
-    Unsupported(String),
-}
-
-impl Error {
-    fn syntax(line: usize, reason: &str) -> Error {
-        Error::Syntax { line, reason: reason.to_owned() }
-    }
-}
-
-/// A YAML key with a scalar value. Numbers stay as written, as in Prometheus: `1.10` is not `1.1`.
-struct Entry {
-    /// The key of the enclosing map, or empty at the top level.
-    section: String,
-    key: String,
-    value: String,
+    #[error("`{0}` is a recording rule, which metlog does not run.")]
+    Recording(String),
 }
 
 /// Returns the fields updated from a rule that was pasted into the query's field, or `None` if that field holds no
 /// rule.
 pub(super) fn adopt(fields: &Fields) -> Result<Option<Fields>, Error> {
-    let text = fields.get("sql");
+    let text = fields.get("sql").trim_start_matches('\u{feff}');
     let has_key = |key: &str| text.lines().any(|line| line.trim_start_matches([' ', '-']).starts_with(key));
     if !has_key("expr:") || !(has_key("alert:") || has_key("record:")) {
         return Ok(None);
     }
-    let entries = entries(&with_first_line_indented(text))?;
-    let is_query = |entry: &&Entry| entry.key == "expr" && !has_only_text(&entry.section);
-    if entries.iter().filter(is_query).count() > 1 {
-        return Err(Error::Several);
-    }
+    let refused = |problem: &Problem| Error::Refused(problem.to_string());
+    let file = RuleFile::read(&with_first_line_indented(text)).map_err(|problem| refused(&problem))?;
+    let report = match (&file.alerts[..], &file.skipped[..]) {
+        ([rule], []) => rule.text.as_ref().map_err(refused)?,
+        ([], [name]) => return Err(Error::Recording(name.clone())),
+        _ => return Err(Error::Several),
+    };
+    let of_rule = form::fields_of(report).map_err(|problems| Error::Refused(problems.join("; ")))?;
     let mut adopted = fields.clone();
-    let mut labels = Vec::new();
-    let mut description = Vec::new();
-    for entry in &entries {
-        let value = entry.value.trim();
-        match (entry.section.as_str(), entry.key.as_str()) {
-            ("labels", "severity") => {
-                adopted.set("alert.severity", value);
-                // Keep the severity as a label too, because only a label overrides a series' label of the same name.
-                labels.push(format!("severity={value}"));
-            }
-            ("labels", name) => labels.push(format!("{name}={value}")),
-            ("annotations", "runbook_url") => adopted.set("alert.runbook", value),
-            ("annotations", _) => description.push(value.split_whitespace().collect::<Vec<_>>().join(" ")),
-            (_, "labels" | "annotations") if value.is_empty() => (),
-            (_, "alert") => adopted.set("title", fields.text("title").as_deref().unwrap_or(value)),
-            (_, "expr") => adopted.set("sql", value),
-            (_, "for") => adopted.set("alert.for", if value == "0" { "0s" } else { value }),
-            (_, "interval") => adopted.set("alert.every", value),
-            (_, "name") => (),
-            (_, key) if has_only_text(key) => return Err(Error::Unsupported(format!("{key}: {value}"))),
-            (_, key) => return Err(Error::Unsupported(key.to_owned())),
-        }
-    }
-    adopted.set("language", Language::Promql.key());
-    adopted.set("alert.comparison", ANY);
+    let replaced = ["parameters.", "alert.labels.", "alert.annotations."];
+    adopted.0.retain(|(name, _)| !replaced.iter().any(|prefix| name.starts_with(prefix)));
     adopted.set("alert.threshold", "");
-    adopted.set("alert.labels", labels.join("\n"));
-    if !description.is_empty() {
-        adopted.set("answers", description.join(" · "));
+    adopted.set("alert.labels", "");
+    for (name, value) in of_rule.0.into_iter().filter(|(_, value)| !value.is_empty()) {
+        adopted.set(&name, value);
+    }
+    if let Some(title) = fields.text("title") {
+        adopted.set("title", title);
     }
     Ok(Some(adopted))
 }
 
-/// Returns true for the sections whose keys the user chooses, and whose values must be scalars.
-fn has_only_text(section: &str) -> bool {
-    matches!(section, "labels" | "annotations")
+/// Returns true if `$name` is only text in the PromQL of an alert, and so must not become a new parameter.
+pub(super) fn is_plain_text(fields: &Fields, name: &str) -> bool {
+    let is_alert = fields.get("alert.comparison") == ANY || fields.text("alert.threshold").is_some();
+    let is_declared = fields.0.iter().any(|(field, _)| field.starts_with(&format!("parameters.{name}.")));
+    is_alert && !is_declared && form::language(fields) == Language::Promql && may_be_text(fields.get("sql"), name)
 }
 
 /// Restores the indentation of the first line. Text selected in an editor often begins at the name of a rule or group,
@@ -99,39 +62,6 @@ fn with_first_line_indented(text: &str) -> String {
     let is_name = ["alert:", "record:", "name:"].iter().any(|key| first[column_of_key(first)..].starts_with(key));
     let second = lines.next().filter(|line| is_name && line.contains(':')).unwrap_or_default();
     " ".repeat(column_of_key(second).saturating_sub(column_of_key(first))) + text
-}
-
-/// Returns the scalar entries at every depth, in document order.
-fn entries(text: &str) -> Result<Vec<Entry>, Error> {
-    let mut entries = Vec::new();
-    // The stack of open lists and maps, each with its key and whether it is a map.
-    let mut open: Vec<(String, bool)> = Vec::new();
-    let mut pending_key = None;
-    for event in Parser::new_from_str(text) {
-        let (event, span) = event.map_err(|error| Error::syntax(error.marker().line(), error.info()))?;
-        let refuse = |reason: &str| Err(Error::syntax(span.start.line(), reason));
-        let (section, is_in_map) = open.last().cloned().unwrap_or_default();
-        match event {
-            Event::Scalar(value, ..) => match pending_key.take() {
-                Some(key) => entries.push(Entry { section, key, value: value.into_owned() }),
-                None if is_in_map => pending_key = Some(value.into_owned()),
-                None if value.is_empty() => (),
-                None => return refuse("expected a key and its value"),
-            },
-            Event::MappingStart(..) | Event::SequenceStart(..) => {
-                let key = pending_key.take();
-                let is_section = |key: &str| matches!(key, "groups" | "rules") || has_only_text(key);
-                if has_only_text(&section) || (is_in_map && !key.as_deref().is_some_and(is_section)) {
-                    return refuse("expected text; put it in quotes if it begins with a bracket");
-                }
-                open.push((key.unwrap_or_default(), matches!(event, Event::MappingStart(..))));
-            }
-            Event::MappingEnd | Event::SequenceEnd => drop(open.pop()),
-            Event::Alias(_) => return refuse("replace the alias with its value"),
-            _ => (),
-        }
-    }
-    Ok(entries)
 }
 
 #[cfg(test)]
@@ -158,7 +88,7 @@ mod tests {
             ("alert.every", "30s"),
             ("alert.severity", "page"),
             ("alert.labels", "severity=page\nteam=it's"),
-            ("answers", "{{ $labels.job }} is \"slow\""),
+            ("alert.annotations.summary", "{{ $labels.job }} is \"slow\""),
             ("alert.runbook", "https://x.org/a#b"),
         ] {
             assert_eq!(fields.get(name), value);
@@ -171,14 +101,38 @@ mod tests {
         assert_eq!(adopted("select 1"), Ok(None));
         let rule = "- alert: A\n  expr: up == 0\n";
         assert_eq!(adopted(&rule.repeat(2)), Err(Error::Several));
-        assert_eq!(
-            adopted(&format!("{rule}  keep_firing_for: 5m")),
-            Err(Error::Unsupported("keep_firing_for".to_owned()))
-        );
-        for third in ["for: [1m]", "labels: [a]", "labels: {a: {b: c}}", "labels: {a: &x b, c: *x}", "for: a: b"] {
+        assert_eq!(adopted("record: a:b\nexpr: up"), Err(Error::Recording("a:b".to_owned())));
+        for third in ["for: [1m]", "labels: [a]", "labels: {a: {b: c}}", "fro: 1m", "for: a: b"] {
             let result = adopted(&format!("{rule}  {third}"));
-            assert!(matches!(result, Err(Error::Syntax { line: 3, .. })), "{third}: {result:?}");
+            assert!(matches!(&result, Err(Error::Refused(why)) if why.starts_with("line 3: ")), "{third}: {result:?}");
         }
+    }
+
+    #[test]
+    fn a_rule_passes_through_the_form_unchanged() {
+        let text = r#"
+alert: A
+expr: up{a="mssql$sales", b="x$to", c="${y}"} == 0
+keep_firing_for: 2m
+labels: {empty: "", tier: "{{ if $labels.a }}\na=b{{ end }}"}
+annotations: {summary: S, description: "one\ntwo", dashboard: "three\nfour\n"}
+"#;
+        let translated = RuleFile::read(text).unwrap().alerts.remove(0).text.unwrap();
+        let expected = metlog_reports::alert::Definition::read("", &translated).unwrap();
+        let (report, pasted) = form::read(&adopted(text).unwrap().unwrap()).unwrap();
+        let (_, edited) = form::read(&form::fields_of(&report.text).unwrap()).unwrap();
+        assert_eq!([&pasted, &edited], [&expected; 2]);
+        assert_eq!(pasted.unwrap().rule.sql_at(0), r#"up{a="mssql$sales", b="x\x24to", c="\x24{y}"} == 0"#);
+    }
+
+    #[test]
+    fn a_dollar_sign_in_the_string_of_an_alert_is_text_unless_it_is_declared() {
+        let query = |more: &str| {
+            let fields =
+                Fields::posted(&format!("title=T&language=promql&sql=up{{a%3D'x$y'}}&alert.threshold=1{more}"));
+            form::read(&fields).unwrap().1.unwrap().rule.sql_at(0)
+        };
+        assert_eq!([query(""), query("&parameters.y.default=z")], ["up{a='x$y'}", "up{a='xz'}"]);
     }
 
     #[test]
@@ -187,6 +141,6 @@ mod tests {
         let fields = adopted(text).unwrap().unwrap();
         assert_eq!(fields.get("title"), "café");
         assert_eq!(fields.get("sql"), "up == 0");
-        assert_eq!(fields.get("alert.labels"), "version=1.10\nexpr=no");
+        assert_eq!(fields.get("alert.labels"), "expr=no\nversion=1.10");
     }
 }

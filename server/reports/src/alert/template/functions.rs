@@ -1,0 +1,128 @@
+//! The functions that Prometheus adds to Go's templates, such as `humanize`.
+use super::{WORK_BYTES_MAX, too_much_work};
+use gotmpl::{Result, Template, TemplateError, Value, tmap};
+use regex::{Regex, RegexBuilder};
+
+/// The functions that `gotmpl` provides.
+const OF_GO: &str = "and or not eq ne lt le gt ge len index slice print printf println html js urlquery";
+
+type Function = fn(&[Value]) -> Result<Value>;
+
+const OF_PROMETHEUS: [(&str, Function); 11] = [
+    ("humanize", |given| of_number(given, humanize)),
+    ("humanize1024", |given| of_number(given, |number| scaled_down(number, 1024.0, "ki Mi Gi Ti Pi Ei Zi Yi"))),
+    ("humanizeDuration", |given| of_number(given, duration)),
+    ("humanizeTimestamp", |given| of_number(given, timestamp)),
+    ("humanizePercentage", |given| Ok(printf("%.4g%%", 100.0 * number(given)?)?.into())),
+    ("toUpper", |given| texts(given).map(|[text]| text.to_uppercase().into())),
+    ("toLower", |given| texts(given).map(|[text]| text.to_lowercase().into())),
+    ("title", |given| texts(given).map(|[text]| title(text).into())),
+    ("stripPort", |given| texts(given).map(|[address]| host(address).unwrap_or(address).into())),
+    ("match", |given| texts(given).and_then(|[pattern, text]| Ok(Value::Bool(regex(pattern)?.is_match(text))))),
+    ("reReplaceAll", replace_all),
+];
+
+pub(super) fn exists(name: &str) -> bool {
+    OF_GO.split(' ').chain(OF_PROMETHEUS.map(|(name, _)| name)).any(|known| known == name)
+}
+
+pub(super) fn add_to(template: Template) -> Template {
+    OF_PROMETHEUS.into_iter().fold(template, |template, (name, function)| template.func(name, function))
+}
+
+/// Formats a number as Go does. `gotmpl` offers its formatting only inside templates.
+pub(super) fn printf(format: &str, number: f64) -> Result<String> {
+    gotmpl::execute("{{printf .Format .Number}}", &tmap! { "Format" => format, "Number" => number })
+}
+
+fn texts<const N: usize>(arguments: &[Value]) -> Result<[&str; N]> {
+    let texts: Option<Vec<&str>> = arguments.iter().map(Value::as_str).collect();
+    let texts = texts.and_then(|texts| texts.try_into().ok());
+    texts.ok_or_else(|| TemplateError::Exec(format!("expected {}", crate::number::counted(N as u64, "string"))))
+}
+
+/// Reads the only argument as a number. A label's text may be one too.
+fn number(arguments: &[Value]) -> Result<f64> {
+    let number = match arguments {
+        [Value::String(text)] => text.parse().ok(),
+        [other] => other.as_float(),
+        _ => None,
+    };
+    number.ok_or_else(|| TemplateError::Exec("expected one number".to_owned()))
+}
+
+/// Formats the only argument with `write`. NaN and the infinities get no unit.
+fn of_number(arguments: &[Value], write: fn(f64) -> Result<String>) -> Result<Value> {
+    let number = number(arguments)?;
+    if number.is_finite() { write(number) } else { printf("%g", number) }.map(Value::from)
+}
+
+fn humanize(number: f64) -> Result<String> {
+    if number == 0.0 || number.abs() >= 1.0 {
+        return scaled_down(number, 1000.0, "k M G T P E Z Y");
+    }
+    scaled(number, "m u n p f a z y", |number| (number.abs() < 1.0).then_some(number * 1000.0))
+}
+
+fn scaled_down(number: f64, base: f64, prefixes: &str) -> Result<String> {
+    scaled(number, prefixes, |number| (number.abs() >= base).then_some(number / base))
+}
+
+/// Moves on to the next prefix for as long as `step` returns a number, and writes four digits and that prefix.
+fn scaled(number: f64, prefixes: &str, step: impl Fn(f64) -> Option<f64>) -> Result<String> {
+    let steps = std::iter::successors(step(number), |number| step(*number));
+    let (number, prefix) = steps.zip(prefixes.split(' ')).last().unwrap_or((number, ""));
+    Ok(printf("%.4g", number)? + prefix)
+}
+
+/// Formats seconds as `1.5ms` or, from a minute on, as `2h 0m 5s`.
+fn duration(seconds: f64) -> Result<String> {
+    let whole = seconds.abs() as u64;
+    if whole < 60 {
+        return Ok(humanize(seconds)? + "s");
+    }
+    let parts = [(whole / 86_400, 'd'), (whole / 3_600 % 24, 'h'), (whole / 60 % 60, 'm'), (whole % 60, 's')];
+    let parts = parts.iter().skip_while(|(count, _)| *count == 0).map(|(count, unit)| format!("{count}{unit}"));
+    let sign = if seconds < 0.0 { "-" } else { "" };
+    Ok(format!("{sign}{}", Vec::from_iter(parts).join(" ")))
+}
+
+/// Formats seconds since 1970 as `2024-05-01 12:00:00.25 +0000 UTC`.
+fn timestamp(seconds: f64) -> Result<String> {
+    let nanos = seconds * 1e9;
+    if nanos.abs() > i64::MAX as f64 {
+        return Err(TemplateError::Exec("the time is out of range".to_owned()));
+    }
+    let time = chrono::DateTime::from_timestamp_nanos(nanos as i64 / 1_000_000 * 1_000_000);
+    let text = time.format("%F %T%.3f").to_string();
+    Ok(format!("{} +0000 UTC", text.trim_end_matches('0').trim_end_matches('.')))
+}
+
+/// Capitalises the first letter of each word.
+fn title(text: &str) -> String {
+    let words = text.split_inclusive(|c: char| c.is_whitespace() || (c.is_ascii_punctuation() && c != '_'));
+    words.flat_map(|word| word.chars().take(1).flat_map(char::to_uppercase).chain(word.chars().skip(1))).collect()
+}
+
+/// Returns the host of `host:port` or `[host]:port`.
+fn host(address: &str) -> Option<&str> {
+    let (host, _) = address.rsplit_once(':')?;
+    match host.strip_prefix('[') {
+        Some(rest) => rest.strip_suffix(']'),
+        None => (!host.contains(':')).then_some(host),
+    }
+}
+
+fn regex(pattern: &str) -> Result<Regex> {
+    let regex = RegexBuilder::new(&metlog_promql::translate_pattern(pattern)).octal(true).size_limit(1 << 20).build();
+    regex.map_err(|error| TemplateError::Exec(error.to_string()))
+}
+
+fn replace_all(arguments: &[Value]) -> Result<Value> {
+    let [pattern, replacement, text] = texts(arguments)?;
+    // A pattern can match at every byte of the text.
+    if text.len() * replacement.len() > WORK_BYTES_MAX {
+        return Err(too_much_work());
+    }
+    Ok(regex(pattern)?.replace_all(text, replacement).as_ref().into())
+}

@@ -1,0 +1,199 @@
+//! Runs the templates in a rule's labels and annotations, which are Go templates as in Prometheus.
+//!
+//! The crate `gotmpl` parses and runs a template. In between, this module refuses what metlog lacks, and pipes values
+//! through two functions of its own:
+//!
+//! ```text
+//! {{ toUpper $labels.job }}    runs as    {{ toUpper ($labels.job | checked) | checked | printed }}
+//! ```
+//!
+//! `checked` turns a missing label into the empty string, and limits the work, since templates run inside the server.
+//! `printed` writes a value in the rule's [`Style`].
+mod functions;
+#[cfg(test)]
+mod tests;
+
+use super::instances::Labels;
+use crate::number::rounded;
+use gotmpl::parse::{CommandNode, Expr, ListNode, Node, Parser, PipeNode, Pos};
+use gotmpl::{TemplateError, Value, tmap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The variables that every template has.
+const PREAMBLE: &str = "{{$labels := .Labels}}{{$value := .Value}}";
+const CHECKED: &str = "checked";
+const PRINTED: &str = "printed";
+/// The longest text that a template may produce.
+const OUTPUT_BYTES_MAX: usize = 16 * 1024;
+/// The most bytes that all values of one run may have together.
+const WORK_BYTES_MAX: usize = 256 * 1024;
+/// What a value counts towards [`WORK_BYTES_MAX`] besides its text.
+const VALUE_BYTES: usize = 64;
+/// The most rounds of all loops in one run.
+const ROUNDS_MAX: u64 = 1_000;
+/// The most `%` signs in a format. Each can ask for 64 KiB of padding.
+const VERBS_MAX: usize = 50;
+
+/// How `{{ $value }}` and `{{ $labels }}` are written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Style {
+    /// `0.333` and `job=node`.
+    Rounded,
+    /// `0.3333333333333333` and `map[job:node]`.
+    Prometheus,
+}
+
+/// Why a template cannot be parsed or run.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error("metlog's templates have no `{0}`")]
+    Unsupported(String),
+    #[error("`printf` needs a format in quotes, with at most {VERBS_MAX} `%`")]
+    Format,
+    #[error("the text is longer than {OUTPUT_BYTES_MAX} bytes")]
+    TooLong,
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl From<TemplateError> for Error {
+    fn from(error: TemplateError) -> Error {
+        match error {
+            // The position is left out, because the column would count the preamble.
+            TemplateError::Parse { message, .. } | TemplateError::Lex { message, .. } => Error::Invalid(message),
+            TemplateError::Io(_) | TemplateError::Write => Error::TooLong,
+            other => Error::Invalid(other.to_string()),
+        }
+    }
+}
+
+/// A template that is ready to run.
+pub(super) struct Template {
+    program: gotmpl::Template,
+    /// The bytes that the current run has handled.
+    work: Arc<AtomicUsize>,
+}
+
+impl Template {
+    /// Checks the syntax of a template, and that all of its functions and variables exist.
+    pub(super) fn check(text: &str) -> Result<(), Error> {
+        parse(text).map(drop)
+    }
+
+    pub(super) fn new(text: &str, style: Style) -> Result<Template, Error> {
+        let tree = parse(text)?;
+        let work = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&work);
+        let program = functions::add_to(gotmpl::Template::new(""))
+            .func(CHECKED, move |piped| checked(&piped[0], &counter))
+            .func(PRINTED, move |piped| printed(&piped[0], style).map(Value::from))
+            .max_range_iters(ROUNDS_MAX)
+            .add_parse_tree("alert", tree);
+        Ok(Template { program, work })
+    }
+
+    pub(super) fn run(&self, labels: &Labels, value: f64) -> Result<String, Error> {
+        self.work.store(0, Ordering::Relaxed);
+        let mut output = std::io::Cursor::new([0; OUTPUT_BYTES_MAX]);
+        self.program.execute_template(&mut output, "alert", &tmap! { "Labels" => labels, "Value" => value })?;
+        Ok(String::from_utf8_lossy(&output.get_ref()[..output.position() as usize]).into_owned())
+    }
+}
+
+fn checked(value: &Value, work: &AtomicUsize) -> gotmpl::Result<Value> {
+    let bytes = VALUE_BYTES + value.to_string().len();
+    if work.fetch_add(bytes, Ordering::Relaxed) + bytes > WORK_BYTES_MAX {
+        return Err(too_much_work());
+    }
+    Ok(if matches!(value, Value::Nil) { "".into() } else { value.clone() })
+}
+
+fn too_much_work() -> TemplateError {
+    TemplateError::Exec(format!("the template handles more than {WORK_BYTES_MAX} bytes"))
+}
+
+fn printed(value: &Value, style: Style) -> gotmpl::Result<String> {
+    Ok(match (value, style) {
+        (Value::Float(number), Style::Prometheus) => functions::printf("%g", *number)?,
+        (Value::Float(number), Style::Rounded) => rounded(*number),
+        (Value::Map(labels), Style::Rounded) => {
+            Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={value}"))).join(", ")
+        }
+        _ => value.to_string(),
+    })
+}
+
+fn parse(text: &str) -> Result<ListNode, Error> {
+    let (mut tree, _) = Parser::new(&format!("{PREAMBLE}{text}"), "{{", "}}")?.parse()?;
+    Rewriter { variables: vec!["$".to_owned()] }.list(&mut tree)?;
+    Ok(tree)
+}
+
+/// Checks a parsed template, and adds the calls of `checked` and `printed`.
+struct Rewriter {
+    /// The variables that have been declared so far.
+    variables: Vec<String>,
+}
+
+impl Rewriter {
+    fn list(&mut self, list: &mut ListNode) -> Result<(), Error> {
+        for node in &mut list.nodes {
+            match node {
+                Node::Action(action) => {
+                    self.pipe(&mut action.pipe)?;
+                    if action.pipe.decl.is_empty() {
+                        action.pipe.commands.push(call(PRINTED, action.pos));
+                    }
+                }
+                Node::If(branch) | Node::With(branch) | Node::Range(branch) => {
+                    self.pipe(&mut branch.pipe)?;
+                    self.list(&mut branch.body)?;
+                    branch.else_body.iter_mut().try_for_each(|body| self.list(body))?;
+                }
+                Node::List(list) => self.list(list)?,
+                Node::Template(_) | Node::Define(_) => return Err(Error::Unsupported("template".to_owned())),
+                Node::Text(_) | Node::Break(_) | Node::Continue(_) => (),
+            }
+        }
+        Ok(())
+    }
+
+    fn pipe(&mut self, pipe: &mut PipeNode) -> Result<(), Error> {
+        for mut command in std::mem::take(&mut pipe.commands) {
+            if let [Expr::Identifier(_, function), arguments @ ..] = &command.args[..]
+                && function == "printf"
+                && !matches!(arguments, [Expr::String(_, format), ..] if format.matches('%').count() <= VERBS_MAX)
+            {
+                return Err(Error::Format);
+            }
+            command.args.iter_mut().try_for_each(|argument| self.expression(argument))?;
+            for argument in command.args.iter_mut().skip(1) {
+                let pos = argument.pos();
+                let commands = vec![CommandNode { pos, args: vec![argument.clone()] }, call(CHECKED, pos)];
+                *argument = Expr::Pipe(pos, PipeNode { pos, decl: Vec::new(), commands, is_assign: false });
+            }
+            pipe.commands.extend([command, call(CHECKED, pipe.pos)]);
+        }
+        self.variables.extend(pipe.decl.iter().map(ToString::to_string));
+        Ok(())
+    }
+
+    fn expression(&mut self, expression: &mut Expr) -> Result<(), Error> {
+        let unknown = match expression {
+            Expr::Pipe(_, pipe) => return self.pipe(pipe),
+            Expr::Chain(_, inner, _) => return self.expression(inner),
+            Expr::Identifier(_, name) if !functions::exists(name) => Some(&*name),
+            Expr::Variable(_, name, _) if !self.variables.contains(&name.to_string()) => Some(&*name),
+            Expr::Field(_, path) | Expr::Variable(_, _, path) => {
+                path.first().filter(|field| matches!(field.as_str(), "ExternalLabels" | "ExternalURL"))
+            }
+            _ => None,
+        };
+        unknown.map_or(Ok(()), |name| Err(Error::Unsupported(name.to_string())))
+    }
+}
+
+fn call(function: &str, pos: Pos) -> CommandNode {
+    CommandNode { pos, args: vec![Expr::Identifier(pos, function.into())] }
+}

@@ -1,0 +1,168 @@
+//! Translates a rule file of Prometheus into reports, one for each alerting rule.
+//!
+//! ```text
+//! - alert: Down          title = "Down"
+//!   expr: up == 0        promql = "up == 0"
+//!   for: 5m              [alert]
+//!                        for = "5m"
+//!                        prometheus = true
+//! ```
+//!
+//! A key that a report cannot express is an error, so that no part of a rule is dropped silently.
+#[cfg(test)]
+mod tests;
+mod yaml;
+
+use super::is_built_in;
+use crate::parameter::{found_in_promql, name_at};
+use metlog_document::Problem;
+use metlog_model::duration::promql_millis;
+use toml::{Table, Value};
+use yaml::Node;
+
+/// The most bytes for all reports of a file. Each report repeats the labels of its group.
+const REPORTS_BYTES_MAX: usize = 4 << 20;
+
+/// The rules of one file.
+#[derive(Debug, Default)]
+pub struct RuleFile {
+    /// The alerting rules, in the order of the file.
+    pub alerts: Vec<TranslatedRule>,
+    /// The names of the recording rules, which metlog does not run.
+    pub skipped: Vec<String>,
+    /// The size of the reports in `alerts`.
+    bytes: usize,
+}
+
+/// One alerting rule.
+#[derive(Debug)]
+pub struct TranslatedRule {
+    /// The value of `alert`, which several rules may share.
+    pub title: String,
+    /// The TOML of the report, or the reason why the rule is refused.
+    pub text: Result<String, Problem>,
+}
+
+impl RuleFile {
+    /// Reads a rule file, a `PrometheusRule` of Kubernetes, or some groups or rules that were cut out of a file.
+    ///
+    /// # Errors
+    /// If the text is not YAML, or the rules in the text cannot be told apart.
+    pub fn read(text: &str) -> Result<RuleFile, Problem> {
+        let mut file = RuleFile::default();
+        for document in yaml::documents(text)? {
+            // `kubectl get -o yaml` puts several resources under `items`.
+            for part in document.get("items").unwrap_or(&document).one_or_more() {
+                match (part.get("spec").unwrap_or(part).get("groups"), part.get("rules")) {
+                    (Some(_), Some(stray)) => return Err(stray.problem("`rules` must be inside a group")),
+                    (Some(groups), None) => groups.items()?.iter().try_for_each(|group| file.add_group(group))?,
+                    (None, Some(_)) => file.add_group(part)?,
+                    (None, None) => file.add_rule(part, None)?,
+                }
+            }
+        }
+        Ok(file)
+    }
+
+    fn add_group(&mut self, group: &Node) -> Result<(), Problem> {
+        match group.get("rules") {
+            Some(rules) => rules.items()?.iter().try_for_each(|rule| self.add_rule(rule, Some(group))),
+            // A group may be empty, but a misspelt `rules` must not go unnoticed.
+            None => settings_of_group(group).map(drop),
+        }
+    }
+
+    fn add_rule(&mut self, rule: &Node, group: Option<&Node>) -> Result<(), Problem> {
+        match (rule.get("alert"), rule.get("record")) {
+            (Some(title), None) => {
+                let text = report(rule, group).map(|report| report.to_string());
+                self.bytes += text.as_ref().map_or_else(|problem| problem.message.len(), String::len);
+                self.alerts.push(TranslatedRule { title: title.text()?.to_owned(), text });
+            }
+            (None, Some(name)) => self.skipped.push(name.text()?.to_owned()),
+            _ => return Err(rule.problem("expected `groups`, or a rule with either `alert` or `record`")),
+        }
+        if self.bytes > REPORTS_BYTES_MAX {
+            return Err(rule.problem(format!("the rules have more than {REPORTS_BYTES_MAX} bytes together")));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the part of `[alert]` that all rules of a group share.
+fn settings_of_group(group: &Node) -> Result<Table, Problem> {
+    let mut alert = Table::new();
+    for (key, value) in group.entries()? {
+        match key {
+            "name" | "rules" => (),
+            "interval" | "limit" | "query_offset" if is_zero(value.text()?) => (),
+            "interval" => _ = alert.insert("every".to_owned(), duration(value)?),
+            "labels" => _ = alert.insert(key.to_owned(), texts(value)?.into()),
+            _ => return Err(value.problem(format!("metlog's groups have no `{key}`"))),
+        }
+    }
+    Ok(alert)
+}
+
+fn report(rule: &Node, group: Option<&Node>) -> Result<Table, Problem> {
+    let mut report = Table::new();
+    let mut alert = group.map(settings_of_group).transpose()?.unwrap_or_default();
+    let mut labels = alert.get("labels").and_then(Value::as_table).cloned().unwrap_or_default();
+    let mut annotations = Table::new();
+    for (key, value) in rule.entries()? {
+        match key {
+            "alert" => _ = report.insert("title".to_owned(), value.text()?.into()),
+            "expr" => _ = report.insert("promql".to_owned(), without_parameters(value)?.into()),
+            "for" | "keep_firing_for" => _ = alert.insert(key.to_owned(), duration(value)?),
+            "labels" => labels.extend(texts(value)?),
+            "annotations" => annotations = texts(value)?,
+            _ => return Err(value.problem(format!("a rule has no key `{key}`"))),
+        }
+    }
+    for key in ["alert", "expr"] {
+        if rule.get(key).map_or(Ok(""), Node::text)?.trim().is_empty() {
+            return Err(rule.problem(format!("`{key}` is missing or empty")));
+        }
+    }
+    // The severity stays a label too, because only a label overrides the label `severity` of a series.
+    let severity = labels.get("severity").and_then(Value::as_str).filter(|it| !it.is_empty() && !it.contains("{{"));
+    alert.extend(severity.map(|severity| ("severity".to_owned(), severity.into())));
+    report.extend(annotations.remove("description").map(|text| ("answers".to_owned(), text)));
+    alert.extend(annotations.remove("runbook_url").map(|url| ("runbook".to_owned(), url)));
+    alert.insert("labels".to_owned(), labels.into());
+    alert.insert("annotations".to_owned(), annotations.into());
+    alert.insert("prometheus".to_owned(), true.into());
+    report.insert("alert".to_owned(), alert.into());
+    Ok(report)
+}
+
+fn texts(map: &Node) -> Result<Table, Problem> {
+    map.entries()?.into_iter().map(|(name, value)| Ok((name.to_owned(), value.text()?.into()))).collect()
+}
+
+fn is_zero(text: &str) -> bool {
+    matches!(text, "" | "0") || promql_millis(text) == Some(0)
+}
+
+fn duration(node: &Node) -> Result<Value, Problem> {
+    match node.text()? {
+        text if is_zero(text) => Ok("0s".into()),
+        text if promql_millis(text).is_some_and(|millis| millis % 1_000 == 0) => Ok(text.into()),
+        text => Err(node.problem(format!("`{text}` is not a duration of whole seconds, such as `5m`"))),
+    }
+}
+
+/// Returns an expression with an escape for each dollar sign that a report would take for a parameter, as in `"a$to"`.
+fn without_parameters(expression: &Node) -> Result<String, Problem> {
+    let written = expression.text()?.trim();
+    let mut escaped = written.to_owned();
+    for place @ (start, end, is_in_string) in found_in_promql(written).into_iter().rev() {
+        if !is_in_string {
+            return Err(expression.problem(format!("`{}` is not PromQL", &written[start..end])));
+        }
+        if is_built_in(name_at(written, place)) || written[start..].starts_with("${") {
+            escaped.replace_range(start..=start, r"\x24");
+        }
+    }
+    Ok(escaped)
+}

@@ -1,0 +1,59 @@
+//! The fields of the alert form for annotations, `keep_firing_for` and `prometheus`.
+//!
+//! An annotation may have several lines, so each has a field of its own, such as `alert.annotations.summary`. So has a
+//! label that does not fit on one `name=value` line.
+use super::draft::Fields;
+use maud::{Markup, html};
+use toml::{Table, Value};
+
+const SUMMARY: &str = "alert.annotations.summary";
+const KEEP_FIRING: &str = "alert.keep_firing_for";
+const PROMETHEUS: &str = "alert.prometheus";
+
+/// Splits the name of a field such as `alert.annotations.summary` into the table and the key.
+fn table_and_key(field: &str) -> Option<(&str, &str)> {
+    field.strip_prefix("alert.")?.split_once('.').filter(|(table, _)| matches!(*table, "labels" | "annotations"))
+}
+
+/// Adds the values of these fields to the table `[alert]`.
+pub(super) fn add_to_table(fields: &Fields, mut alert: Table) -> Table {
+    alert.extend(fields.text(KEEP_FIRING).map(|time| ("keep_firing_for".to_owned(), time.into())));
+    alert.extend((fields.get(PROMETHEUS) == "true").then(|| ("prometheus".to_owned(), true.into())));
+    for (field, text) in fields.0.iter().filter(|(_, text)| !text.trim().is_empty()) {
+        if let Some((table, key)) = table_and_key(field)
+            && let Value::Table(table) = alert.entry(table).or_insert_with(|| Table::new().into())
+        {
+            table.insert(key.to_owned(), text.as_str().into());
+        }
+    }
+    alert
+}
+
+/// Sets these fields, and the lines of labels, from the TOML of a report.
+pub(super) fn add_fields(text: &str, fields: &mut Fields) {
+    let file: Table = text.parse().unwrap_or_default();
+    let Some(alert) = file.get("alert") else { return };
+    fields.set(KEEP_FIRING, alert.get("keep_firing_for").and_then(Value::as_str).unwrap_or_default());
+    fields.set(PROMETHEUS, if alert.get("prometheus") == Some(&true.into()) { "true" } else { "" });
+    let mut lines = Vec::new();
+    for table in ["labels", "annotations"] {
+        for (key, value) in alert.get(table).and_then(Value::as_table).into_iter().flatten() {
+            match value.as_str().unwrap_or_default() {
+                text if table == "labels" && !text.contains('\n') => lines.push(format!("{key}={text}")),
+                text => fields.set(&format!("alert.{table}.{key}"), text),
+            }
+        }
+    }
+    fields.set("alert.labels", lines.join("\n"));
+}
+
+pub(super) fn show(fields: &Fields) -> Markup {
+    html! {
+        (fields.input("Keep firing for", KEEP_FIRING, "0s"))
+        (fields.input("Summary", SUMMARY, "the title and the value"))
+        @for (field, _) in fields.0.iter().filter(|(field, _)| field != SUMMARY) {
+            @if let Some((_, key)) = table_and_key(field) { (fields.input(key, field, "")) }
+        }
+        @if fields.get(PROMETHEUS) == "true" { input type="hidden" name=(PROMETHEUS) value="true"; }
+    }
+}

@@ -1,0 +1,150 @@
+//! The page that saves each alerting rule of an uploaded Prometheus rule file as a report.
+use super::alert;
+use super::draft::{Fields, path, refusal};
+use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
+use axum::http::StatusCode;
+use maud::{Markup, html};
+use metlog_reports::alert::{DEFAULT_RECEIVER, Definition, RULES_MAX};
+use metlog_reports::report::{FILE_BYTES_MAX, Problem, Report, RuleFile, TranslatedRule};
+use metlog_reports::saved::{Error, Kind, Library};
+use toml::{Table, Value};
+
+pub(in crate::view) const IMPORT: &str = "/alerts/import";
+
+pub(in crate::view) async fn show(request: RequestContext) -> Page {
+    form(&request, &Fields::default(), None)
+}
+
+pub(in crate::view) async fn submit(library: Library, request: RequestContext, body: String) -> Page {
+    if !request.rights.can_edit() {
+        return refusal(&request, &Error::NotAnEditor);
+    }
+    let fields = Fields::posted(&body);
+    let file = match read(&request, &fields) {
+        Ok(file) => file,
+        Err(why) => return form(&request, &fields, Some(&why)),
+    };
+    let items = match library.list(Kind::Report).await {
+        Ok(items) => items,
+        Err(error) => return form(&request, &fields, Some(&error.to_string())),
+    };
+    // The same text with other loggers is another rule.
+    let own = items.iter().filter(|item| item.origin.loggers.as_ref() == request.rights.loggers());
+    let earlier = own.filter_map(|item| Report::read(&item.name, item.text.as_ref().ok()?).ok()).collect();
+    let in_use = request.site.alerts.as_ref().map_or(0, |alerts| alerts.rule_count());
+    let room = RULES_MAX.saturating_sub(in_use);
+    let mut import = Import { request: &request, library, receiver: fields.text("receiver"), earlier, room };
+    let mut outcomes = Vec::new();
+    for rule in &file.alerts {
+        outcomes.push((&rule.title, import.save(rule).await));
+    }
+    outcomes.sort_by_key(|(_, outcome)| outcome.is_ok());
+    let mut page = request.page("Imported rules");
+    page.now(html! {
+        section.card #imported { ul {
+            @for (title, outcome) in outcomes { li { @match outcome {
+                Ok(saved) => (saved),
+                Err(why) => { span.badge.bad { "refused" } " " (visible(title)) ": " (visible(&why)) }
+            } } }
+            @for name in &file.skipped {
+                li { span.badge.warn { "skipped" } " " (visible(name)) ": metlog runs no recording rules" }
+            }
+        } }
+        p { a href=(request.link("/alerts", &[])) { "All alerts" } }
+    });
+    page
+}
+
+fn read(request: &RequestContext, fields: &Fields) -> Result<RuleFile, String> {
+    if let Some(name) = fields.text("receiver").filter(|name| !receivers(request).contains(name)) {
+        return Err(format!("The receiver `{name}` is not in this server's configuration."));
+    }
+    if fields.get("rules").len() as u64 > FILE_BYTES_MAX {
+        return Err(format!("The file has more than {FILE_BYTES_MAX} bytes."));
+    }
+    let file = RuleFile::read(fields.get("rules")).map_err(|problem| problem.to_string())?;
+    match file.alerts.len() {
+        0 if file.skipped.is_empty() => Err("The file has no rules.".to_owned()),
+        count if count > RULES_MAX => Err(format!("The file has {count} alerting rules; the limit is {RULES_MAX}.")),
+        _ => Ok(file),
+    }
+}
+
+/// One upload in progress.
+struct Import<'r> {
+    request: &'r RequestContext,
+    library: Library,
+    receiver: Option<String>,
+    /// The reports that were saved before this upload.
+    earlier: Vec<Report>,
+    /// How many more rules the server evaluates.
+    room: usize,
+}
+
+impl Import<'_> {
+    /// Saves a rule, unless the same rule is already saved. Returns a line for the user, or the reason for a refusal.
+    async fn save(&mut self, TranslatedRule { title, text }: &TranslatedRule) -> Result<Markup, String> {
+        let mut report: Table = text.as_ref().map_err(Problem::to_string)?.parse().unwrap_or_default();
+        if let Some((Value::Table(alert), receiver)) = report.get_mut("alert").zip(self.receiver.as_deref()) {
+            alert.insert("receiver".to_owned(), receiver.into());
+        }
+        let text = report.to_string();
+        let address = |name: &str| self.request.link(&path(Kind::Report, name), &[]);
+        if let Some(same) = self.earlier.iter().find(|report| report.text == text) {
+            return Ok(html! { span.badge { "unchanged" } " " a href=(address(&same.name)) { (visible(title)) } });
+        }
+        if self.room == 0 {
+            return Err(format!("there are already {RULES_MAX} rules, which is the limit"));
+        }
+        let definition = Definition::from_translated("", &text).map_err(|error| error.message)?;
+        // Only a query worker may parse PromQL. An evaluation for 1970 does that without reading any samples.
+        if let Err(error) = alert::rows(self.request, &definition.rule, 0).await
+            && !error.is_temporary
+        {
+            return Err(error.message);
+        }
+        let saved = self.library.create(Kind::Report, title, &text, &self.request.rights).await;
+        let name = saved.map_err(|error| error.to_string())?;
+        self.room -= 1;
+        Ok(html! {
+            span.badge.good { "saved" } " " a href=(address(&name)) { (visible(title)) }
+            @for namesake in self.earlier.iter().filter(|report| report.title == *title) {
+                ", beside " a href=(address(&namesake.name)) { "an earlier one of this name" }
+            }
+        })
+    }
+}
+
+/// Returns the names of the configured receivers, with the default one first.
+fn receivers(request: &RequestContext) -> Vec<String> {
+    let all = request.site.alerts.iter().flat_map(|alerts| alerts.receivers_for(&request.rights));
+    let mut names = Vec::from_iter(all.map(|receiver| receiver.name));
+    names.sort_by_key(|name| name != DEFAULT_RECEIVER);
+    names
+}
+
+fn form(request: &RequestContext, fields: &Fields, problem: Option<&str>) -> Page {
+    if !request.rights.can_edit() {
+        return refusal(request, &Error::NotAnEditor);
+    }
+    let mut page = request.page("Import rules");
+    page.script("import.js");
+    if problem.is_some() {
+        page.status(StatusCode::UNPROCESSABLE_ENTITY);
+    }
+    let receivers = receivers(request);
+    let choices = Vec::from_iter(receivers.iter().map(|name| (name.as_str(), name.as_str())));
+    page.now(html! { form.card.draft method="post" {
+        @if let Some(why) = problem { div.fault role="alert" { p { strong { "Nothing was saved: " } (visible(why)) } } }
+        label { "Rule files of Prometheus" input #rule-files type="file" accept=".yml,.yaml,.rules" multiple; }
+        div.code { (fields.area("Or paste their text", "rules", 16)) }
+        @if !choices.is_empty() { div.row { (fields.select("Notify", "receiver", &choices)) } }
+        div.actions {
+            button.primary type="submit" { "Import" }
+            a.button href=(request.link("/alerts", &[])) { "Cancel" }
+        }
+    } });
+    page
+}
