@@ -18,6 +18,7 @@ FORMATS = ["%.2f%%", "%0.0f", "%8.3f", "%-8.1f|", "%+.1e", "%.4g", "%g", "%v", "
 FUNCTIONS = ["humanize", "humanize1024", "humanizeDuration", "humanizePercentage", "humanizeTimestamp", "print"]
 OF_VALUES = [
     "{{ $value }} {{ .Value }}",
+    '{{ printf "%.2f%" $value }} {{ printf "a" $value 1 }} {{ print $value 1 "a" 2 }} {{ println "a" $value }}.',
     *(f"{{{{ $value | {function} }}}}" for function in FUNCTIONS),
     *(f'{{{{ printf "{form}" $value }}}}' for form in FORMATS),
     *(f"{{{{ {comparison} $value 1.0 }}}}" for comparison in ["lt", "le", "gt", "ge", "eq", "ne"]),
@@ -27,22 +28,22 @@ OF_VALUES = [
 OF_LABELS = [
     "{{ $labels }}",
     "{{ $labels.__name__ }} {{ .Labels.instance }} {{ $labels.rule }} {{ $labels.value }} {{ $labels.team }}.",
-    '{{ index $labels "none" }}|{{ printf "%s %q %5s %.3s" $labels.none $labels.name "a" $labels.name }}',
+    '{{ index $labels "none" }}|{{ printf "%s %q %5s %.3s" $labels.none $labels.unit "a" $labels.unit }}',
     '{{ if eq $labels.none "" }}empty{{ end }} {{ or $labels.none "other" }} {{ len $labels.none }}',
-    '{{ if and $labels.name (not (eq $labels.name "a" "b")) -}}\n  yes\n{{- else if $labels.rule }}rule{{ end }}.',
-    "{{ with $labels.name -}} on {{ . }} {{- else }}nowhere{{ end }}{{/* a comment */}}",
+    '{{ if and $labels.unit (not (eq $labels.unit "a" "b")) -}}\n  yes\n{{- else if $labels.rule }}rule{{ end }}.',
+    "{{ with $labels.unit -}} on {{ . }} {{- else }}nowhere{{ end }}{{/* a comment */}}",
     "{{ range $name, $text := $labels }}{{ $name }}={{ $text | urlquery }}&{{ end }}",
-    "{{ $labels.name | toUpper }} {{ $labels.name | title }} {{ toLower `ÄB` }} {{ $labels.instance | stripPort }}",
-    r'{{ reReplaceAll "(\\w+):\\d+" "${1}!" $labels.instance }} {{ match "{id}" $labels.name }}',
+    "{{ $labels.unit | toUpper }} {{ $labels.unit | title }} {{ toLower `ÄB` }} {{ $labels.instance | stripPort }}",
+    r'{{ reReplaceAll "(\\w+):\\d+" "${1}!" $labels.instance }} {{ match "{id}" $labels.unit }}',
     '{{ $n := "43200" }}{{ humanizeDuration $n }} {{ humanize 1234 }}',
     "{{ humanize $labels.instance }}",
 ]
 LABELS = [
-    {"instance": "db1:9100", "name": "mssql$sales"},
-    {"instance": "[::1]:80", "name": "a$to", "severity": "own", "team": "own"},
-    {"instance": "::1", "name": "é /users/{id} it's_a-b <{{ $value }}>", "value": "v", "dropped": "x"},
+    {"instance": "db1:9100", "unit": "mssql$sales"},
+    {"instance": "[::1]:80", "unit": "a$to", "severity": "own", "team": "own"},
+    {"instance": "::1", "unit": "é /users/{id} it's_a-b <{{ $value }}>", "value": "v", "dropped": "x"},
     {"instance": "web", "rule": "r"},
-    *({"instance": "long", "name": "column, " * 40 + table} for table in ["orders", "users"]),
+    *({"instance": "long", "unit": "column, " * 40 + table} for table in ["orders", "users"]),
 ]
 
 
@@ -64,7 +65,7 @@ RULES = [
         "labels": {"severity": '{{ if eq $labels.instance "web" }}critical{{ else }}info{{ end }}'},
         "annotations": {"summary": "{{ $labels.instance }} is off", "description": "a\n b", "runbook_url": "/x"},
     },
-    {"alert": "Dollar", "expr": 'state{name="mssql$sales"} or state{name="a$to"}', "labels": {"severity": "page"}},
+    {"alert": "Dollar", "expr": 'state{unit="mssql$sales"} or state{unit="a$to"}', "labels": {"severity": "page"}},
     {"alert": "Dollar", "expr": 'absent(none{job="${job}"})', "for": "1s", "annotations": {"value": "own"}},
     {"alert": "Waiting", "expr": "switch == 1", "for": "1h"},
     {"alert": "Kept", "expr": "switch == 1", "keep_firing_for": "1h"},
@@ -76,7 +77,7 @@ def values():
     chance = random.Random(1)
     edges = [0, 1, -1, 0.001, 1e-5, 59.9996, 60, 999.96, 1000, 1024, 86400, 999999, 1e6, 1610612736, 0.125, 2.5, 1e-30]
     drawn = [chance.choice([1, -1]) * 10 ** chance.uniform(-9, 9.9) for _ in range(60)]
-    return [*edges, math.nan, math.inf, -math.inf, *drawn]
+    return [*edges, 9999.9, math.nan, math.inf, -math.inf, *drawn]
 
 
 def rules_of(metlog):
@@ -113,7 +114,7 @@ def test_same_alerts_as_prometheus(start_metlog, tmp_path, way):
     with Stub() as hook, prometheus("prometheus", tmp_path, configuration, "--web.enable-remote-write-receiver") as real:
         port = free_port()
         metlog = start_metlog(
-            listener=f'prometheus = "127.0.0.1:{port}"\n',
+            listener=f'http = "127.0.0.1:{port}"\n',
             extra=f'[web]\nreports = "{folder}"\n[alert]\nwebhook = "http://{hook.address}/"\n',
         )
 

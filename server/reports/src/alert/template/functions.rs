@@ -1,19 +1,29 @@
-//! The functions that Prometheus adds to Go's templates, such as `humanize`.
+//! The functions that Prometheus adds to Go's templates, such as `humanize`, and those of Go that `gotmpl` runs
+//! differently.
+use super::format::{self, four_digits};
 use super::{WORK_BYTES_MAX, too_much_work};
-use gotmpl::{Result, Template, TemplateError, Value, tmap};
+use gotmpl::{Result, Template, TemplateError, Value};
 use regex::{Regex, RegexBuilder};
+use std::cmp::Ordering;
 
 /// The functions that `gotmpl` provides.
-const OF_GO: &str = "and or not eq ne lt le gt ge len index slice print printf println html js urlquery";
+const OF_LIBRARY: &str = "and or not eq ne len index slice html js urlquery";
 
 type Function = fn(&[Value]) -> Result<Value>;
 
-const OF_PROMETHEUS: [(&str, Function); 11] = [
+const OWN: [(&str, Function); 18] = [
+    ("print", format::print),
+    ("printf", format::printf),
+    ("println", format::println),
+    ("lt", |given| compare(given, Ordering::is_lt)),
+    ("le", |given| compare(given, Ordering::is_le)),
+    ("gt", |given| compare(given, Ordering::is_gt)),
+    ("ge", |given| compare(given, Ordering::is_ge)),
     ("humanize", |given| of_number(given, humanize)),
     ("humanize1024", |given| of_number(given, |number| scaled_down(number, 1024.0, "ki Mi Gi Ti Pi Ei Zi Yi"))),
     ("humanizeDuration", |given| of_number(given, duration)),
     ("humanizeTimestamp", |given| of_number(given, timestamp)),
-    ("humanizePercentage", |given| Ok(printf("%.4g%%", 100.0 * number(given)?)?.into())),
+    ("humanizePercentage", |given| Ok((four_digits(100.0 * number(given)?)? + "%").into())),
     ("toUpper", |given| texts(given).map(|[text]| text.to_uppercase().into())),
     ("toLower", |given| texts(given).map(|[text]| text.to_lowercase().into())),
     ("title", |given| texts(given).map(|[text]| title(text).into())),
@@ -23,16 +33,22 @@ const OF_PROMETHEUS: [(&str, Function); 11] = [
 ];
 
 pub(super) fn exists(name: &str) -> bool {
-    OF_GO.split(' ').chain(OF_PROMETHEUS.map(|(name, _)| name)).any(|known| known == name)
+    OF_LIBRARY.split(' ').chain(OWN.map(|(name, _)| name)).any(|known| known == name)
 }
 
 pub(super) fn add_to(template: Template) -> Template {
-    OF_PROMETHEUS.into_iter().fold(template, |template, (name, function)| template.func(name, function))
+    OWN.into_iter().fold(template, |template, (name, function)| template.func(name, function))
 }
 
-/// Formats a number as Go does. `gotmpl` offers its formatting only inside templates.
-pub(super) fn printf(format: &str, number: f64) -> Result<String> {
-    gotmpl::execute("{{printf .Format .Number}}", &tmap! { "Format" => format, "Number" => number })
+/// Compares two values of one type. For Go's templates, whatever is neither less nor equal is greater, even NaN.
+fn compare(arguments: &[Value], holds: fn(Ordering) -> bool) -> Result<Value> {
+    let order = match arguments {
+        [Value::Float(one), Value::Float(two)] => one.partial_cmp(two).or(Some(Ordering::Greater)),
+        [one, two] => one.partial_cmp(two),
+        _ => None,
+    };
+    let why = "a comparison needs two values of one type, such as `$value` and `5.0`";
+    order.map(|order| Value::Bool(holds(order))).ok_or_else(|| TemplateError::Exec(why.to_owned()))
 }
 
 fn texts<const N: usize>(arguments: &[Value]) -> Result<[&str; N]> {
@@ -54,7 +70,7 @@ fn number(arguments: &[Value]) -> Result<f64> {
 /// Formats the only argument with `write`. NaN and the infinities get no unit.
 fn of_number(arguments: &[Value], write: fn(f64) -> Result<String>) -> Result<Value> {
     let number = number(arguments)?;
-    if number.is_finite() { write(number) } else { printf("%g", number) }.map(Value::from)
+    if number.is_finite() { write(number) } else { four_digits(number) }.map(Value::from)
 }
 
 fn humanize(number: f64) -> Result<String> {
@@ -72,7 +88,7 @@ fn scaled_down(number: f64, base: f64, prefixes: &str) -> Result<String> {
 fn scaled(number: f64, prefixes: &str, step: impl Fn(f64) -> Option<f64>) -> Result<String> {
     let steps = std::iter::successors(step(number), |number| step(*number));
     let (number, prefix) = steps.zip(prefixes.split(' ')).last().unwrap_or((number, ""));
-    Ok(printf("%.4g", number)? + prefix)
+    Ok(four_digits(number)? + prefix)
 }
 
 /// Formats seconds as `1.5ms` or, from a minute on, as `2h 0m 5s`.

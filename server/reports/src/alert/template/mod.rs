@@ -9,6 +9,7 @@
 //!
 //! `checked` turns a missing label into the empty string, and limits the work, since templates run inside the server.
 //! `printed` writes a value in the rule's [`Style`].
+mod format;
 mod functions;
 #[cfg(test)]
 mod tests;
@@ -32,8 +33,8 @@ const WORK_BYTES_MAX: usize = 256 * 1024;
 const VALUE_BYTES: usize = 64;
 /// The most rounds of all loops in one run.
 const ROUNDS_MAX: u64 = 1_000;
-/// The most `%` signs in a format. Each can ask for 64 KiB of padding.
-const VERBS_MAX: usize = 50;
+/// The most `else` in a template. `gotmpl` limits other nesting, but recurses for each `else if`.
+const BRANCHES_MAX: usize = 50;
 
 /// How `{{ $value }}` and `{{ $labels }}` are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,8 +50,6 @@ pub(super) enum Style {
 pub(super) enum Error {
     #[error("metlog's templates have no `{0}`")]
     Unsupported(String),
-    #[error("`printf` needs a format in quotes, with at most {VERBS_MAX} `%`")]
-    Format,
     #[error("the text is longer than {OUTPUT_BYTES_MAX} bytes")]
     TooLong,
     #[error("{0}")]
@@ -115,16 +114,18 @@ fn too_much_work() -> TemplateError {
 
 fn printed(value: &Value, style: Style) -> gotmpl::Result<String> {
     Ok(match (value, style) {
-        (Value::Float(number), Style::Prometheus) => functions::printf("%g", *number)?,
         (Value::Float(number), Style::Rounded) => rounded(*number),
         (Value::Map(labels), Style::Rounded) => {
             Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={value}"))).join(", ")
         }
-        _ => value.to_string(),
+        _ => format::plain(value)?,
     })
 }
 
 fn parse(text: &str) -> Result<ListNode, Error> {
+    if text.matches("else").count() > BRANCHES_MAX {
+        return Err(Error::Invalid(format!("the template has more than {BRANCHES_MAX} `else`")));
+    }
     let (mut tree, _) = Parser::new(&format!("{PREAMBLE}{text}"), "{{", "}}")?.parse()?;
     Rewriter { variables: vec!["$".to_owned()] }.list(&mut tree)?;
     Ok(tree)
@@ -161,12 +162,6 @@ impl Rewriter {
 
     fn pipe(&mut self, pipe: &mut PipeNode) -> Result<(), Error> {
         for mut command in std::mem::take(&mut pipe.commands) {
-            if let [Expr::Identifier(_, function), arguments @ ..] = &command.args[..]
-                && function == "printf"
-                && !matches!(arguments, [Expr::String(_, format), ..] if format.matches('%').count() <= VERBS_MAX)
-            {
-                return Err(Error::Format);
-            }
             command.args.iter_mut().try_for_each(|argument| self.expression(argument))?;
             for argument in command.args.iter_mut().skip(1) {
                 let pos = argument.pos();

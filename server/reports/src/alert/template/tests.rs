@@ -42,7 +42,7 @@ fn a_template_cannot_take_much_time_or_memory() {
         ("{{ range 1000000 }}{{ range 1000000 }}{{ end }}{{ end }}", "range iteration"),
         ("{{ printf `%20000d` 1 }}", "longer than"),
         ("{{ $a := printf `%9999d` 1 }}{{ reReplaceAll `` $a $a }}", "handles more than"),
-        ("{{ printf $labels.job 1 }}", "format in quotes"),
+        ("{{ printf `%*d` 99999 1 }}", "has no `[n]` or `*`"),
     ] {
         let why = run(text, Style::Prometheus).unwrap_err();
         assert!(why.contains(expected), "{expected}: {why}");
