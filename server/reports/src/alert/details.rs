@@ -9,7 +9,7 @@
 //! | `{{ $value }}` | all digits | rounded |
 //! | an invalid template | makes the rule invalid | stays as written, and the rule has a note |
 use super::instances::{Labels, label_name};
-use super::template::{Error, Style, Template};
+use super::template::{Error, OUTPUT_BYTES_MAX, Style, Template};
 use crate::range::Micros;
 use regex::{Captures, Regex};
 use std::collections::BTreeMap;
@@ -140,7 +140,7 @@ impl<'t> Text<'t> {
 
     /// Returns the name and the text for one alert. A failing template never holds an alert back.
     fn fill(&mut self, labels: &Labels, value: f64) -> (String, String) {
-        let text = match self.template.as_ref().map(|template| template.run(labels, value)) {
+        let mut text = match self.template.as_ref().map(|template| template.run(labels, value)) {
             Some(Ok(text)) => text,
             Some(Err(problem)) if self.style == Style::Prometheus => {
                 format!("<error expanding template: {}>", self.problem.insert(problem))
@@ -151,6 +151,10 @@ impl<'t> Text<'t> {
             }
             None => self.fill_each_action(labels, value),
         };
+        if text.len() > OUTPUT_BYTES_MAX {
+            text.truncate(text.floor_char_boundary(OUTPUT_BYTES_MAX));
+            self.problem = Some(Error::TooLong);
+        }
         (self.name.to_owned(), text)
     }
 

@@ -7,13 +7,12 @@ use regex::{Regex, RegexBuilder};
 use std::cmp::Ordering;
 
 /// The functions that `gotmpl` provides.
-const OF_LIBRARY: &str = "and or not eq ne len index slice html js urlquery";
+const OF_LIBRARY: &str = "and or not eq ne len index slice printf html js urlquery";
 
 type Function = fn(&[Value]) -> Result<Value>;
 
-const OWN: [(&str, Function); 18] = [
+const OWN: [(&str, Function); 17] = [
     ("print", format::print),
-    ("printf", format::printf),
     ("println", format::println),
     ("lt", |given| compare(given, Ordering::is_lt)),
     ("le", |given| compare(given, Ordering::is_le)),

@@ -26,7 +26,7 @@ const PREAMBLE: &str = "{{$labels := .Labels}}{{$value := .Value}}";
 const CHECKED: &str = "checked";
 const PRINTED: &str = "printed";
 /// The longest text that a template may produce.
-const OUTPUT_BYTES_MAX: usize = 16 * 1024;
+pub(super) const OUTPUT_BYTES_MAX: usize = 16 * 1024;
 /// The most bytes that all values of one run may have together.
 const WORK_BYTES_MAX: usize = 256 * 1024;
 /// What a value counts towards [`WORK_BYTES_MAX`] besides its text.
@@ -87,6 +87,7 @@ impl Template {
         let program = functions::add_to(gotmpl::Template::new(""))
             .func(CHECKED, move |piped| checked(&piped[0], &counter))
             .func(PRINTED, move |piped| printed(&piped[0], style).map(Value::from))
+            .func("printf", move |arguments| printf(arguments, style))
             .max_range_iters(ROUNDS_MAX)
             .add_parse_tree("alert", tree);
         Ok(Template { program, work })
@@ -120,6 +121,15 @@ fn printed(value: &Value, style: Style) -> gotmpl::Result<String> {
         }
         _ => format::plain(value)?,
     })
+}
+
+/// Go marks a format that does not suit its value, as in `%!d(float64=3)`. The rounded style writes only the value then.
+fn printf(arguments: &[Value], style: Style) -> gotmpl::Result<Value> {
+    let text = format::printf(arguments)?;
+    match arguments {
+        [_, value] if style == Style::Rounded && text.to_string().contains("%!") => Ok(value.clone()),
+        _ => Ok(text),
+    }
 }
 
 fn parse(text: &str) -> Result<ListNode, Error> {

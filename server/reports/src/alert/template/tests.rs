@@ -12,6 +12,7 @@ fn the_style_decides_how_values_are_written_and_labels_stay_text() {
     let text = "{{ $value }}|{{ $labels }}|{{ $labels.none }}|{{ printf `%.1f` $value }}";
     assert_eq!(run(text, Style::Rounded).unwrap(), "0.333|job={{ $value }}, zone=b||0.3");
     assert_eq!(run(text, Style::Prometheus).unwrap(), "0.3333333333333333|map[job:{{ $value }} zone:b]||0.3");
+    assert_eq!(run("{{ printf `%d` $value }}", Style::Rounded).unwrap(), "0.333");
 }
 
 #[test]
