@@ -34,6 +34,7 @@ export default async function ruleFiles(browser) {
   for (const [name, value] of Object.entries(expected)) {
     check(await page.locator(`form.draft [name="${name}"]`).inputValue() === value, `${name} after saving`);
   }
+  check(await page.getByLabel("Keep firing for").count() === 1, "the settings have controls");
   await page.getByText("Delete…").click();
   await press("Delete for everyone");
 }

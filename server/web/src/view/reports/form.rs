@@ -334,7 +334,6 @@ fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
                 @if fields.get(&field("multiple")) == "true" { (fields.area("Defaults, one per line", &field("default"), 1)) }
                 @else { (fields.input("Default", &field("default"), "")) }
                 (fields.area("Choices, one per line", &field("choices"), fields.get(&field("choices")).lines().count().clamp(1, 5)))
-                (super::annotations::show(fields))
             } div.row {
                 div.grow { (fields.area("Or choices from SQL, or label_values(metric, label)", &field("query"), 2)) }
                 label.check {
@@ -367,6 +366,7 @@ fn alert(fields: &Fields, keys: Option<&Keys>, receivers: &[String]) -> Markup {
                 (notify(fields, receivers))
                 (fields.input("Runbook", "alert.runbook", "https://…"))
                 (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
+                (super::annotations::show(fields))
             }
             p.note {
                 @if keys.is_some_and(|keys| keys.kind() == "funnel") {
