@@ -111,7 +111,10 @@ def test_same_alerts_as_prometheus(start_metlog, tmp_path, way):
     file = tmp_path / "team.yml"
     file.write_text(json.dumps({"groups": [{"name": "team", "interval": "2s", "rules": RULES}]}))
     configuration = {"rule_files": [str(file)]}
-    with Stub() as hook, prometheus("prometheus", tmp_path, configuration, "--web.enable-remote-write-receiver") as real:
+    with (
+        Stub() as hook,
+        prometheus("prometheus", tmp_path, configuration, "--web.enable-remote-write-receiver") as real,
+    ):
         port = free_port()
         metlog = start_metlog(
             listener=f'http = "127.0.0.1:{port}"\n',
@@ -212,7 +215,7 @@ def test_upload_tells_what_became_of_each_rule_and_can_be_repeated(start_metlog)
     for outcome in ["saved", "unchanged"]:
         said = text(post(metlog, "/alerts/import", {"rules": GOOD + BAD}).text)
         assert f"{outcome} Recorded {outcome} Always on skipped job:heat:max" in said
-        assert re.search("refused Asks: .*no `query` refused Typo: .*range vector", said)
+        assert re.search("refused Asks: .*no `query`.* refused Typo: .*range vector", said)
     until("both run", lambda: sorted(it["title"] for it in rules_of(metlog).values()) == ["Always on", "Recorded"], 60)
     changed = post(metlog, "/alerts/import", {"rules": GOOD.replace("vector(1)", "vector(2)")})
     assert changed.text.count("an earlier one of this name") == 1
@@ -230,6 +233,9 @@ def test_check_fails_for_a_refused_rule(binary, tmp_path):
     folder = tmp_path / "reports"
     folder.mkdir()
     (folder / "broken.toml").write_text("[alert]")
+    (folder / "users.yml").write_text("users: [{groups: [a]}]")
+    (folder / "more").mkdir()
+    (folder / "more/team.yml").write_text(GOOD)
     config = tmp_path / "metlog.toml"
     config.write_text(f'data = "{tmp_path}/data"\n[web]\nreports = "{folder}"\n')
 
@@ -238,7 +244,9 @@ def test_check_fails_for_a_refused_rule(binary, tmp_path):
         return subprocess.run([binary, "check", "--config", config], capture_output=True, text=True, check=False)
 
     good = check(GOOD)
-    assert good.returncode == 0 and "broken: line 1" in good.stderr
+    assert good.returncode == 0
+    for warning in ["broken: line 1", "users.yml has no rules", "more are not read", "notify nobody"]:
+        assert warning in good.stderr
     assert re.search(r"alert rules +2\n +skipped +the recording rule job:heat:max in team.yml", good.stdout)
     bad = check(GOOD + BAD)
     assert bad.returncode == 2 and "fine" not in bad.stdout

@@ -2,8 +2,8 @@
 use crate::config::Config;
 use crate::failure::Failure;
 use metlog_read::harmless;
-use metlog_reports::alert::{RuleError, read_folder};
-use metlog_reports::report::is_rule_file;
+use metlog_reports::alert::{DEFAULT_RECEIVER, RuleError, read_folder};
+use metlog_reports::report::{files_in, is_from_rule_file, is_other_yaml, is_rule_file};
 use metlog_reports::statement::Language;
 use std::path::Path;
 
@@ -18,6 +18,12 @@ pub fn run(config: &Config) -> Result<String, Failure> {
         tracing::warn!("web.reports: {} cannot be listed, so its rules are not checked", folder.display());
         return Ok(String::new());
     };
+    warn_of_ignored(folder);
+    let has_default =
+        config.alert.webhook.is_some() || config.alert.receivers.iter().any(|it| it.name == DEFAULT_RECEIVER);
+    if !has_default && rules.names().any(is_from_rule_file) {
+        tracing::warn!("web.reports: the rule files notify nobody, because no receiver is named `{DEFAULT_RECEIVER}`");
+    }
     let mut valid = rules.valid.len();
     for rule in rules.valid.iter().filter(|rule| rule.statement().language == Language::Promql) {
         if let Err(error) = metlog_promql::check(&rule.sql_at(0)) {
@@ -32,7 +38,7 @@ pub fn run(config: &Config) -> Result<String, Failure> {
     let mut refused = Vec::new();
     for RuleError { name, message } in &rules.errors {
         let line = format!("{}: {}", harmless(name), harmless(message));
-        if name.split(':').any(|file| is_rule_file(Path::new(file))) {
+        if is_from_rule_file(name) {
             refused.push(line);
         } else {
             tracing::warn!("web.reports: {line}");
@@ -42,5 +48,19 @@ pub fn run(config: &Config) -> Result<String, Failure> {
         Ok(summary)
     } else {
         Err(Failure::usage(format!("{}\n{}", refused.join("\n"), summary.trim_end())))
+    }
+}
+
+/// Names the files and directories that a user may take for loaded rules. Kubernetes keeps the files of a `ConfigMap`
+/// in hidden directories, which are therefore left out.
+fn warn_of_ignored(folder: &Path) {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    for path in entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.')).map(|entry| entry.path())
+    {
+        if is_other_yaml(&path) {
+            tracing::warn!("web.reports: {} has no rules, and is ignored", path.display());
+        } else if files_in(&path).is_ok_and(|files| files.iter().any(|file| is_rule_file(file))) {
+            tracing::warn!("web.reports: the files in the subdirectory {} are not read", path.display());
+        }
     }
 }

@@ -127,8 +127,12 @@ fn details(report: &Report, alert: &mut Section<'_>) -> Details {
     let mut annotations =
         Labels::from([(DESCRIPTION.to_owned(), report.answers.clone()), (RUNBOOK.to_owned(), runbook)]);
     annotations.extend(alert.texts("annotations", annotation));
-    let labels = Labels::from_iter(alert.texts("labels", label));
+    let mut labels = Labels::from_iter(alert.texts("labels", label));
     let is_from_prometheus = alert.read("prometheus", boolean).unwrap_or_default();
+    // In Prometheus, a rule's severity is a label, and so overrides the label `severity` of a series.
+    if is_from_prometheus && let Some(severity) = alert.read("severity", any_text) {
+        labels.entry("severity".to_owned()).or_insert(severity);
+    }
     for (table, texts) in [("labels", &labels), ("annotations", &annotations)] {
         for (name, text) in texts.iter().filter(|(_, text)| is_from_prometheus && text.contains("{{")) {
             if let Err(why) = Template::check(text) {

@@ -2,12 +2,17 @@
 use super::definition::Definition;
 use super::details::Details;
 use super::rule::{Rule, RuleError};
-use crate::report::{Problem, ReportFile, files_in, is_rule_file, name_of};
+use crate::report::{Problem, ReportFile, files_in, is_from_rule_file, is_rule_file, name_of};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Maximum number of rules.
+/// Maximum number of rules. Rule files may have as many again, so that adding a file never displaces a saved rule.
 pub const RULES_MAX: usize = 200;
+
+/// Counts the rules that do not come from rule files.
+pub(super) fn count_of_reports(rules: &[Rule]) -> usize {
+    rules.iter().filter(|rule| !is_from_rule_file(&rule.name)).count()
+}
 
 /// The rules that were found in one reading of the files and the saved reports.
 #[derive(Debug, Default)]
@@ -46,7 +51,9 @@ impl Rules {
             Err(problem) => Some(Err(RuleError::from_problems(&name, &[problem]))),
         };
         let found = Vec::from_iter(reports.into_iter().filter_map(read).take(RULES_MAX + 1));
-        if self.valid.len() + found.len() > RULES_MAX {
+        let of_reports = count_of_reports(&self.valid);
+        let count = if is_rule_file(path) { self.valid.len() - of_reports } else { of_reports };
+        if count + found.len() > RULES_MAX {
             return Err(Problem::from_message(format!("there are more than {RULES_MAX} rules")));
         }
         for rule in found {

@@ -2,7 +2,7 @@
 use super::pacing::Pacing;
 use super::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
 use super::rule::Rule;
-use super::rules::read_folder;
+use super::rules::{count_of_reports, read_folder};
 use super::saved::SavedRules;
 use super::schedule::Schedule;
 use super::shared::NotificationLog;
@@ -253,9 +253,9 @@ impl Alerts {
         rules
     }
 
-    /// Returns the number of valid rules.
+    /// Returns the number of valid rules that count towards the limit for saving another.
     pub fn rule_count(&self) -> usize {
-        self.rules.lock().len()
+        count_of_reports(&self.rules.lock())
     }
 
     /// Returns the recording rules in the rule files, which are not run. Restricted users see no rules from files.

@@ -1,7 +1,7 @@
 //! Loads the rules among saved reports, and decides whose permissions each rule runs with and who may see its alerts.
 use super::definition::Definition;
 use super::rule::{Rule, RuleError};
-use super::rules::{RULES_MAX, Rules};
+use super::rules::{RULES_MAX, Rules, count_of_reports};
 use crate::incidents;
 use crate::saved::{Item, Kind, Library};
 use metlog_engine::Permissions;
@@ -114,10 +114,11 @@ impl SavedRules {
             return rules.errors.extend(unknown.map(|name| RuleError { name: name.clone(), message: error.clone() }));
         };
         grants.clear();
+        let of_rule_files = rules.valid.len() - count_of_reports(&rules.valid);
         // A damaged report that was no rule before must not raise an alert.
         let items = items.iter().filter(|item| item.text.is_ok() || known.contains(&item.name));
         for item in items.filter(|item| !files.contains(&item.name)) {
-            let Some(read) = self.read(item, rules.valid.len()).transpose() else { continue };
+            let Some(read) = self.read(item, rules.valid.len() - of_rule_files).transpose() else { continue };
             let permissions = read.as_ref().ok().map(|(_, permissions)| permissions.clone());
             grants.insert(item.name.clone(), Grant { loggers: item.origin.loggers.clone(), permissions });
             match read {

@@ -3,16 +3,19 @@ use super::prometheus::{RuleFile, TranslatedRule};
 use metlog_document::Problem;
 use regex::Regex;
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// Maximum size of a file.
 pub const FILE_BYTES_MAX: u64 = 256 * 1024;
 
-/// Matches a key that tells a rule file from other YAML in the folder, even if the file has a syntax error.
-static RULE_KEY: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r#"(?m)^[^#\n]*\b(?:groups|alert|record)["']?\s*:"#).expect("a constant pattern is valid")
+/// Matches the keys that tell a rule file from other YAML in the folder, even if the file has a syntax error.
+static RULE_KEYS: LazyLock<Regex> = LazyLock::new(|| {
+    let name = r#"\b(?:alert|record)["']?\s*:"#;
+    let query = r#"\bexpr["']?\s*:"#;
+    let pattern = format!(r"(?ms)^groups:.*\brules:|{name}.*{query}|{query}.*{name}");
+    Regex::new(&pattern).expect("a constant pattern is valid")
 });
 
 /// What one file of the folder holds.
@@ -24,14 +27,14 @@ pub struct ReportFile {
     pub skipped: Vec<String>,
 }
 
-/// Returns the sorted paths of the reports in a folder, followed by those of the rule files.
+/// Returns the sorted paths of the reports and rule files in a folder.
 ///
 /// # Errors
 /// If the folder cannot be listed.
 pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     files.retain(|path| is_rule_file(path) || path.extension().is_some_and(|extension| extension == "toml"));
-    files.sort_by_cached_key(|path| (is_rule_file(path), path.clone()));
+    files.sort();
     Ok(files)
 }
 
@@ -47,12 +50,30 @@ pub fn name_of(file: &Path) -> String {
     name.strip_suffix(".toml").unwrap_or(&name).to_owned()
 }
 
+/// Returns true if the report or error with this name comes from a rule file.
+pub fn is_from_rule_file(name: &str) -> bool {
+    name.split(':').any(|file| is_rule_file(Path::new(file)))
+}
+
+/// Returns true if a file is named like a rule file, but has no rules, whatever its size and encoding.
+pub fn is_other_yaml(file: &Path) -> bool {
+    let mut start = Vec::new();
+    is_rule_file(file)
+        && file.is_file()
+        && std::fs::File::open(file).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut start)).is_ok()
+        && !RULE_KEYS.is_match(&String::from_utf8_lossy(&start).replace('\0', ""))
+}
+
 impl ReportFile {
-    /// Reads a file. The rules called `Down` in `node.yml` get the names `node.yml:Down`, `node.yml:Down:2` and so on.
+    /// Reads a file. A rule gets a name such as `node.yml:Down:critical`. Rules often differ only in their severity,
+    /// and must keep their names, and so their alerts and silences, when one is removed. Further namesakes get a number.
     ///
     /// # Errors
     /// If the file cannot be read, is not a regular file, is too large, or is an invalid rule file.
     pub fn read(file: &Path) -> Result<ReportFile, Problem> {
+        if is_other_yaml(file) {
+            return Ok(ReportFile::default());
+        }
         if file.metadata().is_ok_and(|metadata| !metadata.is_file() || metadata.len() > FILE_BYTES_MAX) {
             return Err(Problem::from_message(format!("must be a regular file of at most {FILE_BYTES_MAX} bytes")));
         }
@@ -64,13 +85,11 @@ impl ReportFile {
         if text.contains('\0') {
             return Err(Problem::from_message("must be text in UTF-8".to_owned()));
         }
-        if !RULE_KEY.is_match(&text) {
-            return Ok(ReportFile::default());
-        }
         let RuleFile { alerts, skipped, .. } = RuleFile::read(&text)?;
         let mut counts = BTreeMap::new();
-        let named = alerts.into_iter().map(|TranslatedRule { title, text }| {
-            let name = format!("{}:{}", name_of(file), title.replace([':', '/'], "_"));
+        let named = alerts.into_iter().map(|TranslatedRule { title, severity, text }| {
+            let parts = [title].into_iter().chain(severity).map(|part| part.replace([':', '/'], "_"));
+            let name = format!("{}:{}", name_of(file), Vec::from_iter(parts).join(":"));
             let count = *counts.entry(name.clone()).and_modify(|count| *count += 1).or_insert(1);
             (if count == 1 { name } else { format!("{name}:{count}") }, text)
         });

@@ -48,7 +48,7 @@ pub(super) enum Style {
 /// Why a template cannot be parsed or run.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    #[error("metlog's templates have no `{0}`")]
+    #[error("metlog's templates have no `{0}`; write the text without it")]
     Unsupported(String),
     #[error("the text is longer than {OUTPUT_BYTES_MAX} bytes")]
     TooLong,
@@ -172,6 +172,12 @@ impl Rewriter {
 
     fn pipe(&mut self, pipe: &mut PipeNode) -> Result<(), Error> {
         for mut command in std::mem::take(&mut pipe.commands) {
+            if let [Expr::Identifier(_, function), Expr::String(_, text), ..] = &command.args[..]
+                && function == "printf"
+            {
+                // A run without values finds what the format has and metlog lacks.
+                format::printf(&[Value::String(Arc::clone(text))])?;
+            }
             command.args.iter_mut().try_for_each(|argument| self.expression(argument))?;
             for argument in command.args.iter_mut().skip(1) {
                 let pos = argument.pos();

@@ -25,6 +25,7 @@ fn what_metlog_lacks_is_named_even_in_a_branch_that_does_not_run() {
         ("$.ExternalURL", "ExternalURL"),
         ("$label.job", "$label"),
         ("template `other`", "template"),
+        ("printf `%[1]f` $value", "[n]"),
         ("checked", "checked"),
     ] {
         let why =

@@ -86,7 +86,10 @@ fn an_invalid_template_in_another_rule_stays_as_written_and_is_noted() {
     record(&mut state, &definition(&format!("labels.team = 'a'\nannotations.summary = '{text}'")), &[("", 0.25)], 0);
     let alert = &state.alerts.values().next().unwrap().alert;
     assert_eq!([&alert.summary, &alert.labels["logger"]], ["a||25%|0.25|{{ x }}", ""]);
-    assert_eq!(state.notes, ["The template of `summary` does not work: metlog's templates have no `x`."]);
+    assert_eq!(
+        state.notes,
+        ["The template of `summary` does not work: metlog's templates have no `x`; write the text without it."]
+    );
     assert_eq!(Details::in_general(text), "‹team›|‹no›|‹value›|‹value›|{{ x }}");
 }
 
@@ -94,14 +97,16 @@ fn an_invalid_template_in_another_rule_stays_as_written_and_is_noted() {
 fn a_file_with_too_many_rules_is_one_error_and_displaces_no_report() {
     let folder = tempfile::tempdir().unwrap();
     for (name, text) in [
-        ("a.yml", "- {alert: A, expr: up}\n".repeat(RULES_MAX)),
+        ("a.yml", "- {alert: A, expr: up, labels: {severity: page}}\n".repeat(RULES_MAX)),
         ("b.yaml", "- {alert: B, expr: up}\n".repeat(2)),
-        ("kustomization.yaml", "resources: [a.yml]".to_owned()),
+        ("kustomization.yaml", "users: [{groups: [a]}]\n".repeat(20_000)),
         ("z.toml", "promql = 'up'\n[alert]".to_owned()),
     ] {
         std::fs::write(folder.path().join(name), text).unwrap();
     }
     let rules = read_folder(folder.path()).unwrap();
-    assert_eq!(Vec::from_iter(rules.names()), ["z", "b.yaml:B", "b.yaml:B:2", "a.yml"]);
+    let names = Vec::from_iter(rules.names());
+    assert_eq!(names[..2], ["a.yml:A:page", "a.yml:A:page:2"]);
+    assert_eq!(names[RULES_MAX..], ["z", "b.yaml"]);
     assert_eq!(rules.errors[0].message, format!("there are more than {RULES_MAX} rules"));
 }

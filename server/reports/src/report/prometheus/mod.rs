@@ -39,6 +39,8 @@ pub struct RuleFile {
 pub struct TranslatedRule {
     /// The value of `alert`, which several rules may share.
     pub title: String,
+    /// The label `severity`, unless that is a template.
+    pub severity: Option<String>,
     /// The TOML of the report, or the reason why the rule is refused.
     pub text: Result<String, Problem>,
 }
@@ -77,10 +79,18 @@ impl RuleFile {
             (Some(title), None) => {
                 let text = report(rule, group).map(|report| report.to_string());
                 self.bytes += text.as_ref().map_or_else(|problem| problem.message.len(), String::len);
-                self.alerts.push(TranslatedRule { title: title.text()?.to_owned(), text });
+                self.alerts.push(TranslatedRule {
+                    title: title.text()?.to_owned(),
+                    severity: severity(rule, group).map(str::to_owned),
+                    text,
+                });
             }
             (None, Some(name)) => self.skipped.push(name.text()?.to_owned()),
-            _ => return Err(rule.problem("expected `groups`, or a rule with either `alert` or `record`")),
+            _ => {
+                return Err(
+                    rule.problem("expected `groups` at the top level, or a rule with either `alert` or `record`")
+                );
+            }
         }
         if self.bytes > REPORTS_BYTES_MAX {
             return Err(rule.problem(format!("the rules have more than {REPORTS_BYTES_MAX} bytes together")));
@@ -112,7 +122,7 @@ fn report(rule: &Node, group: Option<&Node>) -> Result<Table, Problem> {
     for (key, value) in rule.entries()? {
         match key {
             "alert" => _ = report.insert("title".to_owned(), value.text()?.into()),
-            "expr" => _ = report.insert("promql".to_owned(), without_parameters(value)?.into()),
+            "expr" => _ = report.insert("promql".to_owned(), promql(value)?.into()),
             "for" | "keep_firing_for" => _ = alert.insert(key.to_owned(), duration(value)?),
             "labels" => labels.extend(texts(value)?),
             "annotations" => annotations = texts(value)?,
@@ -124,9 +134,9 @@ fn report(rule: &Node, group: Option<&Node>) -> Result<Table, Problem> {
             return Err(rule.problem(format!("`{key}` is missing or empty")));
         }
     }
-    // The severity stays a label too, because only a label overrides the label `severity` of a series.
-    let severity = labels.get("severity").and_then(Value::as_str).filter(|it| !it.is_empty() && !it.contains("{{"));
-    alert.extend(severity.map(|severity| ("severity".to_owned(), severity.into())));
+    if severity(rule, group).is_some() {
+        alert.extend(labels.remove_entry("severity"));
+    }
     report.extend(annotations.remove("description").map(|text| ("answers".to_owned(), text)));
     alert.extend(annotations.remove("runbook_url").map(|url| ("runbook".to_owned(), url)));
     alert.insert("labels".to_owned(), labels.into());
@@ -134,6 +144,12 @@ fn report(rule: &Node, group: Option<&Node>) -> Result<Table, Problem> {
     alert.insert("prometheus".to_owned(), true.into());
     report.insert("alert".to_owned(), alert.into());
     Ok(report)
+}
+
+/// Returns a rule's label `severity` if that is plain text.
+fn severity<'n>(rule: &'n Node, group: Option<&'n Node>) -> Option<&'n str> {
+    let label = [rule].into_iter().chain(group).find_map(|node| node.get("labels")?.get("severity"))?;
+    label.text().ok().filter(|text| !text.is_empty() && !text.contains("{{"))
 }
 
 fn texts(map: &Node) -> Result<Table, Problem> {
@@ -153,8 +169,15 @@ fn duration(node: &Node) -> Result<Value, Problem> {
 }
 
 /// Returns an expression with an escape for each dollar sign that a report would take for a parameter, as in `"a$to"`.
-fn without_parameters(expression: &Node) -> Result<String, Problem> {
+fn promql(expression: &Node) -> Result<String, Problem> {
     let written = expression.text()?.trim();
+    let mut words = written.split(|c: char| c.is_whitespace() || "(){[,+*/<>=!".contains(c));
+    if let Some(name) = words.find(|word| matches!(*word, "ALERTS" | "ALERTS_FOR_STATE")) {
+        return Err(expression.problem(format!("metlog does not record its alerts in the metric `{name}`")));
+    }
+    if written.ends_with(']') && !written.contains('#') {
+        return Err(expression.problem("a rule needs an instant vector, not a range vector"));
+    }
     let mut escaped = written.to_owned();
     for place @ (start, end, is_in_string) in found_in_promql(written).into_iter().rev() {
         if !is_in_string {

@@ -58,10 +58,12 @@ fn a_refusal_names_the_line_and_the_cause() {
         ("labels:", "lables:", "rule: line 8: a rule has no key `lables`"),
         ("    labels:", "    for: 5\n    labels:", "rule: line 8: `5` is not a duration"),
         ("== 0", "== $limit", "`$limit` is not PromQL"),
+        ("== 0", "unless on() ALERTS{a='b'}", "the metric `ALERTS`"),
+        ("== 0", "[5m]", "not a range vector"),
         ("Down", "", "rule: line 4: `alert` is missing or empty"),
         ("version", "team", "file: line 8: `team` is given twice"),
         ("ops", "{{ $value }}", "file: line 8: expected text; put it in quotes"),
-        ("record:", "recording:", "file: line 9: expected `groups`, or a rule"),
+        ("record:", "recording:", "file: line 9: expected `groups` at the top level"),
     ] {
         let why = reports(&FILE.replace(from, to)).unwrap_err();
         assert!(why.contains(expected), "{to}: {why}");

@@ -225,7 +225,8 @@ async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft
         return Err(vec![format!("alert.receiver: `{name}` is not in this server's configuration")]);
     }
     let rules = request.site.alerts.as_ref().map(|alerts| alerts.seen()).unwrap_or_default();
-    if rules.len() >= RULES_MAX && rules.iter().all(|seen| Some(&*seen.rule) != draft.base().map(|(name, _)| name)) {
+    let count = request.site.alerts.as_ref().map_or(0, |alerts| alerts.rule_count());
+    if count >= RULES_MAX && rules.iter().all(|seen| Some(&*seen.rule) != draft.base().map(|(name, _)| name)) {
         return Err(vec![format!("alert: there are already {RULES_MAX} rules, which is the limit")]);
     }
     match evaluate(&as_rule(request, library, draft).await, &rule).await {

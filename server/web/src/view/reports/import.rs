@@ -62,12 +62,12 @@ fn read(request: &RequestContext, fields: &Fields) -> Result<RuleFile, String> {
         return Err(format!("The receiver `{name}` is not in this server's configuration."));
     }
     if fields.get("rules").len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("The file has more than {FILE_BYTES_MAX} bytes."));
+        return Err(format!("The text has more than {FILE_BYTES_MAX} bytes."));
     }
     let file = RuleFile::read(fields.get("rules")).map_err(|problem| problem.to_string())?;
     match file.alerts.len() {
-        0 if file.skipped.is_empty() => Err("The file has no rules.".to_owned()),
-        count if count > RULES_MAX => Err(format!("The file has {count} alerting rules; the limit is {RULES_MAX}.")),
+        0 if file.skipped.is_empty() => Err("The text has no rules.".to_owned()),
+        count if count > RULES_MAX => Err(format!("The text has {count} alerting rules; the limit is {RULES_MAX}.")),
         _ => Ok(file),
     }
 }
@@ -85,7 +85,7 @@ struct Import<'r> {
 
 impl Import<'_> {
     /// Saves a rule, unless the same rule is already saved. Returns a line for the user, or the reason for a refusal.
-    async fn save(&mut self, TranslatedRule { title, text }: &TranslatedRule) -> Result<Markup, String> {
+    async fn save(&mut self, TranslatedRule { title, text, .. }: &TranslatedRule) -> Result<Markup, String> {
         let mut report: Table = text.as_ref().map_err(Problem::to_string)?.parse().unwrap_or_default();
         if let Some((Value::Table(alert), receiver)) = report.get_mut("alert").zip(self.receiver.as_deref()) {
             alert.insert("receiver".to_owned(), receiver.into());

@@ -87,7 +87,7 @@ mod tests {
             ("alert.for", "1w"),
             ("alert.every", "30s"),
             ("alert.severity", "page"),
-            ("alert.labels", "severity=page\nteam=it's"),
+            ("alert.labels", "team=it's"),
             ("alert.annotations.summary", "{{ $labels.job }} is \"slow\""),
             ("alert.runbook", "https://x.org/a#b"),
         ] {
