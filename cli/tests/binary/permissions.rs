@@ -242,7 +242,7 @@ const SAVING: &[Line] = &[
     ("GET /reports/{name}/edit", Nothing, "/reports/x/edit"),
     ("POST /reports/{name}/edit", Refused, "/reports/x/edit sql=select+1"),
     ("GET /alerts/import", Refused, "/alerts/import"),
-    ("POST /alerts/import", Refused, "/alerts/import rules=groups:"),
+    ("POST /alerts/import", Refused, "/alerts/import rules=record:+a"),
     ("GET /alerts/new", Refused, "/alerts/new"),
     ("POST /alerts/new", Refused, "/alerts/new sql=select+*+from+messages"),
     ("POST /alerts/test", Nothing, "/alerts/test receiver=x"),
