@@ -60,6 +60,7 @@ assets! {
     "explore.js",
     "promql.js",
     "draft.js",
+    "import.js",
     "completion.js",
     "elements.js",
     "refresh.js",

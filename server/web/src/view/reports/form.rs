@@ -82,6 +82,7 @@ fn parameter_names(fields: &Fields) -> Vec<String> {
         fields.0.iter().position(|(key, _)| *key == field).unwrap_or(usize::MAX)
     });
     names.retain(|name| !is_built_in(name) || is_declared(fields, name));
+    names.retain(|name| !super::pasted::is_plain_text(fields, name));
     names
 }
 
@@ -147,7 +148,7 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Definition>), Vec<
         query: description.as_ref().map(|description| description.keys.to_table()),
         parameters: parameter_names(fields).iter().map(String::as_str).map(parameter).collect(),
         chart: Some(chart).filter(|chart| !chart.is_empty()),
-        alert: threshold.map(alert),
+        alert: threshold.map(alert).map(|alert| super::annotations::add_to_table(fields, alert)),
     };
     parse(&toml::to_string(&file).map_err(|error| vec![error.to_string()])?)
 }
@@ -219,13 +220,11 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
             fields.set(&format!("chart.{key}"), value);
         }
     }
-    if let Some(Definition { rule, details, receivers }) = definition {
+    if let Some(Definition { rule, receivers, .. }) = definition {
         fields.set("alert.comparison", rule.comparison.symbol());
         if rule.comparison.symbol() != ANY {
             fields.set("alert.threshold", rule.threshold.to_string());
         }
-        let labels: Vec<String> = details.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        fields.set("alert.labels", labels.join("\n"));
         let mut receivers = receivers.into_iter();
         fields.set(RECEIVER, receivers.next().unwrap_or_default());
         fields.0.extend(receivers.map(|name| (ALSO.to_owned(), name)));
@@ -236,6 +235,7 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
             fields.set(&format!("alert.{key}"), value.unwrap_or_default());
         }
     }
+    super::annotations::add_fields(text, &mut fields);
     Ok(fields)
 }
 
@@ -374,6 +374,7 @@ fn alert_settings(fields: &Fields, receivers: &[String]) -> Markup {
         (fields.input("Severity", "alert.severity", "warning"))
         (fields.input("Runbook", "alert.runbook", "https://…"))
         (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
+        (super::annotations::show(fields))
         (also_notify(fields, receivers))
     } }
 }

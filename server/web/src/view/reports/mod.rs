@@ -9,6 +9,7 @@
 //! | `draft`, `dashboard` | the code that is shared with dashboards |
 //! | `alert`, `compared`, `threshold` | show a report's rule and its value, and suggest a threshold |
 mod alert;
+mod annotations;
 pub(super) mod catalog;
 pub(super) mod choices;
 mod compared;
@@ -18,6 +19,7 @@ mod draw;
 pub(super) mod edit;
 pub(super) mod fields;
 pub(super) mod form;
+pub(super) mod import;
 mod number;
 mod pasted;
 pub(super) mod threshold;
@@ -136,7 +138,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
         (origin(&request, report, watched.as_ref()))
         (block::restricted(&request))
     });
-    if watched.is_some() {
+    if alert::is_rule(report) {
         page.when_ready(alert::status(request.clone(), report.name.clone(), report.answers.clone()));
     }
     page.now(fields::form(&parameters, &request, &typed));
