@@ -13,7 +13,8 @@ import shutil
 import socket
 import subprocess
 import time
-from concurrent.futures import ThreadPoolExecutor
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pyarrow.parquet
 import pytest
@@ -87,6 +88,51 @@ def test_a_query_that_times_out_on_another_server_gets_its_time_again(cluster, v
         # The coordinator's share takes over a third of the time, so b does not lag before the deadline.
         time.sleep(7)
     assert [tuple(row.values()) for row in json.loads(running.result())] == EXACT_COUNT.rows
+
+
+def test_a_coordinator_with_an_empty_or_cached_share_waits_for_a_server_with_more_to_read(cluster):
+    coordinators = [
+        cluster.add_server("empty", distribute_from=0, query=HASTY + UNCACHED),
+        cluster.add_server("cached", query=f"{HASTY}cache = false\n"),
+    ]
+    cluster.add_server("cold", query=f"{PATIENT}{UNCACHED}concurrency = 4\n")
+    cluster.wait_until_joined()
+
+    def only_others_read(coordinator):
+        with cluster.watch(coordinator) as work:
+            assert coordinator.ask(COUNT) == EXACT_COUNT
+        return work.reads["cold"] and not work.reads[coordinator.name]
+
+    until("the cache is warm", lambda: all(map(only_others_read, coordinators)), 120)
+    with ThreadPoolExecutor() as pool, cluster.warehouse.hold(["cold"]):
+        running = [pool.submit(coordinator.ask, COUNT) for coordinator in coordinators]
+        # This is twice the time by which a server may lag.
+        wait(running, timeout=6)
+    assert [query.result() for query in running] == [EXACT_COUNT] * 2
+    assert not [server.name for server in coordinators if "lags" in server.whole_log()]
+
+
+def test_graphite_gets_its_time_again_after_waiting_for_another_server(cluster):
+    def get(path):
+        request = urllib.request.Request(f"http://127.0.0.1:{a.http}{path}", headers=a.headers)
+        with urllib.request.urlopen(request, timeout=120) as response:
+            return json.load(response)
+
+    listener = cluster.listener
+    listener.send(listener.statsd, ["orders:7|c"])
+    until("the window closes", lambda: listener.rows("select 1 from metrics where name = 'orders'"))
+    cluster.store([])
+    cluster.warehouse.table = "metrics"
+    # Without a share of its own, the coordinator waits for b until its time is up.
+    a = cluster.add_server("a", distribute_from=0, query=f'{UNCACHED}time_max = "15s"\nstore_wait = "5m"\n')
+    cluster.add_server("b")
+    cluster.wait_until_joined()
+    cluster.warehouse.delays = {"a": 0.6}
+    with cluster.warehouse.hold("b") as hold, ThreadPoolExecutor() as pool:
+        names = pool.submit(get, "/metrics/find?query=stats.counters.ord*")
+        [series] = get("/render?target=stats.counters.orders.count&from=-10min&format=json")
+    assert hold.waiting and [name["text"] for name in names.result()] == ["orders"]
+    assert sum(value or 0 for value, _ in series["datapoints"]) == 7
 
 
 def test_a_satisfied_limit_waits_for_nobody(cluster):

@@ -1,7 +1,9 @@
 """A server that is told to stop refuses new queries, and finishes the running ones within its stop timeout."""
 
+import contextlib
 import socket
 import urllib.error
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -12,6 +14,7 @@ from query_cluster import PATIENT, UNCACHED, Cluster, result_of
 
 MESSAGES = random_sql.messages(1, 100, payload_bytes=16)
 COUNT = "select count(*) from messages where payload <> ''"
+LONG_DOWNLOAD = "select repeat('x', 1000) from generate_series(1, 1000000)"
 
 pytestmark = pytest.mark.parametrize("command", ["serve", "up"])
 
@@ -52,6 +55,25 @@ def test_a_page_and_an_unread_export_are_finished(cluster, command):
     assert f"{matches} messages" in web_pages.text(markup) and 'class="fault"' not in markup
     assert sorted(result_of(export).rows) == sorted((message["payload"] * 10000,) for message in MESSAGES)
     assert server.process.wait(60) == 0
+
+
+def test_without_a_stop_timeout_an_unread_download_is_still_cut_off(cluster, command):
+    server = cluster.start(f"unread_{command}", 'time_max = "2s"\n', command=command)
+    with contextlib.ExitStack() as clients:
+
+        def download_begins():
+            connection = clients.enter_context(contextlib.closing(server.begin(LONG_DOWNLOAD)))
+            return connection.sock.recv(12, socket.MSG_PEEK).endswith(b"200")
+
+        until("a download begins within the short time limit", download_begins, 120)
+        server.stop()
+    assert "cuts off requests" in server.whole_log()
+
+
+def test_a_stop_does_not_wait_for_a_live_tail(cluster, command):
+    server = cluster.start(f"tail_{command}", PATIENT, command=command)
+    with urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{server.http}/api/tail", None, server.headers)):
+        server.stop()
 
 
 @pytest.mark.parametrize("end", ["timeout", "signal"])

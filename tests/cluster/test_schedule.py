@@ -105,6 +105,21 @@ def ask_during(warehouse, coordinator, sql, faults, reads):
         return running.result() if running else coordinator.ask(sql)
 
 
+def strike_until_noticed(cluster, coordinator, victim, fault, sql):
+    def failures():
+        lines = coordinator.whole_log().splitlines()
+        return sum("cannot use the other servers" in it and f"the server {victim.name} failed" in it for it in lines)
+
+    def has_struck():
+        cluster.wait_until_joined()
+        assert comparable(sql, ask_during(cluster.warehouse, coordinator, sql, {victim: fault}, 0)) == expected
+        return failures() > earlier
+
+    earlier = failures()
+    expected = comparable(sql, cluster.listener.ask(sql))
+    until(f"a distributed query meets a server that is {fault}", has_struck, 120)
+
+
 @pytest.mark.parametrize("rounds", [1, pytest.param(8, marks=pytest.mark.full)], ids=["few", "many"])
 def test_random_faults_of_other_servers_change_no_answer(binary, tmp_path, rounds):
     chance = random.Random(SEED)
@@ -133,8 +148,9 @@ def test_random_faults_of_other_servers_change_no_answer(binary, tmp_path, round
             else:
                 assert comparable(sql, result) == comparable(sql, cluster.listener.ask(sql)), case
 
-        failures = sum(server.whole_log().count("a query cannot use the other servers") for server in servers)
-        assert failures >= 2 * rounds, "too few faults have struck a distributed query"
+        # A fault above can miss, since a query may not need the victim. These are repeated until they have struck.
+        for fault, sql in [("without its workers", SEARCH), ("denied", COUNT)] * rounds:
+            strike_until_noticed(cluster, *chance.sample(servers, 2), fault, sql)
         cluster.wait_until_joined()
 
         def all_lend(coordinator):

@@ -65,10 +65,11 @@ class Hold:
 
 
 class Warehouse(StubStore):
-    """A server's access key is its name. `reads` counts the requests for objects of `messages`, by server."""
+    """A server's access key is its name. `reads` counts the requests for objects of `table`, by server."""
 
     def __init__(self):
         super().__init__("s3")
+        self.table = "messages"
         self.reads = Counter()
         # The servers whose requests all fail, and those that may do anything but read messages.
         self.cut_off = set()
@@ -81,7 +82,7 @@ class Warehouse(StubStore):
         name = re.search(r"Credential=([^/]+)/", request.headers["Authorization"])[1]
         if name in self.cut_off:
             return 503, {}, b"ServiceUnavailable"
-        if request.method == "GET" and re.search(r"/warehouse/(merged/)?messages/.*\.parquet$", request.path):
+        if request.method == "GET" and re.search(rf"/warehouse/(merged/)?{self.table}/.*\.parquet$", request.path):
             with self.lock:
                 self.reads[name] += 1
             if hold := self.current_hold:

@@ -7,7 +7,6 @@ use crate::output::logs;
 use crate::startup::signals::Signals;
 use crate::startup::{cluster, fleet, server};
 use metlog_daemon::startup::reload::{Reloader, store};
-use std::time::Duration;
 use tokio::runtime::Runtime;
 
 /// Serves until a signal stops the process. Running queries, including those of other servers, may then finish until a
@@ -54,10 +53,10 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
                 cluster.membership.finish_loans().await;
             }
         };
-        let limit = config.intake.stop_timeout.unwrap_or(Duration::MAX);
+        let limit = config.stop_timeout_for_queries();
         tokio::select! {
             _ = async { tokio::join!(gate.finish_requests(), loans) } => (),
-            () = tokio::time::sleep(limit) => logs::say("listener.stop_timeout has passed"),
+            () = tokio::time::sleep(limit) => logs::say("the time for running queries has passed: see listener.stop_timeout"),
             () = signals.next() => (),
         }
         gate.abandon_requests().await;

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use metlog_engine::output::MaybePartial;
 use metlog_engine::{Engine, Pool, Query};
 pub use metlog_model::sql::string as quoted;
-use metlog_read::error::{Error, too_late};
+use metlog_read::error::{Error, ErrorKind, too_late};
 use metlog_read::permissions::Permissions;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
@@ -24,6 +24,12 @@ pub trait MetricSource: Send + Sync {
     }
 }
 
+/// True if a request has run out of time, perhaps because of another server. The request then gets one more time limit
+/// on this server alone. The engine's own second run cannot ensure that, since a request's queries share one limit.
+pub(crate) fn deserves_run_alone<T>(pool: &Pool, result: &Result<T, Error>) -> bool {
+    pool.is_distributed() && result.as_ref().is_err_and(|error| error.kind == ErrorKind::Timeout)
+}
+
 /// Runs the queries of one request in the pool's workers.
 pub struct OfPool {
     pool: Arc<Pool>,
@@ -39,14 +45,27 @@ impl OfPool {
         let deadline = Instant::now() + pool.config().query.time_max;
         OfPool { pool, reader: reader(&permissions), permissions, deadline }
     }
+
+    async fn run_until(&self, deadline: Instant, query: Query) -> Result<MaybePartial<Vec<RecordBatch>>, Error> {
+        let timed_out = || too_late(self.pool.config().query.time_max);
+        // A query that is started and then cancelled would cost its worker.
+        if Instant::now() >= deadline {
+            return Err(timed_out());
+        }
+        let result = timeout_at(deadline, self.pool.query(query)).await;
+        Ok(result.map_err(|_| timed_out())??.map(|rows, _| rows.batches))
+    }
 }
 
 impl MetricSource for OfPool {
     fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>> {
         let query = Query::batches(sql, &self.permissions);
         async move {
-            let result = timeout_at(self.deadline, self.pool.query(query)).await;
-            Ok(result.map_err(|_| too_late(self.pool.config().query.time_max))??.map(|rows, _| rows.batches))
+            let result = self.run_until(self.deadline, query.clone()).await;
+            if !deserves_run_alone(&self.pool, &result) {
+                return result;
+            }
+            self.run_until(self.deadline + self.pool.config().query.time_max, query.alone()).await
         }
         .boxed()
     }
@@ -124,7 +143,7 @@ impl Texts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metlog_engine::{ErrorKind, Launch, PoolConfig};
+    use metlog_engine::{Launch, PoolConfig};
     use metlog_runtime::budget::{Budget, Use};
     use std::time::Duration;
 

@@ -7,7 +7,7 @@ use super::evaluate::Evaluator;
 use super::names::Names;
 use super::render::RenderRequest;
 use super::request::{ApiError, Parameters, with_type};
-use super::rows::OfEngine;
+use super::rows::{OfEngine, deserves_run_alone};
 use arrow::array::{ArrayRef, AsArray, BinaryArray, RecordBatch};
 use axum::extract::State;
 use axum::response::Response;
@@ -57,7 +57,11 @@ pub(super) async fn render(
     let request = serde_json::to_string(&request).map_err(internal)?;
     let query = Query::streamed(request, &permissions).for_named_evaluator(EVALUATOR);
     let progress = tokio::sync::watch::Sender::new(Scanned::default());
-    let mut pieces = graphite.pool.query_stream(query, progress).await?.complete_unless_allowed()?;
+    let mut result = graphite.pool.query_stream(query.clone(), progress.clone()).await;
+    if deserves_run_alone(&graphite.pool, &result) {
+        result = graphite.pool.query_stream(query.alone(), progress).await;
+    }
+    let mut pieces = result?.complete_unless_allowed()?;
     // Wait for the first piece before responding, so that a failure can still set the HTTP status.
     let first = pieces.next().await?;
     let rest = stream::try_unfold(pieces, async |mut pieces| Ok(pieces.next().await?.map(|next| (next, pieces))));

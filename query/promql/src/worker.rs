@@ -15,7 +15,8 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let request =
         serde_json::from_str(&task.request).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
     let config = engine.config().clone();
-    let source = Source::new(engine, task.permissions, task.deadline);
+    // Scans of series are never distributed, and the small table of metadata is not worth waiting for another server.
+    let source = Source::new(engine.with_cluster(None), task.permissions, task.deadline);
     let mut response = respond(&request, &source, &config, task.deadline);
     if source.needs_another_evaluation() {
         drop(response);

@@ -107,8 +107,7 @@ pub fn run<Bound>(
             let mesh = if config.mesh.is_there { Some(start_mesh(&config, &listener).await?) } else { None };
             // Stdout may be closed; that is no reason to exit.
             let _ = print(&start_text(&config, &listener.addresses(), &serving));
-            let limit = config.intake.stop_timeout;
-            Ok::<_, Failure>(stop_when_told(&listener, signals, &mut serving, mesh, limit).await)
+            Ok::<_, Failure>(stop_when_told(&listener, signals, &mut serving, mesh, &config).await)
         };
         let stopped = serving.await;
         if let Some(announcer) = announcer {
@@ -183,14 +182,14 @@ fn not_started(config: &Config, error: &StartError) -> Failure {
 }
 
 /// Waits for a signal, and then delivers the messages received before the signal. Returns true if all were delivered,
-/// and false if a second signal or the time `limit` came first.
+/// and false if a second signal or the stop timeout came first.
 #[boxed(?Send)]
 async fn stop_when_told(
     listener: &Listener,
     mut signals: Signals,
     serving: &mut Serving,
     mesh: Option<Mesh>,
-    limit: Option<Duration>,
+    config: &Config,
 ) -> bool {
     signals.next().await;
     drop(serving.senders.take());
@@ -211,8 +210,9 @@ async fn stop_when_told(
     let mut is_delivered = false;
     let deliver = async {
         let received = async { is_delivered = listener.deliver_received().await };
-        let finish = async { tokio::join!(serving.gate.finish_requests(), received) };
-        if tokio::time::timeout(limit.unwrap_or(Duration::MAX), finish).await.is_err() {
+        let requests = tokio::time::timeout(config.stop_timeout_for_queries(), serving.gate.finish_requests());
+        let finish = async { tokio::join!(requests, received) };
+        if tokio::time::timeout(config.intake.stop_timeout.unwrap_or(Duration::MAX), finish).await.is_err() {
             logs::say("listener.stop_timeout has passed");
         }
         listener.deliver_rest().await;

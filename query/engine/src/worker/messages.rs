@@ -103,6 +103,8 @@ pub struct Query {
     pub(crate) is_for_influxdb: bool,
     /// True in the second attempt, after a worker has died for lack of memory.
     pub(crate) prefers_spilling: bool,
+    /// True if the query must not use other servers.
+    pub(crate) is_alone: bool,
     /// If set, `sql` is not SQL, but a request for the worker's [`super::Evaluator`] of this name.
     pub(crate) evaluator: Option<String>,
     /// If set, this scan runs instead of `sql`. Both have the same result, but the scan needs no planning.
@@ -135,6 +137,7 @@ impl Query {
             is_only_planned: false,
             is_for_influxdb: false,
             prefers_spilling: false,
+            is_alone: false,
             evaluator: None,
             spans: None,
             loan: None,
@@ -170,6 +173,11 @@ impl Query {
     /// Marks the query's text as a request for the evaluator with this name.
     pub fn for_named_evaluator(self, name: &str) -> Query {
         Query { evaluator: Some(name.to_owned()), ..self }
+    }
+
+    /// Keeps the query on this server, even if the server distributes queries.
+    pub fn alone(self) -> Query {
+        Query { is_alone: true, ..self }
     }
 
     /// Makes the query run as of an earlier moment, if `as_of` is given.

@@ -210,6 +210,11 @@ impl Pool {
         self.options.peers.as_ref()
     }
 
+    /// True if the pool's queries may use other servers.
+    pub fn is_distributed(&self) -> bool {
+        self.options.cluster.is_some()
+    }
+
     /// Returns the status of the servers that share the pool's queries. Unless queries are distributed, the status is
     /// empty and no request is made.
     pub async fn servers(&self) -> ServersStatus {

@@ -205,6 +205,7 @@ async fn run(
     let engine = engine.at(query.as_of, query.view_number);
     let engine = if query.is_for_influxdb { engine.for_influxdb() } else { engine };
     let engine = if query.prefers_spilling { engine.spilling() } else { engine };
+    let engine = if query.is_alone { engine.with_cluster(None) } else { engine };
     let line = Arc::clone(line);
     let mut task = JoinSet::new();
     task.spawn(async move {

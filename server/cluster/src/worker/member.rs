@@ -236,8 +236,13 @@ impl Member {
 
     pub(crate) fn fail_if_lagging(&self, patience: Duration) {
         let Some(servers) = self.servers.get() else { return };
-        if let Some(place) = self.pace.lock().lagging(servers.len(), patience) {
-            self.fail(format!("the server {} lags far behind", servers[place].name));
+        // Finishing a small or cached share early does not show that this server would read another's share faster.
+        let uncached = self.scanned_here().bytes.min(self.attempt.fetched_bytes());
+        let read_by = |server: &Peer| self.scanned_by_others.lock().get(&server.id).map_or(0, |read| read.bytes);
+        for place in self.pace.lock().lagging(servers.len(), patience) {
+            if patience.is_zero() || read_by(&servers[place]) < uncached {
+                self.fail(format!("the server {} lags far behind", servers[place].name));
+            }
         }
     }
 

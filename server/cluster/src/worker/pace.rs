@@ -27,9 +27,9 @@ impl Pace {
         waiting
     }
 
-    /// Returns the index of one of the attempt's `servers` that lags by at least `patience`.
-    pub(super) fn lagging(&self, servers: usize, patience: Duration) -> Option<usize> {
-        self.calls.iter().find_map(|((task, partition), waiting)| {
+    /// Returns the indexes of those of the attempt's `servers` that lag by at least `patience`.
+    pub(super) fn lagging(&self, servers: usize, patience: Duration) -> impl Iterator<Item = usize> {
+        self.calls.iter().filter_map(move |((task, partition), waiting)| {
             let (began, own_time) = self.finished.get(&(task.stage, *partition))?;
             let lag = began.elapsed().saturating_sub(*own_time * servers as u32);
             (waiting.strong_count() > 0 && lag >= patience).then_some(task.server)

@@ -68,6 +68,11 @@ impl Attempt {
         scanned(plan)
     }
 
+    /// Returns how many bytes of objects this process has read without the help of a cache.
+    pub fn fetched_bytes(&self) -> u64 {
+        self.store.fetched_bytes()
+    }
+
     /// Returns false if the query has fallen back on an earlier listing. Other servers' caches may then still hold rows
     /// that have since been erased.
     pub fn has_current_listings(&self) -> bool {

@@ -61,8 +61,8 @@ pub trait Coordinator: Send + Sync {
     /// True if the attempt has failed on another server, or on the way to one.
     fn has_failed(&self) -> bool;
     /// Fails the attempt if this server has finished its share of a stage and waits for another server's share, and the
-    /// stage has taken `patience` longer than this server would have needed alone. With no patience, any such wait
-    /// fails the attempt.
+    /// stage has taken `patience` longer than this server would have needed alone. A server that has read as much as
+    /// this one has fetched from the store does not count. With no patience, any such wait fails the attempt.
     fn fail_if_lagging(&self, patience: Duration);
     /// Returns what the distributed parts of the plans have read so far, on all servers.
     fn scanned(&self) -> Scanned;

@@ -327,12 +327,12 @@ impl AsyncFileReader for Reader {
 
     fn get_byte_ranges(&mut self, ranges: Vec<Range<u64>>) -> BoxFuture<'_, Result<Vec<Bytes>>> {
         let bytes = ranges.iter().map(|range| range.end.saturating_sub(range.start)).fold(0, u64::saturating_add);
-        self.bytes_scanned.add(bytes as usize);
         // Release the allowance first. Readers that waited while holding a share could deadlock.
         self.held = None;
         async move {
             let is_in_tail = self.object.is_in_tail(&ranges);
             if is_in_tail && self.object.tail.initialized() {
+                self.bytes_scanned.add(bytes as usize);
                 return self.object.read(&ranges).await;
             }
             let object = Arc::clone(&self.object);
@@ -345,6 +345,8 @@ impl AsyncFileReader for Reader {
                 Ok((object.read(&ranges).await?, held))
             });
             let (fetched, held) = read.await?;
+            // Count bytes only once they arrive, or a server whose reads hang would seem to keep up with the others.
+            self.bytes_scanned.add(bytes as usize);
             self.held = held;
             Ok(fetched)
         }

@@ -30,7 +30,7 @@ use shared_listings::ListingServer;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -89,7 +89,9 @@ impl SharedStore {
     pub(crate) fn for_query(&self, wait: Duration, memory_bytes: usize, gaps: Gaps) -> Arc<QueryStore> {
         let requests = Semaphore::new(REQUESTS_MAX);
         let listed_max = memory_bytes / LISTED_OBJECT_BYTES;
-        Arc::new(QueryStore { shared: self.clone(), wait, gaps, requests, listed: AtomicUsize::new(0), listed_max })
+        let fetched_bytes = AtomicU64::new(0);
+        let listed = AtomicUsize::new(0);
+        Arc::new(QueryStore { shared: self.clone(), wait, gaps, requests, fetched_bytes, listed, listed_max })
     }
 }
 
@@ -99,6 +101,7 @@ pub(crate) struct QueryStore {
     wait: Duration,
     pub(crate) gaps: Gaps,
     requests: Semaphore,
+    fetched_bytes: AtomicU64,
     /// The number of objects that the query has listed so far.
     listed: AtomicUsize,
     listed_max: usize,
@@ -115,6 +118,11 @@ fn failure(message: String) -> Error {
 }
 
 impl QueryStore {
+    /// Returns how many bytes of objects the query has requested from the store itself, because no cache had them.
+    pub(crate) fn fetched_bytes(&self) -> u64 {
+        self.fetched_bytes.load(Ordering::Relaxed)
+    }
+
     /// Fails if the query has listed more objects than fit in its memory, in which case the listings were cut short.
     pub(crate) fn check_listed(&self) -> Result<(), crate::error::Error> {
         if self.listed.load(Ordering::Relaxed) <= self.listed_max {
@@ -152,6 +160,7 @@ impl QueryStore {
         if self.gaps.gives_up(verb) {
             return Err(failure("an earlier request failed".into()));
         }
+        self.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
         let wait = self.wait + WAIT_A_MIB * u32::try_from(bytes >> 20).unwrap_or(u32::MAX).min(600);
         let too_late = |_| Err(failure(format!("no response within {wait:?}")));
         let outcome = timeout(wait, request).await.unwrap_or_else(too_late);
