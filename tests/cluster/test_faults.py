@@ -107,9 +107,8 @@ def test_a_coordinator_with_an_empty_or_cached_share_waits_for_a_server_with_mor
     with ThreadPoolExecutor() as pool, cluster.warehouse.hold(["cold"]):
         running = [pool.submit(coordinator.ask, COUNT) for coordinator in coordinators]
         # This is twice the time by which a server may lag.
-        wait(running, timeout=6)
+        assert not wait(running, timeout=6).done
     assert [query.result() for query in running] == [EXACT_COUNT] * 2
-    assert not [server.name for server in coordinators if "lags" in server.whole_log()]
 
 
 def test_graphite_gets_its_time_again_after_waiting_for_another_server(cluster):

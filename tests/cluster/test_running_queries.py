@@ -72,7 +72,8 @@ def test_without_a_stop_timeout_an_unread_download_is_still_cut_off(cluster, com
 
 def test_a_stop_does_not_wait_for_a_live_tail(cluster, command):
     server = cluster.start(f"tail_{command}", PATIENT, command=command)
-    with urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{server.http}/api/tail", None, server.headers)):
+    request = urllib.request.Request(f"http://127.0.0.1:{server.http}/api/tail", headers=server.headers)
+    with urllib.request.urlopen(request):
         server.stop()
 
 

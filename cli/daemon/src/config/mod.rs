@@ -137,8 +137,8 @@ impl Config {
         (query.is_distributed && query.token.is_none() && self.requires_authentication()).then(|| warning.to_owned())
     }
 
-    /// Returns how long a stop waits for running queries. There is always a limit, because a client may never read its
-    /// download. The default suffices for a distributed query that has to run a second time.
+    /// Returns how long a stop waits for running queries. There is always a limit, because a slowly read download can
+    /// last for days. The default suffices for a distributed query that has to run a second time.
     pub fn stop_timeout_for_queries(&self) -> Duration {
         self.intake.stop_timeout.unwrap_or(2 * self.query.time_max)
     }
