@@ -114,6 +114,7 @@ def send_by_statsd(metlog, sender, orders):
 def send_as_scraped(metlog, sender, orders):
     """The counters are scraped on each minute. One sender names its service by a label, and the others by their job."""
     labels = dict(zip(["instance", "job", "service_version", "env", "plan"], sender.values(), strict=True))
+    labels["instance"] += f":{9100 + SENDERS.index(sender)}"
     if sender is SENDERS[0]:
         labels |= {"job": "pods", "service": sender["service"]}
 
@@ -204,6 +205,8 @@ class Question:
         self.frame = {"from": self.start, "to": self.end, "zone": chance.choice(ZONES)}
         own, _ = SOURCES[source]
         self.keys = own | {"measure" if "of" in own else "stat": measure, "by": self.by}
+        if source.startswith("statsd") and self.by == "host":
+            self.keys["by"] = "tag:host"
         self.keys |= {"every": self.every} if self.every else {"show": "number"}
         self.search = {"filter" if "of" in own else "find": self.typed}
 
@@ -409,3 +412,104 @@ def test_scraped_series_may_be_replaced_restarted_or_rare(metlog):
     total = form("Memory", {"kind": "scraped", "name": "memory", "stat": "sum"})
     save(metlog, NEW, total | {"alert.threshold": 0, "alert.window": "3h"})
     assert alerts_of(metlog, "Memory") == {"": 100}
+
+
+def lines_of(metlog, name, **keys):
+    """The sum, or another `stat`, of each line of a metric in the hour before noon."""
+    hour = {"from": NOON - HOUR, "to": NOON, "every": "1h"}
+    plot = chart(own_page(metlog, {"name": name, "stat": "sum"} | hour | keys))
+    return {label: value for label, [value] in zip(plot["names"], plot["values"], strict=True)}
+
+
+def test_sent_metrics_keep_the_groups_that_saved_charts_rely_on(metlog):
+    own = {"host": "db-1", "service": "db", "version": "16", "environment": "lab"}
+    others = {"service.name": "shop", "service.version": "2", "env": "prod"}
+    tags = ",".join(f"{name}:{value}" for name, value in (own | others).items())
+    metlog.send(metlog.statsd, [f"pool.size:1|g|#{tags}|T{NOON - 9}", f"pool.size:2|g|#host:db-2|T{NOON - 9}"])
+    until("the metrics", lambda: metlog.one("select count(*) from metrics") == 2)
+    on_host = {"pool.size " + metlog.one("select min(hostname) from metrics"): 3}
+    assert lines_of(metlog, "pool.size", by="host") == on_host
+    assert lines_of(metlog, "pool.size", by="tag:host") == {"pool.size db-1": 1, "pool.size db-2": 2}
+    for by in ["service", "version", "environment"]:
+        assert lines_of(metlog, "pool.size", by=by) == {f"pool.size {own[by]}": 1, "pool.size (none)": 2}
+    keys = {"kind": "metric", "type": "gauge", "name": "pool.size", "stat": "sum", "by": "host"}
+    save(metlog, NEW, form("Pool", keys) | {"alert.threshold": 0, "alert.window": "3h"})
+    assert alerts_of(metlog, "Pool") == on_host
+
+
+def test_an_alert_refuses_words_unless_they_are_in_its_metrics_name(metlog):
+    write(metlog.intake, series("scraped_queue", [(NOON, 5)], plan="pro"))
+    send_metrics(metlog, metric("gauge", "metric_queue", [number(NOON, 5, 0, {"plan": "pro"})]))
+    for kind in ["scraped", "metric"]:
+        alert = form(kind, {"kind": kind, "type": "gauge", "name": f"{kind}_queue"}) | {"alert.threshold": 1}
+        for words in ["timeout", "plan:pro timeout", "-queue"]:
+            refused = post(metlog, "/alerts/new", alert | {"query.find": words})
+            assert refused.status_code == 422 and "metrics have no text" in refused.text, (kind, words)
+        save(metlog, NEW, alert | {"query.find": "queue plan:pro"})
+
+
+def test_a_scraped_line_has_the_series_that_its_name_finds(metlog):
+    targets = [
+        {"instance": "web-1:9100", "job": "shop"},
+        {"instance": "web-1:9200", "job": "pods", "service": "shop"},
+        {"instance": "[fd00::1]:9100", "job": "pods", "service_name": "shop"},
+        {"instance": "fd00::2", "job": "pods", "service": "db", "service_name": "shop"},
+        {"instance": "127.0.0.1:9100", "scraped_by": "edge", "service_name": "mail"},
+        {"instance": "localhost:9100", "job": "mail"},
+    ]
+    for at, labels in enumerate(targets):
+        write(metlog.intake, series("queue", [(NOON - 60, 2**at)], **labels))
+
+    def total(search):
+        return sum(lines_of(metlog, "queue", find=search).values())
+
+    hosts = {"web-1": 3, "[fd00::1]": 4, "fd00::2": 8, "edge": 16, "localhost": 32}
+    for by, lines in [("host", hosts), ("service", {"shop": 7, "db": 8, "mail": 48})]:
+        assert lines_of(metlog, "queue", by=by) == lines
+        for name, value in lines.items():
+            assert [total(f'{by}="{name}"'), total(f'not {by}="{name}"')] == [value, 63 - value], name
+    assert [total("service:(shop OR mail)"), total("-service:shop -service:mail")] == [55, 8]
+    assert lines_of(metlog, "queue", by="tag:instance") == {it["instance"]: 2**at for at, it in enumerate(targets)}
+    # Saved filters find a job by this name.
+    assert total("service=pods") == 14
+
+
+def test_gauges_add_up_the_series_that_exist_together(metlog):
+    # Each series has a first and a last minute, and a value. No job runs in the middle of the hour.
+    groups = {"pods": [(0, 60, 10), (0, 30, 100), (30, 60, 200)], "jobs": [(0, 10, 40), (50, 60, 60)]}
+    for group, lives in groups.items():
+        for first, last, value in lives:
+            times = range(NOON - HOUR + 60 * first + 1, NOON - HOUR + 60 * last + 1, 30)
+            labels = {"group": group, "pod": str(value)}
+            write(metlog.intake, series("scraped", [*((at, value) for at in times), (times.stop, None)], **labels))
+            send_metrics(metlog, metric("gauge", "otlp", [number(at, value, 0, labels) for at in times]))
+    for stat, expected in [("sum", [160, 50]), ("last", [210, 60])]:
+        assert list(lines_of(metlog, "otlp", stat=stat, by="group").values()) == pytest.approx(expected)
+        whole = {"name": "otlp", "stat": stat, "by": "group", "show": "number", "from": NOON - HOUR}
+        assert big_numbers(own_page(metlog, whole)) == pytest.approx(expected)
+        # Scraped gauges are added about every 22 seconds.
+        assert list(lines_of(metlog, "scraped", stat=stat, by="group").values()) == pytest.approx(expected, rel=0.01)
+
+    # A statsd gauge keeps its value while it is silent.
+    values = [("a", 3000, 2), ("a", 2990, 4), ("b", 10, 10)]
+    metlog.send(metlog.statsd, [f"pool:{value}|g|#pod:{pod}|T{NOON - age}" for pod, age, value in values])
+    until("the metrics", lambda: metlog.one("select count(*) from metrics where name = 'pool'") == 3)
+    assert [lines_of(metlog, "pool", stat=stat) for stat in ["sum", "last"]] == [{"pool": 13}, {"pool": 14}]
+
+
+def test_a_newly_scraped_counter_does_not_count_its_past(metlog):
+    write(metlog.intake, series("jobs_total", [(NOON - 120, 9000), (NOON - 60, 9002)]))
+    page = own_page(metlog, {"name": "jobs_total", "stat": "count", "show": "number", "from": NOON - HOUR})
+    assert big_numbers(page) == [2] and "counts from its first sample" in page
+
+
+def test_a_threshold_may_have_both_a_comparison_and_a_unit(metlog):
+    write(metlog.intake, series("wait_ms", [(NOON, 1500)]))
+    cases = [("", "> 2s", {}), ("", ">=1.5s", {"": 1500}), (">", "< 2 s", {"": 1500})]
+    for at, (menu, typed, expected) in enumerate(cases):
+        rule = {"alert.comparison": menu, "alert.threshold": typed, "alert.window": "3h"}
+        save(metlog, NEW, form(f"Wait {at}", {"kind": "scraped", "name": "wait_ms"}) | rule)
+        assert alerts_of(metlog, f"Wait {at}") == expected, typed
+    for wrong in [">", "=> 2s", "> 2MB"]:
+        fields = form("Wrong", {"kind": "scraped", "name": "wait_ms"}) | {"alert.threshold": wrong}
+        assert post(metlog, NEW, fields).status_code == 422, wrong

@@ -2,7 +2,7 @@
 //! both sent and scraped metrics.
 //!
 //! ```text
-//! tags.mode!=idle service=shop    mode!=idle and (service=shop or service_name=shop or job=shop)
+//! tags.mode!=idle service=shop    mode!=idle and (service=shop or (service="" and service_name=shop) or job=shop)
 //! ```
 use crate::expression::{Expression, Literal, Test};
 use crate::{Filter, places};
@@ -75,17 +75,32 @@ pub fn is_of_names(filter: &Filter) -> bool {
 impl Condition {
     /// Translates a filter. Returns `None` if the filter tests anything but the text of a tag, the host or the service.
     pub fn from_filter(filter: &Filter) -> Option<Condition> {
-        filter.wanted.as_ref().map_or(Some(Condition::All(Vec::new())), |wanted| stated(wanted, true))
+        filter.wanted.as_ref().map_or(Some(Condition::All(Vec::new())), stated)
+    }
+
+    fn negated(self) -> Condition {
+        match self {
+            Condition::Is(matcher) => {
+                let operator = match matcher.operator {
+                    "=" => "!=",
+                    "!=" => "=",
+                    "~" => "!~",
+                    _ => "~",
+                };
+                Condition::Is(Matcher { operator, ..matcher })
+            }
+            Condition::All(parts) => Condition::Any(parts.into_iter().map(Condition::negated).collect()),
+            Condition::Any(parts) => Condition::All(parts.into_iter().map(Condition::negated).collect()),
+        }
     }
 }
 
-/// Translates an expression, or its negation unless `is_wanted`.
-fn stated(expression: &Expression, is_wanted: bool) -> Option<Condition> {
-    let each = |parts: &[Expression]| parts.iter().map(|part| stated(part, is_wanted)).collect::<Option<Vec<_>>>();
-    let (parts, needs_all) = match expression {
-        Expression::Not(inner) => return stated(inner, !is_wanted),
-        Expression::And(parts) => (each(parts)?, is_wanted),
-        Expression::Or(parts) => (each(parts)?, !is_wanted),
+fn stated(expression: &Expression) -> Option<Condition> {
+    let each = |parts: &[Expression]| parts.iter().map(stated).collect::<Option<Vec<_>>>();
+    Some(match expression {
+        Expression::Not(inner) => stated(inner)?.negated(),
+        Expression::And(parts) => any_of(each(parts)?.into_iter().map(Condition::negated)).negated(),
+        Expression::Or(parts) => any_of(each(parts)?.into_iter()),
         Expression::Is(column, test) => {
             let labels = match (&column.key, column.name.as_str()) {
                 (Some(key), "tags") => vec![key.as_str()],
@@ -93,44 +108,55 @@ fn stated(expression: &Expression, is_wanted: bool) -> Option<Condition> {
                 (None, "hostname") => OF_HOST.into(),
                 _ => return None,
             };
-            let (operators, value) = match test {
+            let (operator, value) = match test {
                 // An `instance` is usually a host and a port, and a listener's name has `_` for punctuation.
                 Test::Equal(Literal::Text(host)) if column.name == "hostname" => {
                     let listener = host.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-                    (["!~", "~"], format!("^({}|{listener})(:[0-9]+)?$", regex::escape(host)))
+                    ("~", format!("^({}|{listener})(:[0-9]+)?$", regex::escape(host)))
                 }
-                Test::Equal(Literal::Text(value)) => (["!=", "="], value.clone()),
+                Test::Equal(Literal::Text(value)) => ("=", value.clone()),
                 // `mode:*` asks for the series that have the label.
-                Test::Matches(pattern) if pattern.as_str().is_empty() => (["=", "!="], String::new()),
-                Test::Matches(pattern) => (["!~", "~"], pattern.to_string()),
+                Test::Matches(pattern) if pattern.as_str().is_empty() => ("!=", String::new()),
+                Test::Matches(pattern) => ("~", pattern.to_string()),
                 _ => return None,
             };
-            let operator = operators[usize::from(is_wanted)];
-            let matcher = |label: &str| Matcher { label: label.to_owned(), operator, value: value.clone() };
-            (labels.into_iter().map(matcher).map(Condition::Is).collect(), !is_wanted)
+            let is = |label: &str, operator, value: &str| {
+                Condition::Is(Matcher { label: label.to_owned(), operator, value: value.to_owned() })
+            };
+            any_of(labels.into_iter().map(|label| match (column.name.as_str(), label) {
+                // As under "By", `service` hides `service_name`. It does not hide `job`, on which saved filters rely.
+                ("service", "service_name") => {
+                    Condition::All(vec![is("service", "=", ""), is(label, operator, &value)])
+                }
+                _ => is(label, operator, &value),
+            }))
         }
         Expression::Anywhere(_) | Expression::Rotation { .. } => return None,
-    };
-    let flat = parts.into_iter().flat_map(|part| match (part, needs_all) {
-        (Condition::All(inner), true) | (Condition::Any(inner), false) => inner,
-        (part, _) => vec![part],
-    });
-    Some(if needs_all { Condition::All(flat.collect()) } else { any_of(flat) })
+    })
+}
+
+/// Returns one condition for two alternatives that differ only in the value of their last label.
+fn merged(old: &Condition, new: &Condition) -> Option<Condition> {
+    match (old, new) {
+        (Condition::Is(old), Condition::Is(new)) if old.label == new.label => {
+            let value = format!("{}|{}", old.pattern()?, new.pattern()?);
+            Some(Condition::Is(Matcher { label: old.label.clone(), operator: "~", value }))
+        }
+        (Condition::All(old), Condition::All(new)) => {
+            let (old_last, shared) = old.split_last()?;
+            let [new_last] = new.strip_prefix(shared)? else { return None };
+            Some(Condition::All([shared, &[merged(old_last, new_last)?]].concat()))
+        }
+        _ => None,
+    }
 }
 
 /// Joins alternatives. Those for one label become one regular expression, because PromQL reads each alternative apart.
 fn any_of(alternatives: impl Iterator<Item = Condition>) -> Condition {
     let mut all: Vec<Condition> = Vec::new();
-    for new in alternatives {
-        let joined = all.iter().enumerate().find_map(|(at, old)| match (old, &new) {
-            (Condition::Is(old), Condition::Is(new)) if old.label == new.label => {
-                let value = format!("{}|{}", old.pattern()?, new.pattern()?);
-                Some((at, Matcher { label: old.label.clone(), operator: "~", value }))
-            }
-            _ => None,
-        });
-        match joined {
-            Some((at, matcher)) => all[at] = Condition::Is(matcher),
+    for new in alternatives.flat_map(|it| if let Condition::Any(inner) = it { inner } else { vec![it] }) {
+        match all.iter().enumerate().find_map(|(at, old)| Some((at, merged(old, &new)?))) {
+            Some((at, both)) => all[at] = both,
             None => all.push(new),
         }
     }

@@ -5,6 +5,7 @@
 //! although the result's column that names the line is called `series`. A *bucket* is the time that one point covers.
 use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, fitting, of_heat_map, service_label};
 use super::field::Field;
+use super::gauges;
 use super::grouped::{Column, Show};
 use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
@@ -15,6 +16,7 @@ use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::time::DAY;
 use metlog_read::filter::{self, Filter};
+use metlog_read::labels;
 
 pub(super) const KEYS: &[&str] =
     &["type", "name", "stat", "find", "by", "every", "gaps", "milliseconds", "show", "previous"];
@@ -32,13 +34,8 @@ const BUCKETS: i64 = 120;
 /// if the line mixes several units.
 const UNIT_MS: &str =
     "case when min(unit_ms(tags['unit'])) = max(unit_ms(tags['unit'])) then max(unit_ms(tags['unit'])) end";
-/// The SQL expressions that together identify a series.
-const SERIES: &str = "name, hostname, array_to_string(map_keys(tags), ','), array_to_string(map_values(tags), ',')";
-/// The SQL for the places of a host. With statsd, `hostname` is only the listener's host. OTLP names a service and
-/// the sender's host, and there a tag `host` is usually the host that was called.
-const HOST: &str = "case when tags['service.name'] != '' then nullif(hostname, '') end, tags['host'], hostname";
-/// The SQL for the one service by which a series is grouped, out of all that a search finds it under.
-const SERVICE: &str = "coalesce(tags['service'], tags['service.name'], tags['logger'], split_part(name, '.', 1))";
+/// The SQL for the tags that can name the service of a series, with the preferred one first.
+const SERVICE: &str = "tags['service'], tags['service.name'], tags['logger']";
 
 /// The settings of a chart of one or more metrics with the same type.
 #[derive(Debug, Clone)]
@@ -153,17 +150,17 @@ impl Metric {
         self.show == Show::Time && self.kind != "gauge" && self.statistics.iter().any(is_total)
     }
 
-    /// Returns true if the chart sums gauges. Such a sum adds up the mean of each series, not every sample: if one host
-    /// reports 2 and 4, and another reports 10, the sum is 13.
+    /// Returns true if the chart adds up the series of a gauge.
     pub fn sums_gauges(&self) -> bool {
-        self.kind == "gauge" && self.statistics.contains(&Statistic::Sum)
+        self.kind == "gauge" && self.statistics.iter().any(|it| matches!(it, Statistic::Sum | Statistic::Last))
     }
 
     fn line_name(&self) -> String {
         let Some(by) = &self.by else { return "name".to_owned() };
         let value = match by.name.as_str() {
             "service" => SERVICE.to_owned(),
-            "host" => HOST.to_owned(),
+            // A tag `host` often names the host that was called. Its key is `tag:host`.
+            "host" => "hostname".to_owned(),
             "hostname" => "tags['hostname'], hostname".to_owned(),
             _ => by.text(),
         };
@@ -183,6 +180,15 @@ impl Metric {
         all.join(" and ")
     }
 
+    /// Returns a query that has a row unless the words in the filter rule out all of the chart's names. Returns `None`
+    /// if the filter says nothing about names.
+    pub fn matching_names_sql(&self) -> Option<String> {
+        let parts = self.filter.parts();
+        let words = parts.iter().flat_map(Filter::parts).filter(labels::is_of_names).reduce(Filter::and)?;
+        let names = format!("select unnest([{}]) as name, {} as kind", self.name_list(), string(&self.kind));
+        Some(format!("select name from ({names}) where {}", words.to_sql()))
+    }
+
     /// Returns a select list with a column for each statistic. The column of a rate holds a count, which `table_sql`
     /// then divides by the seconds covered.
     fn values(&self) -> String {
@@ -196,7 +202,8 @@ impl Metric {
                 format!("binned_quantile(value, {:?}, 1)", statistic.percent().unwrap_or_default() / 100.0)
             }
             Statistic::Rate | Statistic::Count => statistic.sql(),
-            Statistic::Sum if self.sums_gauges() => "sum(share)".to_owned(),
+            Statistic::Sum if self.sums_gauges() => "sum(part_of_sum)".to_owned(),
+            Statistic::Last if self.sums_gauges() => "sum(part_of_last)".to_owned(),
             _ if self.is_in_ms => format!("{} * {UNIT_MS}", statistic.sql()),
             _ => statistic.sql(),
         };
@@ -208,8 +215,7 @@ impl Metric {
     fn select(&self, within: &str, bucket: Option<&str>, values: &str) -> String {
         let mut rows = format!("metrics\n  where {within} and {}", self.condition(None));
         if self.sums_gauges() {
-            let alike = bucket.map_or_else(|| SERIES.to_owned(), |bucket| format!("{SERIES}, {bucket}"));
-            rows = format!("(select *, value / count(value) over (partition by {alike}) as share from {rows})");
+            rows = gauges::with_parts(&rows, &self.line_name(), bucket);
         }
         let time = bucket.map(|bucket| format!("{bucket} as time,\n         ")).unwrap_or_default();
         let groups = if bucket.is_some() { "1, 2" } else { "1" };

@@ -17,6 +17,7 @@ mod events;
 mod exceptions;
 mod field;
 mod funnel;
+mod gauges;
 mod grouped;
 mod histogram;
 mod incidents;

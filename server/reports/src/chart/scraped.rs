@@ -21,6 +21,11 @@ pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every"
 const LOOKBACK: &str = "65m";
 /// The window of one number and of an alert: the whole time range.
 pub(super) const WHOLE_RANGE: &str = "$__range";
+/// A pattern that captures the first of several lines that is not empty.
+const FIRST_VALUE: &str = r"\n*([^\n]+).*";
+/// The same for a host, without its port. A loopback address names no host, so any later line is preferred.
+const FIRST_HOST: &str =
+    r"(?:(?:localhost|127\.0\.0\.1|\[::1\]):\d+\n)?\n*(?:([^\n:]+|\[[^\n]+\]):\d+|([^\n]+))(?:\n.*)?";
 
 fn sql(condition: &Condition) -> String {
     match condition {
@@ -193,7 +198,8 @@ impl Scraped {
         // PromQL has no `coalesce`, so join the labels' values, and take the first that is not empty.
         let all = Vec::from_iter(self.by.iter().map(|name| text(name))).join(", ");
         let joined = format!(r#"label_join({series}, "__all", "\n", {all})"#);
-        format!(r#"label_replace({joined}, {}, {}, "__all", "\n*([^\n]*).*")"#, text(first), text("$1"))
+        let pattern = if first == "instance" { FIRST_HOST } else { FIRST_VALUE };
+        format!(r#"label_replace({joined}, {}, {}, "__all", {})"#, text(first), text("$1$2"), text(pattern))
     }
 
     fn across(&self, function: &str, argument: &str) -> String {

@@ -97,7 +97,7 @@ fn notes(metric: &Metric, is_sent: bool) -> Markup {
             p.note { "A set counts distinct values within each flush interval, not across them." }
         }
         @if metric.sums_gauges() { p.note {
-            "A sum of gauges " @if is_sent { "adds up the mean of each series." } @else { "is averaged over time." }
+            "The series of a gauge are added up: on average over the bucket for a sum, and at its end for the last value."
         } }
     }
 }

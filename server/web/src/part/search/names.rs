@@ -76,6 +76,15 @@ pub(crate) async fn missing_metric(request: RequestContext, keys: Keys) -> Marku
     html! { @if is_missing { p.banner.warn { "No metric of this name and type has data in this time range." } } }
 }
 
+/// Returns true if the filter of a metric's chart has words that the metric's name lacks. A word that the name has is
+/// harmless, and is left over from finding the metric in Metrics.
+pub(crate) async fn has_stray_words(request: &RequestContext, keys: &Keys) -> bool {
+    let has_variable = keys.get("find").is_some_and(|find| find.contains('$'));
+    let chart = Description::from_keys(keys).ok().filter(|_| !has_variable);
+    let Some(sql) = chart.and_then(|chart| chart.metric()?.matching_names_sql()) else { return false };
+    request.query(&sql).await.is_ok_and(|rows| rows.is_empty())
+}
+
 /// Writes out a search for the rows of a chart, unless those rows lack one of its names.
 pub(crate) async fn write_out_for(
     request: &RequestContext,

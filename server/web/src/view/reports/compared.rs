@@ -87,16 +87,20 @@ impl Values {
         // A chart's own thresholds are those of its first plot, which is the quotient if there is one.
         let drawn = self.compared(self.names().next().filter(|_| fields.text("query.divide").is_none()));
         let mut plain = fields.clone();
+        // A comparison that is typed with the threshold, as in `> 2s`, replaces that of the menu.
+        let typed = fields.get("alert.threshold").trim();
+        let amount = typed.trim_start_matches(['<', '>', '=', '!']);
+        if let Some(comparison) = typed.strip_suffix(amount).filter(|it| !it.is_empty() && !amount.is_empty()) {
+            plain.set("alert.comparison", comparison);
+            plain.set("alert.threshold", amount);
+        }
         for (name, value) in [("alert.threshold", &compared), ("chart.warning", &drawn), ("chart.critical", &drawn)] {
-            // A program may send the comparison too, as in `> 5`.
-            let text = fields.get(name).trim();
+            let text = plain.get(name).trim();
             if text.trim_start_matches(['-', '.']).starts_with(|c: char| c.is_ascii_digit())
                 && text.parse::<f64>().is_err()
             {
-                plain.set(
-                    name,
-                    unit::read(text, &value.unit).map_err(|why| vec![format!("{name}: {why}")])?.to_string(),
-                );
+                let number = unit::read(text, &value.unit).map_err(|why| vec![format!("{name}: {why}")])?;
+                plain.set(name, number.to_string());
             }
         }
         Ok(plain)

@@ -189,7 +189,8 @@ pub(in crate::view) async fn submit(
 /// or of a longer range or window, has.
 ///
 /// # Errors
-/// If an alert has such a name without a prefix, and so would never fire. The boxes then stay as they were typed.
+/// If an alert has such a name without a prefix, and so would never fire, or searches a metric for words. The boxes
+/// then stay as they were typed.
 async fn resolve_names(request: &RequestContext, draft: &mut Draft) -> Result<Vec<Missing>, Vec<String>> {
     let Some(keys) = form::keys(&draft.fields) else { return Ok(Vec::new()) };
     let window =
@@ -201,7 +202,13 @@ async fn resolve_names(request: &RequestContext, draft: &mut Draft) -> Result<Ve
     let is_offered = |key: &str| key == "by" && keys.all(key) == ["instance"] && request.get(SUGGEST).is_some();
     let is_needed = |key: &str| is_search(key) || (draft.base().is_none() && !is_offered(key));
     let refused = missing.iter().find(|it| !it.is_explicit && is_needed(&it.key));
-    if let Some(refused) = refused.filter(|_| request.path == NEW_ALERT || form::has_alert(&draft.fields)) {
+    let is_alert = request.path == NEW_ALERT || form::has_alert(&draft.fields);
+    if is_alert && names::has_stray_words(request, &keys).await {
+        return Err(vec![
+            "find: metrics have no text besides their names. Name a tag, as in reason:timeout".to_owned(),
+        ]);
+    }
+    if let Some(refused) = refused.filter(|_| is_alert) {
         let advice = "To watch a field that will only appear later, begin its name with fields., attributes. or tags.";
         return Err(vec![format!("{}: these rows have {}", refused.key, refused.in_short()), advice.to_owned()]);
     }

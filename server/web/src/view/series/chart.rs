@@ -91,7 +91,7 @@ fn ratios(request: &RequestContext, choice: &Choice, names: &[Name]) -> Markup {
         if part.is_scraped {
             return request.here_with(&[("name", &part.name), ("per", &whole.name)]);
         }
-        let by = by.replacen("tag:", "tags.", 1);
+        let by = if by == "host" { "hostname".to_owned() } else { by.replacen("tag:", "tags.", 1) };
         let keys = Keys::new([("kind", "ratio"), ("of", "counters"), ("filter", &choice.text), ("by", &by)]);
         let keys = keys.with("every", request.get("every").unwrap_or_default());
         let [part, whole] = [part, whole].map(|it| term("name", "=", &it.name));
