@@ -71,7 +71,9 @@ impl Score {
         for fault in &story.faults {
             let time = fault.time.start..fault.time.end + 5 * MINUTE;
             let own = Vec::from_iter(pages.extract_if(.., |page| time.contains(&page.at)));
-            if time.start >= start && !self.add_fault(fault, &own) {
+            // Every other fault has two samples a minute to show it. A loss of thin traffic may leave less than one.
+            let is_measurable = fault.kind != Kind::LostTraffic || fault.is_steady;
+            if time.start >= start && is_measurable && !self.add_fault(fault, &own) {
                 println!("seed {seed}, day {}: {fault:?} gave {own:?}", (time.start - story.time.start) / DAY);
             }
         }
