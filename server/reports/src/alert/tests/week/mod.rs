@@ -60,7 +60,7 @@ struct Score {
     outage_seconds: Vec<i64>,
     /// The seconds until the notification, for each death of a busy service that other data confirms.
     death_seconds: Vec<i64>,
-    /// The seconds until the notification, for each other death of a steady service.
+    /// The seconds until the notification, for each other death of a steady or busy service.
     other_death_seconds: Vec<i64>,
     /// The alerts that were still open at the end, hours after the last fault.
     left_open: usize,
@@ -71,9 +71,7 @@ impl Score {
         for fault in &story.faults {
             let time = fault.time.start..fault.time.end + 5 * MINUTE;
             let own = Vec::from_iter(pages.extract_if(.., |page| time.contains(&page.at)));
-            // Every other fault has two samples a minute to show it. A loss of thin traffic may leave less than one.
-            let is_measurable = fault.kind != Kind::LostTraffic || fault.is_steady;
-            if time.start >= start && is_measurable && !self.add_fault(fault, &own) {
+            if time.start >= start && !self.add_fault(fault, &own) {
                 println!("seed {seed}, day {}: {fault:?} gave {own:?}", (time.start - story.time.start) / DAY);
             }
         }
@@ -88,7 +86,7 @@ impl Score {
     fn add_fault(&mut self, fault: &Fault, pages: &[Page]) -> bool {
         self.faults += 1;
         let seconds = pages.first().map_or(i64::MAX, |page| (page.at - fault.time.start) / SECOND);
-        let is_late = self.add_delay(fault, seconds);
+        let is_late = self.add_delay(fault, seconds, !pages.is_empty());
         let Some(first) = pages.first() else { return false };
         let gets_worse = matches!(fault.kind, Kind::SlowThenOutage | Kind::FailuresThenDeath | Kind::Leak);
         let is_repeated = pages.len() > 1 + usize::from(gets_worse);
@@ -111,11 +109,12 @@ impl Score {
 
     /// Records the delay of a fault's notification, if that kind of fault has a deadline. Returns true if the deadline
     /// was missed.
-    fn add_delay(&mut self, fault: &Fault, seconds: i64) -> bool {
+    fn add_delay(&mut self, fault: &Fault, seconds: i64, was_told: bool) -> bool {
         let is_busy = fault.samples >= BUSY;
+        let has_deadline = (is_busy && was_told) || (fault.is_steady && !fault.may_be_evening);
         let (delays, limit) = match fault.kind {
             Kind::Outage | Kind::CrashLoop if is_busy => (&mut self.outage_seconds, CLEAR_SECONDS_MAX),
-            _ if !fault.is_steady || fault.may_be_evening => return false,
+            _ if !has_deadline => return false,
             Kind::Death | Kind::DeathLoop if is_busy && fault.has_witness => {
                 (&mut self.death_seconds, CLEAR_SECONDS_MAX)
             }
