@@ -11,14 +11,13 @@ use super::harm::LASTING;
 use super::rules::{CALM, Episode, Symptom};
 use super::search::SETTLED;
 use super::system::System;
-use super::tally::{FACTOR, SAMPLES_MIN};
-use super::traffic::{BUSY_MINUTES_MIN, DROPPED, Expected, Habits, PAUSES, Rows, SILENCE_MIN, added_up, count_in};
+use super::tally::{FACTOR, SAMPLES_MIN, median};
+use super::traffic::{
+    BUSY_MINUTES_MIN, DROPPED, Expected, Habits, PAUSES, Rows, SILENCE_MIN, TRICKLE, added_up, count_in,
+};
 use metlog_model::time::{MINUTE, minute_of};
 use std::cell::OnceCell;
 use std::ops::Range;
-
-/// Less than this share of the expected requests is a trickle. Traffic on a holiday stays above this share.
-const TRICKLE: f64 = 0.1;
 
 /// A time with far too few rows.
 pub(super) struct Silence {
@@ -113,7 +112,9 @@ impl<'t> Traffic<'t> {
         let time = since..until.unwrap_or(self.system.observed.end);
         let minutes = (time.end - since) as f64 / MINUTE as f64;
         let own = &later[..later.partition_point(|rows| rows.first < time.end)];
-        let keeps_coming = own.len() >= BUSY_MINUTES_MIN && FACTOR * own.len() as f64 >= minutes;
+        let samples: f64 = own.iter().map(|rows| rows.samples).sum();
+        // Rows must not come in bursts. A thin remainder has fewer samples than minutes, and cannot fill them all.
+        let keeps_coming = own.len() >= BUSY_MINUTES_MIN && FACTOR * own.len() as f64 >= minutes.min(samples);
         if !keeps_coming || time.end - since <= self.habits().pause_max(since).saturating_add(self.running(since)) {
             return None;
         }
@@ -127,8 +128,11 @@ impl<'t> Traffic<'t> {
             is_sudden.then_some(Expected { usual: rate * minutes, least: least * minutes, is_agreed: false })
         })?;
         let came: f64 = own.iter().map(|rows| rows.count).sum();
-        let standard_error = came / own.iter().map(|rows| rows.samples).sum::<f64>().sqrt();
-        let has_dropped = came - standard_error <= DROPPED * usual && FACTOR * (came + 2.0 * standard_error) < least;
+        let standard_error = came / samples.sqrt();
+        // At dawn, the emptiest time nearby has little more than half of the usual rows. So a loss that is certain in
+        // other ways only has to stay below the level at which it would end.
+        let share_max = if is_agreed && time.end - since >= SETTLED { FACTOR * DROPPED } else { 1.0 / FACTOR };
+        let has_dropped = came - standard_error <= DROPPED * usual && came + 2.0 * standard_error < share_max * least;
         has_dropped.then_some(Silence {
             episode: Episode { symptom: Symptom::LessTraffic, since, until, milder_since: None },
             trickle_max: None,
@@ -195,10 +199,14 @@ impl<'t> Traffic<'t> {
         let by_days = habits.expected(before, &time).filter(|it| !doubts_days || FACTOR * it.least > it.usual);
         let expected = match &by_days {
             Some(by_days) if is_down => by_days.usual,
-            // Traffic that has already dropped has longer pauses than the earlier days had.
             Some(by_days) if from == back && from >= 2 * BUSY_MINUTES_MIN => {
-                let busiest = last_minutes.iter().map(|rows| rows.count).fold(0.0, f64::max);
-                by_days.least.min(busiest * length as f64 / MINUTE as f64)
+                // The emptiest time of a thin day is low by chance, so a lasting pause is measured by the likely rate.
+                // Its first minute is left out, since late rows may follow an ordinary pause.
+                let rate = (self.rate(since - SETTLED..since) / MINUTE as f64).max(by_days.usual / length as f64);
+                let likely = if length >= LASTING { rate * (length - SILENCE_MIN) as f64 } else { 0.0 };
+                let expected = likely.max(by_days.least).min(FACTOR * by_days.least);
+                // Traffic that has already dropped has longer pauses than the earlier days had.
+                expected.min(highest_rate(last_minutes)? * length as f64)
             }
             Some(by_days) => by_days.least,
             None if from == back => self.recent_rate(before, last_minutes)? * length as f64,
@@ -249,6 +257,14 @@ impl<'t> Traffic<'t> {
 fn lowest_rate(minutes: &[Rows]) -> Option<f64> {
     let whole = minutes.get(1..minutes.len().checked_sub(1)?)?;
     whole.iter().map(|rows| rows.count / MINUTE as f64).reduce(f64::min)
+}
+
+/// Returns the most rows per µs that `minutes` make plausible: those of the busiest, but at most twice the median. The
+/// median allows for the empty minutes in between.
+fn highest_rate(minutes: &[Rows]) -> Option<f64> {
+    let busiest = minutes.iter().map(|rows| rows.count).reduce(f64::max)? / MINUTE as f64;
+    let rates = minutes.windows(2).map(|two| two[1].count / (two[1].last - two[0].last).max(1) as f64);
+    Some(busiest.min(FACTOR * median(rates.collect(), |rate| *rate)?))
 }
 
 /// Returns when the requests of an open episode stopped coming, or `None` if requests may still be coming at `end`.

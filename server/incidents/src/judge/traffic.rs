@@ -28,6 +28,8 @@ const SCHEDULED_PAUSES: f64 = 2.5;
 pub(super) const PAUSES: f64 = 4.0;
 /// Traffic has dropped if at most this share of the usual rows is left.
 pub(super) const DROPPED: f64 = 1.0 / 3.0;
+/// Less than this share of the expected requests is a trickle. Traffic on a holiday stays above this share.
+pub(super) const TRICKLE: f64 = 0.1;
 
 /// The rows of one minute, or of one bucket of an earlier day.
 #[derive(Debug, Clone, Copy)]
@@ -82,19 +84,30 @@ fn filling(day: &[Rows], hole: &Range<Micros>) -> Option<Rows> {
     (part <= FACTOR).then_some(filling)
 }
 
+/// Returns the buckets that may border a hole: those with over half of the median count. Where traffic fades into the
+/// night or rises from it, any bucket counts that is more than a trickle and does not lie between far busier ones.
+fn busy_buckets(day: &[Rows]) -> Vec<Rows> {
+    let usual = median(day.to_vec(), |rows| rows.count).map_or(0.0, |rows| rows.count);
+    let busy = day.iter().enumerate().filter(|&(at, rows)| {
+        let has_busier = |side: &[Rows]| side.iter().any(|other| other.count >= FACTOR * rows.count);
+        let is_dip = || has_busier(&day[..at]) && has_busier(&day[at..]);
+        FACTOR * rows.count > usual || (rows.count > TRICKLE * usual && !is_dip())
+    });
+    busy.map(|(_, rows)| *rows).collect()
+}
+
 /// Returns the times between the busy buckets of a day in which more rows are missing than chance explains.
 fn holes(day: &[Rows], days_ago: i64) -> Vec<Oddity> {
-    let busy_min = median(day.to_vec(), |rows| rows.count).map_or(0.0, |usual| DROPPED * usual.count);
-    let busy = Vec::from_iter(day.iter().copied().filter(|rows| rows.count > busy_min));
+    let busy = busy_buckets(day);
     let rate = |rows: Rows| rows.count / MINUTE.max(rows.last - rows.first) as f64;
-    let long = busy.windows(2).filter_map(|two| {
-        let time = two[0].last + 1..two[1].first;
-        let length = time.end - time.start;
-        // At dawn, traffic wavers around `busy_min` without any hole.
-        let is_deep = || FACTOR * count_in(day, time.clone()) < rate(two[0]).min(rate(two[1])) * length as f64;
-        (length > SILENCE_MIN && is_deep()).then_some(time)
+    let holes = busy.windows(2).filter_map(|two| {
+        let time = Some(two[0].last + 1..two[1].first).filter(|time| time.end - time.start > SILENCE_MIN)?;
+        let by_day = filling(day, &time)?;
+        // At dawn, traffic wavers far below the day's mean, without any hole.
+        let by_neighbours = rate(two[0]).max(rate(two[1])) * (time.end - time.start) as f64;
+        let shortfall = by_day.count.min(by_neighbours) - FACTOR * count_in(day, time.clone());
+        (FACTOR * shortfall * by_day.samples / by_day.count >= SAMPLES_MIN).then_some(time)
     });
-    let holes = long.filter(|time| filling(day, time).is_some_and(|missing| FACTOR * missing.samples >= SAMPLES_MIN));
     holes.map(|time| Oddity { days_ago, is_brief: longest_pause(day, &time) < SETTLED, time, share: 1.0 }).collect()
 }
 
@@ -110,7 +123,8 @@ pub(super) struct Expected {
     pub(super) usual: f64,
     /// The count in the emptiest such time within [`SLACK`].
     pub(super) least: f64,
-    /// True if there are several days, and at least half had about equally many rows.
+    /// True if there are several days, and at least half differ from the typical day by less than a drop. So a weekend
+    /// with half of the traffic still agrees with a working day.
     pub(super) is_agreed: bool,
 }
 
@@ -209,7 +223,7 @@ impl<'h> Habits<'h> {
         let least = estimate(SLACK)?;
         let count = self.count(time)?;
         let counts = self.days.iter().flatten().map(|day| count_in(day, time.clone()));
-        let alike = counts.clone().filter(|other| (count / FACTOR..count * FACTOR).contains(other)).count();
+        let alike = counts.clone().filter(|other| count.min(*other) > DROPPED * count.max(*other)).count();
         Some(Expected {
             usual: estimate(0).unwrap_or(least),
             least,

@@ -65,6 +65,12 @@ fn the_faults_of_earlier_days_hide_none_today() {
 }
 
 #[test]
+fn an_earlier_outage_that_ended_in_the_quiet_night_hides_no_death() {
+    let is_missing = |ago: Micros| is_in(&[(1, 0..70)], ago) || (is_in(&[(1, 70..600)], ago) && !one_in(4, ago));
+    assert_eq!(severities(WEDNESDAY, 1, |ago| WELL.filter(|_| ago > 6 * MINUTE && !is_missing(ago))), [Some(Critical)]);
+}
+
+#[test]
 fn a_pause_that_two_days_share_is_usual_only_around_that_time() {
     for days in [[1, 3], [7, 14]] {
         let after = |pause: Range<i64>| {
@@ -189,6 +195,37 @@ fn a_loss_of_traffic_is_shown_and_is_sent_if_it_lasts_and_the_days_agree() {
         let found = rows(stored(WEDNESDAY + hours * HOUR, 7, |ago| WELL.filter(|_| !is_lost(ago))), &mut memory);
         assert_eq!(found.first().and_then(Incident::severity), (hours < 10).then_some(Warning), "after {hours} hours");
     }
+}
+
+#[test]
+fn a_loss_is_sent_if_little_remains_or_an_earlier_day_was_quieter() {
+    let thin = |ago: Micros| WELL.filter(|_| one_in(if ago > 20 * MINUTE { 4 } else { 30 }, ago));
+    assert_eq!(severities(WEDNESDAY, 7, thin), [Some(Warning)]);
+    for (percent, expected) in [(40, Some(Warning)), (20, None)] {
+        let request = |ago: Micros| match ago {
+            _ if ago <= 20 * MINUTE => WELL.filter(|_| one_in(5, ago)),
+            _ if ago > 2 * DAY => WELL.filter(|_| ago / (5 * SECOND) % 5 * 20 < percent),
+            _ => WELL,
+        };
+        assert_eq!(severities(WEDNESDAY, 3, request), [expected], "Sunday had {percent} % of the traffic");
+    }
+}
+
+#[test]
+fn a_death_at_six_requests_a_minute_pages_although_the_hour_before_is_usually_quieter() {
+    let is_early = |ago: Micros| (40 * MINUTE..DAY / 2).contains(&(ago % DAY));
+    let request = |ago: Micros| WELL.filter(|_| ago > 5 * MINUTE && one_in(if is_early(ago) { 4 } else { 2 }, ago));
+    assert_eq!(severities(WEDNESDAY, 7, request), [Some(Critical)]);
+}
+
+#[test]
+fn the_chance_pauses_of_the_night_excuse_no_silence_in_the_morning() {
+    let request = |ago: Micros| {
+        let is_night = (80 * MINUTE..DAY / 2).contains(&(ago % DAY));
+        let is_pause = (ago + 10 * MINUTE) % (20 * MINUTE) < 80 * SECOND;
+        WELL.filter(|_| ago > 5 * MINUTE && (!is_night || (ago / (5 * SECOND) * 5 % 12 < 5 && !is_pause)))
+    };
+    assert_eq!(severities(WEDNESDAY, 7, request), [Some(Critical)]);
 }
 
 #[test]

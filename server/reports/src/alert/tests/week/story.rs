@@ -67,7 +67,7 @@ pub(super) struct Fault {
     pub(super) samples: f64,
     /// False if the node's death would look exactly like late rows.
     pub(super) has_witness: bool,
-    /// True if ten samples a minute would have come throughout the hours around the fault's beginning.
+    /// True if six samples a minute would have come throughout the hours around the fault's beginning.
     pub(super) is_steady: bool,
     /// True if the node's death would look exactly like an office's first evening.
     pub(super) may_be_evening: bool,
@@ -263,7 +263,7 @@ impl Story {
         let samples = minutes[..4].iter().copied().fold(f64::INFINITY, f64::min);
         let has_witness = self.has_witness(path, hop.node);
         let mut around = (self.time.start.max(start - HOUR)..start + 2 * HOUR).step_by(7 * MINUTE as usize);
-        let is_steady = path.rhythm != Rhythm::Batches && around.all(|at| self.samples(path, at) >= 10.0);
+        let is_steady = path.rhythm != Rhythm::Batches && around.all(|at| self.samples(path, at) >= 6.0);
         let may_be_evening = self.may_be_evening(path, hop.node, start);
         self.faults.push(Fault { kind, node: hop.node, time, samples, has_witness, is_steady, may_be_evening });
         true
