@@ -104,6 +104,10 @@ fn is_worth_a_retry(Error { kind, message: _, position: _ }: Error) -> bool {
     }
 }
 
+fn dimension_of_a_tally(detail: metlog_warehouse::search::tally::Detail) {
+    let _ = metlog_warehouse::search::dimensions::Dimension { column: "name", key: None, detail, is_of_callee: false };
+}
+
 fn is_unwind_safe<T: UnwindSafe + RefUnwindSafe>() {}
 
 /// A `parking_lot` lock in a field makes a type unusable inside `catch_unwind`, unless the type declares otherwise.

@@ -14,9 +14,9 @@ pub struct Dimension {
     pub key: Option<&'static str>,
     /// How much of each value is kept.
     pub detail: Detail,
-    /// What the key says about a span's callee, if anything. Such a value is ignored in server spans, which use the
-    /// same keys for their callers, and would make too many groups.
-    pub of_callee: Option<Callee>,
+    /// True if the key describes what a span calls. The value is ignored in server spans, which use the same keys for
+    /// their callers, and would make too many groups.
+    pub is_of_callee: bool,
 }
 
 /// What an attribute says about the callee of a span.
@@ -41,20 +41,33 @@ pub enum Callee {
 impl Callee {
     /// Returns the keys of the attributes, with OpenTelemetry's current name before the older ones.
     pub fn keys(self) -> impl Iterator<Item = &'static str> {
-        SPANS.iter().filter(move |it| it.of_callee == Some(self)).filter_map(|it| it.key)
+        self.key_list().iter().copied()
+    }
+
+    const fn key_list(self) -> &'static [&'static str] {
+        match self {
+            Callee::Store => &["db.system.name", "db.system"],
+            Callee::Queue => &["messaging.system"],
+            Callee::Host => &["server.address", "net.peer.name", "peer.hostname"],
+            Callee::Url => &["url.full", "http.url"],
+            Callee::Service => &["service.peer.name", "peer.service"],
+            Callee::Address => &["network.peer.address", "net.peer.ip"],
+            Callee::Port => &["server.port", "net.peer.port", "network.peer.port"],
+        }
     }
 }
 
 const fn column(column: &'static str) -> Dimension {
-    Dimension { column, key: None, detail: Detail::Whole, of_callee: None }
+    Dimension { column, key: None, detail: Detail::Whole, is_of_callee: false }
 }
 
 const fn entry(map: &'static str, key: &'static str) -> Dimension {
     Dimension { key: Some(key), ..column(map) }
 }
 
-const fn callee(part: Callee, key: &'static str) -> Dimension {
-    Dimension { of_callee: Some(part), ..entry("attributes", key) }
+/// The dimension for the `nth` of a part's keys.
+const fn callee(part: Callee, nth: usize) -> Dimension {
+    Dimension { is_of_callee: true, ..entry("attributes", part.key_list()[nth]) }
 }
 
 /// The dimensions of each table, with the most important first. A dimension is left out of a tally if it would make too
@@ -94,21 +107,34 @@ const SPANS: &[Dimension] = &[
     Dimension { detail: Detail::Emptiness, ..column("parent_span_id") },
     column("sampling_probability"),
     Dimension { detail: Detail::Bucket, ..column("duration_nanos") },
-    callee(Callee::Store, "db.system.name"),
-    callee(Callee::Store, "db.system"),
-    callee(Callee::Queue, "messaging.system"),
-    callee(Callee::Host, "server.address"),
-    callee(Callee::Host, "net.peer.name"),
-    callee(Callee::Host, "peer.hostname"),
-    Dimension { detail: Detail::Authority, ..callee(Callee::Url, "url.full") },
-    Dimension { detail: Detail::Authority, ..callee(Callee::Url, "http.url") },
-    callee(Callee::Service, "service.peer.name"),
-    callee(Callee::Service, "peer.service"),
-    callee(Callee::Address, "network.peer.address"),
-    callee(Callee::Address, "net.peer.ip"),
-    callee(Callee::Port, "server.port"),
-    callee(Callee::Port, "net.peer.port"),
-    callee(Callee::Port, "network.peer.port"),
+    callee(Callee::Store, 0),
+    callee(Callee::Store, 1),
+    callee(Callee::Queue, 0),
+    callee(Callee::Host, 0),
+    callee(Callee::Host, 1),
+    callee(Callee::Host, 2),
+    Dimension { detail: Detail::Authority, ..callee(Callee::Url, 0) },
+    Dimension { detail: Detail::Authority, ..callee(Callee::Url, 1) },
+    callee(Callee::Service, 0),
+    callee(Callee::Service, 1),
+    callee(Callee::Address, 0),
+    callee(Callee::Address, 1),
+    callee(Callee::Port, 0),
+    callee(Callee::Port, 1),
+    callee(Callee::Port, 2),
     // Last, since some services put IDs into their operations' names.
     column("name"),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spans_are_counted_by_every_key_of_a_callee() {
+        let parts =
+            [Callee::Store, Callee::Queue, Callee::Host, Callee::Url, Callee::Service, Callee::Address, Callee::Port];
+        let counted = SPANS.iter().filter(|it| it.is_of_callee).filter_map(|it| it.key);
+        assert_eq!(Vec::from_iter(counted), Vec::from_iter(parts.into_iter().flat_map(Callee::keys)));
+    }
+}

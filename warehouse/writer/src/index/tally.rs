@@ -180,7 +180,7 @@ impl<'a> Source<'a> {
             let mut fields = maps.rows.get(row).iter().map(|field| &maps.fields[*field as usize]);
             fields.find(|field| field.key as usize == key).map_or(Cell::Null, |field| text_cell(field.value, detail))
         };
-        if dimension.of_callee.is_none() {
+        if !dimension.is_of_callee {
             return Some(Cells::ByRow(Box::new(cell)));
         }
         let kind = self.values("kind", |array| array.as_string_opt::<i32>())?;
