@@ -16,6 +16,7 @@ pub mod part;
 mod partial;
 mod query;
 pub mod request;
+mod round;
 mod site;
 #[cfg(test)]
 mod tests;

@@ -256,7 +256,7 @@ impl RequestContext {
             let message = "SQL is not available: this server was started with `metlog listen`";
             return Err(Error::new(ErrorKind::Request, message));
         };
-        let rows = pool.query(query).await?;
+        let rows = crate::round::query(pool, query).await?;
         let Batches { schema, batches, partial } = match crate::partial::can_be_shown() {
             true => rows.report(|reason| crate::partial::note(Some(reason))),
             false => rows.complete()?,

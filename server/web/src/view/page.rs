@@ -5,6 +5,7 @@
 use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::round;
 use crate::view::{layout, mesh_presence};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode, header};
@@ -13,6 +14,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use futures::stream::{self, BoxStream, FuturesOrdered, StreamExt};
 use maud::{Markup, html};
 use std::convert::Infallible;
+use std::sync::Arc;
 
 const CARD_END: &str = "</section>";
 
@@ -169,10 +171,11 @@ impl IntoResponse for Page {
             format!("<!doctype html><html lang=\"en\">{head}{opened}")
         };
         chunks.push_back(frame.map(whole).boxed());
+        let round = Arc::default();
         for part in self.parts {
             chunks.push_back(match part {
                 Part::Ready(text) => ready(whole(text)).boxed(),
-                Part::Later(text) => text.map(whole).boxed(),
+                Part::Later(text) => round::within(Arc::clone(&round), text).map(whole).boxed(),
                 Part::Stream(pieces) => ready(pieces).boxed(),
             });
         }
