@@ -9,6 +9,7 @@ import subprocess
 import duckdb
 import pyarrow
 import pyarrow.parquet
+from attack import family, status_kib
 from metlog_process import all_stored, free_port, until
 from shifted_clock import START
 
@@ -52,6 +53,14 @@ def run(metlog, command):
     return subprocess.run([metlog.binary, command, "--config", metlog.config], capture_output=True, text=True)
 
 
+def kill_with_compactor(process):
+    """The compactor is a child with a low priority, which on a busy machine can finish a pass after its parent died."""
+    processes = family(process.pid)
+    process.kill()
+    process.wait()
+    until("the compactor ends", lambda: not any(status_kib(it, "VmRSS") for it in processes))
+
+
 def test_new_warehouse_keeps_each_row_once_unless_told_otherwise(start_metlog):
     for setting, objects in [("", 2), ('replace_after = "never"\n', 4)]:
         metlog = start_metlog(roll="100ms", extra=NO_COMPACTOR + setting)
@@ -89,7 +98,7 @@ def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, t
             output = stack.enter_context(log.open("w"))
             command = [binary, "serve", "--config", config]
             server = stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output, env=environment))
-            stack.callback(server.kill)
+            stack.callback(kill_with_compactor, server)
         until("a server merges", lambda: (root / "catalog/server.json").exists())
         days = []
 
@@ -124,7 +133,7 @@ def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, t
 
     assert b'metlog_warehouse_merge_backlog_seconds{table="messages"} 0\n' in host.get("/metrics")
     # The announcement of a busy server can lapse, and a pass that the host began meanwhile may end at any time.
-    host.kill()
+    kill_with_compactor(host.process)
     alive_until = json.loads((root / "catalog/server.json").read_text())[0]
     last = json.loads((root / "catalog/status.json").read_text())["updated_at"]
     host.start()
