@@ -65,16 +65,17 @@ pub struct MessageRows {
 /// Keeps the messages of one journal record in their original order when they are sorted by `timestamp, received_at`.
 ///
 /// Many logs have timestamps in whole seconds or milliseconds, and all messages of a record have the same time of
-/// receipt. So each message that is not later than all earlier ones adds a microsecond to `received_at`:
+/// receipt. So each message that is not later than the one before adds a microsecond to `received_at`. Between two
+/// equal timestamps there is always such a message, or the second is one itself:
 ///
 /// ```text
-/// timestamp      5    6    6    4    7
-/// received_at  100  100  101  102  102
+/// timestamp      5    6    6    4    6    7
+/// received_at  100  100  101  102  102  102
 /// ```
 #[derive(Debug)]
 struct Order {
-    /// The latest timestamp in the record so far.
-    latest: i64,
+    /// The timestamp of the record's previous message.
+    previous: i64,
     /// The microseconds that are added to `received_at`.
     delay: i64,
 }
@@ -100,7 +101,7 @@ impl MessageRows {
     /// Starts a journal record, whose messages will keep their order when sorted by `timestamp, received_at`.
     #[doc(hidden)]
     pub fn keep_order_of_record(&mut self) {
-        self.order = Some(Order { latest: i64::MIN, delay: 0 });
+        self.order = Some(Order { previous: i64::MIN, delay: 0 });
         self.streams.forget_unused();
     }
 
@@ -384,12 +385,12 @@ impl Row<'_> {
         }
         let rows = self.rows;
         // The time of receipt is delayed where needed, so that sorting keeps the order of the record's messages.
-        if let Some(Order { latest, delay }) = &mut rows.order {
+        if let Some(Order { previous, delay }) = &mut rows.order {
             let stated = self.timestamp.unwrap_or(received_at);
-            if stated <= *latest {
+            if stated <= *previous {
                 *delay += 1;
             }
-            *latest = stated.max(*latest);
+            *previous = stated;
             received_at = received_at.saturating_add(*delay);
         }
         // String columns that the row did not set get an empty value.
@@ -432,8 +433,30 @@ mod tests {
                 row.commit(100);
             }
         }
-        assert_eq!(rows.received_at, [100, 100, 101, 102, 103, 103, 100, 101]);
+        assert_eq!(rows.received_at, [100, 100, 101, 102, 102, 102, 100, 101]);
         assert_eq!(rows.timestamp, [5, 6, 6, 4, 6, 7, 100, 101]);
+    }
+
+    #[test]
+    fn sorting_keeps_the_order_of_equal_times_in_every_short_record() {
+        const LENGTH: u32 = 7;
+        let choices = [Some(5), Some(6), Some(100), None];
+        for record in 0..choices.len().pow(LENGTH) {
+            let mut rows = MessageRows::default();
+            rows.keep_order_of_record();
+            let stated = Vec::from_iter((0..LENGTH).map(|at| choices[record / choices.len().pow(at) % choices.len()]));
+            for timestamp in &stated {
+                let mut row = rows.begin();
+                row.timestamp = *timestamp;
+                row.commit(100);
+            }
+            let sort_key = |at: usize| (rows.timestamp[at], rows.received_at[at]);
+            for later in 0..stated.len() {
+                for earlier in (0..later).filter(|earlier| stated[*earlier] == stated[later]) {
+                    assert!(sort_key(earlier) < sort_key(later), "{stated:?}");
+                }
+            }
+        }
     }
 
     #[test]

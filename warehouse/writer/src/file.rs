@@ -25,7 +25,7 @@ use parquet::file::writer::SerializedFileWriter;
 
 /// The size limit of a time column's dictionary. Sorting messages by shape (their text without its numbers) puts times
 /// out of order, which makes their differences large, so a dictionary is smaller as long as times repeat.
-const TIME_DICTIONARY_BYTES: usize = 32 << 10;
+const TIME_DICTIONARY_BYTES: usize = 64 << 10;
 
 /// Writes one Parquet object in memory. After an error, the writer must be dropped.
 pub struct Writer {

@@ -241,6 +241,19 @@ fn users_get_a_column_however_many_or_rare_they_are() {
 }
 
 #[test]
+fn users_get_no_column_if_most_rows_belong_to_streams() {
+    for (rows_of_pods, has_column) in [(1_000, true), (4_000, false)] {
+        let of_row = |row: usize| {
+            let labels = ["pod", "image", "node"].map(|key| (key.to_owned(), format!("{key}-{}", row % 10)));
+            let labels = labels.into_iter().filter(|_| row < rows_of_pods);
+            Message { fields: [("user".to_owned(), id(row))].into_iter().chain(labels).collect(), ..message(row) }
+        };
+        let section = sections(&written(&[batch((0..5_000).map(of_row))], 8_000)).remove(0);
+        assert_eq!(section.column("fields", Some("user")).is_some(), has_column, "{rows_of_pods}");
+    }
+}
+
+#[test]
 fn many_numbers_get_a_column_of_numbers_and_all_numbers_get_bounds() {
     let object = object();
     let numbers = numbers(&object);

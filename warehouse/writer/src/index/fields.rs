@@ -23,7 +23,8 @@ const DISTINCT_MAX: usize = 4_096;
 /// The limit on the dictionary's bytes for each occurrence of the key, so that a column does not duplicate the object.
 const DICTIONARY_BYTES_PER_VALUE: usize = 4;
 /// Charts count users over all rows, so these keys get a column however many values they have. Doing the same for every
-/// key would store each request's ID twice.
+/// key would store each request's ID twice. Logs whose rows mostly belong to streams, as those of pods do, get no such
+/// column: their users are rarely counted, and the column would take 8 % of their bytes.
 const USER_KEYS: [&str; 4] = ["user", "user_id", "user.id", "enduser.id"];
 /// The limit on the dictionary's bytes for each occurrence of a user key. Longer values are documents, not names.
 const USER_BYTES_PER_VALUE: usize = 256;
@@ -92,12 +93,13 @@ fn add_postings(name: &str, maps: &Maps<'_>, postings: &mut Postings) {
 fn choose(maps: &Maps<'_>, streams: &InferredStreams) -> Vec<Chosen> {
     let mut stream_rows = vec![0; streams.shared.len()];
     streams.of_rows.iter().for_each(|stream| stream_rows[*stream as usize] += 1);
+    let counts_users = stream_rows[0] * 2 >= maps.rows.len();
     let mut shared_counts = vec![0; maps.keys.len()];
     for (fields, rows) in streams.shared.iter().zip(stream_rows) {
         fields.iter().for_each(|field| shared_counts[maps.fields[*field as usize].key as usize] += rows);
     }
     let mut keys: Vec<(usize, usize)> = (0..maps.keys.len()).map(|key| (key, maps.count(key) as usize)).collect();
-    let is_user = |key: usize| USER_KEYS.contains(&maps.keys[key].name);
+    let is_user = |key: usize| counts_users && USER_KEYS.contains(&maps.keys[key].name);
     keys.retain(|(key, count)| is_user(*key) || count * ROWS_PER_VALUE_MAX >= maps.rows.len());
     keys.sort_by_key(|(key, count)| Reverse((is_user(*key), *count)));
     let column = |(key, count): (usize, usize)| {
