@@ -131,6 +131,12 @@ impl OpenObject {
         ranges.iter().all(|range| range.start >= start)
     }
 
+    /// True if `ranges` are best taken from the tail. A remote request costs more than the tail's extra bytes, but a
+    /// local file is read by range unless its tail is in memory already.
+    fn uses_tail(&self, ranges: &[Range<u64>]) -> bool {
+        self.is_in_tail(ranges) && (self.tail.initialized() || !self.store.shared.is_local())
+    }
+
     /// Returns the object's last bytes, which hold the footer and the checksums.
     ///
     /// If the tail is damaged before the footer and checksums, the result is empty. Each range is then fetched and
@@ -182,7 +188,7 @@ impl OpenObject {
     /// Reads parts of the object's embedded search index. Each part has its own checksum, so damage makes only that
     /// part unusable.
     pub(super) async fn read_index(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        if self.is_in_tail(ranges) && (self.tail.initialized() || !self.store.shared.is_local()) {
+        if self.uses_tail(ranges) {
             return self.read(ranges).await;
         }
         self.check_within(ranges)?;
@@ -191,9 +197,10 @@ impl OpenObject {
 
     async fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
         self.check_within(ranges)?;
-        let tail = if self.is_in_tail(ranges) { Some(self.tail().await?) } else { None };
+        let checksums = self.checksums().await?;
+        let tail = if self.uses_tail(ranges) { Some(self.tail().await?) } else { None };
         let Some(tail) = tail.filter(|_| self.is_in_tail(ranges)) else {
-            return self.store.read_ranges(&self.meta, ranges, self.checksums().await?).await;
+            return self.store.read_ranges(&self.meta, ranges, checksums).await;
         };
         let start = self.meta.size - tail.len() as u64;
         Ok(ranges
