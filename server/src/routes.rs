@@ -17,8 +17,10 @@ use metlog_store::Store;
 use metlog_web::{Site, Watch};
 use std::sync::Arc;
 
-/// Builds the router. The status routes need a listener, and the query routes need a pool in `site`. The routes
-/// that run queries are behind `gate`, and the others keep answering during a stop.
+/// Builds the router.
+///
+/// The status routes need a listener, and the query routes need `site.pool`, the pool of query workers. `gate` refuses
+/// new requests while the server stops. Only the routes that run queries are behind it, and the others keep answering.
 pub fn router(
     listener: Option<&Listener>,
     fleet: Option<Fleet>,

@@ -130,7 +130,8 @@ impl Server {
 fn login_page(form: &LoginForm<'_>) -> Response {
     let expired = form.is_over.then_some(Notice::Note("Your session has expired. Log in again to continue."));
     let page = metlog_web::login_page(form.next, form.user, form.fault.map(Notice::Fault).or(expired));
-    // Under `no-referrer` the form is posted with `Origin: null`, which over plain HTTP looks like another site.
+    // Override the usual `no-referrer` policy. Under that policy, a browser posts the form with `Origin: null`. Over
+    // plain HTTP no other header shows where the form is from, so the login would be refused as cross-site.
     let headers = [(header::CONTENT_SECURITY_POLICY, LOGIN_POLICY), (header::REFERRER_POLICY, "same-origin")];
     (headers, Html(page.into_string())).into_response()
 }

@@ -89,8 +89,8 @@ impl Default for Probing {
 impl Probing {
     /// Returns the settings to use for this many peers, clamped to the fixed limits that protect the network.
     pub(super) fn kept(&self, peers: usize) -> ProbeLimits {
-        // The worst case: a train with all the follow-up queries about its lost datagrams, and about six packets for
-        // each connection.
+        // Count the packets per peer in the worst case. A UDP probe is a train, plus the queries that ask the target
+        // which of the datagrams have arrived. Each other kind takes about six packets.
         let packets: u32 = self
             .kinds
             .iter()

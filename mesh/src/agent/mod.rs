@@ -1,7 +1,8 @@
-//! The agent: discovers nodes, probes the peers that the plan assigns, answers other agents, and sends the results to a
-//! metlog listener.
+//! The *agent*, the process on each node that measures the network. It discovers the other nodes, probes its peers,
+//! answers other agents' probes, and sends the results to a metlog listener.
 //!
-//! A *round* is one probe of each configured kind to one peer. A *view* is the list of nodes that discovery has found.
+//! A *view* is the list of nodes that discovery has found. From the view, the *plan* picks this agent's *peers*, the
+//! nodes that it probes. A *round* is one probe of each configured kind to one peer.
 mod config;
 mod result;
 mod round;

@@ -34,7 +34,8 @@ struct Probes<'a> {
     results: result::Round<'a>,
 }
 
-/// Probes `node`, and reports the results. Rounds with the same `began` poll at the same time, and share a wake-up.
+/// Probes `node`, and reports the results. `began` is when the agent started this round and any others that were due.
+/// These rounds first poll their sockets at the same time, which costs only one wake-up.
 pub async fn run(shared: Arc<Shared>, node: Node, round: Round, limits: ProbeLimits, began: Instant) {
     let Config { own, probing, .. } = &shared.config;
     let order = Order {
@@ -73,6 +74,7 @@ impl Probes<'_> {
         let train = kinds.contains(&ProbeKind::Udp).then(|| self.shared.prober.send(self.order));
         let connection = kinds.contains(&ProbeKind::Tcp).then(|| Connecting::start(self.order.to, self.order.late));
         tokio::time::sleep_until(first_poll.into()).await;
+        // If all UDP probes are answered already, the target's agent is running, and the TCP probe need not check.
         let is_responsive = train.as_ref().is_some_and(InFlight::is_complete);
         let udp = async {
             let Some(train) = train else { return };

@@ -100,8 +100,9 @@ impl Gossip {
             let mut newest: BTreeMap<String, ((bool, u64), Sighting)> = BTreeMap::new();
             for (id, state) in chitchat.node_states() {
                 let Some(sighting) = sighting(id, state) else { continue };
-                // Each start of a node is a new generation. If an earlier generation announced its departure, that must
-                // not hide the crash of a later one.
+                // Each start of a node is a new *generation*. A generation that is no longer heard is kept only if it
+                // announced its departure, and no later one exists. Otherwise a node that left, restarted and then
+                // crashed would look as if it had left, instead of being lost.
                 let is_superseded = || {
                     chitchat
                         .node_states()
@@ -154,7 +155,8 @@ impl Discovery for Gossip {
 
     async fn leave(&mut self) {
         self.handle.with_chitchat(|chitchat| chitchat.self_node_state().set(LEAVING, "true")).await;
-        // Sleep round by round, because one long sleep could pass during a stall, without any gossip being sent.
+        // Sleep round by round. If the process is stalled, one long sleep could end without any gossip having been
+        // sent.
         for _ in 0..LEAVING_ROUNDS {
             tokio::time::sleep(self.interval).await;
         }

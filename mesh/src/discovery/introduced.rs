@@ -98,6 +98,7 @@ impl Introduced {
         Introduced { inner: Running::start(inner), own, contacts: HashMap::new(), incomplete: None }
     }
 
+    /// Whether a node is known only by its address, and can be asked for its name.
     fn is_anonymous(&self, node: &Node) -> bool {
         node.name.contains(':')
             && host_and_port(&node.name).is_ok()
@@ -135,8 +136,8 @@ impl Introduced {
     /// Gives the nodes of a view the names, zones and racks that they have answered with. Leaves out this agent's other
     /// addresses, and the nodes whose answers are still awaited.
     fn named(&self, mut view: View) -> View {
-        // If several nodes claim a name, a node that is configured with the name wins. Next, a member wins over a node
-        // that is gone.
+        // Sort by who gets a name if several nodes claim it. A node that is configured with the name comes first. Next,
+        // a node that is present comes before one that has left or was lost.
         view.nodes.sort_by_cached_key(|node| (self.is_anonymous(node), !node.is_probed()));
         let mut nodes = BTreeMap::new();
         for mut node in view.nodes {

@@ -6,8 +6,9 @@
 //! other. For example, with 25 zones of 40 nodes, a node probes its 39 neighbours and about 10 nodes of other zones,
 //! instead of 999 nodes.
 //!
-//! Each edge between two zones is a *slot*, which is taken in each zone by the node with the highest hash for the slot
-//! (rendezvous hashing). A node that joins or leaves therefore changes only its own slots.
+//! The edges between two zones are numbered *slots*. In each of the two zones, a slot is held by the node whose name
+//! gives the highest hash together with the slot (rendezvous hashing), and the two holders probe each other. A node
+//! that joins or leaves therefore changes only the slots that it wins or held.
 //!
 //! **Invariant.** Each edge is probed from both ends, because comparing the two ends shows the direction of a loss.
 mod hash;

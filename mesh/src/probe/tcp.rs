@@ -115,8 +115,10 @@ fn connected(single: ProbeResult, info: TcpInfo, response: Option<Response>) -> 
 /// Returns the direction in which a handshake lost a packet, if any. `target` is the number of SYN-ACKs that the target
 /// has retransmitted, if known.
 ///
-/// A SYN-ACK echoes the timestamp of the first SYN that arrived, so after a lost SYN-ACK the round trip includes the
-/// wait for the retransmission. That holds even if the target's timer fired first and no SYN was resent.
+/// The kernel's round-trip time tells the two directions apart, because a SYN-ACK echoes the timestamp of the first SYN
+/// that arrived. After a lost SYN, the time is measured from the repeated SYN, and is normal. After a lost SYN-ACK, the
+/// time includes the wait of about a second for the retransmission. That holds even if the target's timer fired first,
+/// so that no SYN was resent.
 ///
 /// The target's count alone is ambiguous, because a lost final ACK raises the count too. So the count decides only if
 /// TCP timestamps are off and the kernel has measured no round trip.

@@ -101,8 +101,8 @@ impl Train {
 
     /// Returns the outcome of each probe.
     ///
-    /// Without a report, a lost probe that no reply acknowledges has no direction, because the probe may have arrived
-    /// after the others.
+    /// A reply also lists the probes that had arrived before it. A probe that is in no such list may still have arrived
+    /// after the last reply was sent. So without a report, the direction of its loss is unknown.
     pub fn singles(&self, source_port: u16, source_late: Duration) -> Vec<ProbeResult> {
         let single = |(number, probe): (usize, &Sent)| {
             let outcome = match probe.came {

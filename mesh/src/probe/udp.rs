@@ -238,7 +238,8 @@ impl InFlight<'_> {
         for socket in sockets {
             self.prober.query(*socket, self.head, self.order.to);
             tokio::time::sleep(POLL).await;
-            // Drain the train's own socket last, because a stalled responder sends its replies just before the report.
+            // Drain the train's own socket last. A responder that was stalled sends its replies just before the report.
+            // If the report were read without these replies, they would count as lost.
             sockets.iter().chain([&self.order.socket]).for_each(|socket| self.prober.drain(*socket));
             if self.train(|train| train.has_report()) {
                 return true;
@@ -260,6 +261,8 @@ impl Drop for InFlight<'_> {
 }
 
 impl Unstamped {
+    /// Records a datagram that was just sent. If the kernel refused it (`is_taken` is false), the kernel's numbering
+    /// restarts at 0, so all entries are forgotten.
     fn expect(&mut self, is_taken: bool, of: Option<(u64, u8)>) {
         if !is_taken {
             *self = Unstamped::default();

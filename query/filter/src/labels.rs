@@ -1,5 +1,5 @@
 //! Translates a filter on `metrics` into conditions on the labels of Prometheus's series, so that one search selects
-//! both sent and scraped metrics.
+//! both the metrics that statsd or OTLP sent, which have tags, and the series that were scraped, which have labels.
 //!
 //! ```text
 //! tags.mode!=idle service=shop    mode!=idle and (service=shop or (service="" and service_name=shop) or job=shop)
@@ -8,8 +8,10 @@ use crate::expression::{Expression, Literal, Test};
 use crate::{Filter, places};
 use metlog_model::table::Table;
 
+/// The labels that can name a series' service, with the preferred one first.
 const OF_SERVICE: [&str; 3] = ["service", "service_name", "job"];
-/// A target on the loopback address has the name of the scraping listener as `scraped_by`.
+/// The labels that can name a series' host. If a listener scrapes a target on the loopback address, `instance` does not
+/// tell the host, but `scraped_by` has the name of that listener.
 const OF_HOST: [&str; 4] = ["instance", "hostname", "host_name", "scraped_by"];
 
 /// A condition on the labels of a series.
@@ -95,10 +97,12 @@ impl Condition {
     }
 }
 
+/// Translates one node of a filter, or returns `None` if the node has no equivalent in labels.
 fn stated(expression: &Expression) -> Option<Condition> {
     let each = |parts: &[Expression]| parts.iter().map(stated).collect::<Option<Vec<_>>>();
     Some(match expression {
         Expression::Not(inner) => stated(inner)?.negated(),
+        // `a and b` is `not (not a or not b)`, which lets `any_of` merge the parts for one label.
         Expression::And(parts) => any_of(each(parts)?.into_iter().map(Condition::negated)).negated(),
         Expression::Or(parts) => any_of(each(parts)?.into_iter()),
         Expression::Is(column, test) => {
@@ -109,7 +113,8 @@ fn stated(expression: &Expression) -> Option<Condition> {
                 _ => return None,
             };
             let (operator, value) = match test {
-                // An `instance` is usually a host and a port, and a listener's name has `_` for punctuation.
+                // Allow a port after the host, because an `instance` usually has one. Also accept the host with `_` for
+                // its punctuation, which is how a listener's name is written in `scraped_by`.
                 Test::Equal(Literal::Text(host)) if column.name == "hostname" => {
                     let listener = host.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
                     ("~", format!("^({}|{listener})(:[0-9]+)?$", regex::escape(host)))
@@ -124,7 +129,8 @@ fn stated(expression: &Expression) -> Option<Condition> {
                 Condition::Is(Matcher { label: label.to_owned(), operator, value: value.to_owned() })
             };
             any_of(labels.into_iter().map(|label| match (column.name.as_str(), label) {
-                // As under "By", `service` hides `service_name`. It does not hide `job`, on which saved filters rely.
+                // `service_name` counts only for a series without a `service` label, as when a chart is grouped by
+                // service. `job` always counts, because saved filters rely on that.
                 ("service", "service_name") => {
                     Condition::All(vec![is("service", "=", ""), is(label, operator, &value)])
                 }
@@ -151,7 +157,8 @@ fn merged(old: &Condition, new: &Condition) -> Option<Condition> {
     }
 }
 
-/// Joins alternatives. Those for one label become one regular expression, because PromQL reads each alternative apart.
+/// Joins alternatives with "or". Alternatives for one label are merged: `job=a or job=b` becomes `job~^a$|^b$`. That
+/// saves reads, because each remaining alternative needs a PromQL selector of its own.
 fn any_of(alternatives: impl Iterator<Item = Condition>) -> Condition {
     let mut all: Vec<Condition> = Vec::new();
     for new in alternatives.flat_map(|it| if let Condition::Any(inner) = it { inner } else { vec![it] }) {

@@ -130,8 +130,8 @@ impl<'p> Parser<'p> {
     }
 
     fn term(&mut self, word: &Word, position: usize) -> Result<Expression, FilterError> {
-        // In quotes, or with spaces around the operator, `text` and `any_field` are plain words to search for, because
-        // saved filters rely on that meaning.
+        // `text=x` and `any_field=x` search several columns only in exactly this form. In quotes, or with spaces around
+        // the operator, they are plain words to search for, because saved filters rely on that meaning.
         if let Some((left, operator, right)) = compared(word)
             && !word.is_quoted
             && [TEXT, ANY_FIELD].contains(&left.as_str())

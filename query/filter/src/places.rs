@@ -1,5 +1,6 @@
 //! Resolves a name that a person typed to its *places*: the columns and fields in which rows hold the value. Search
-//! boxes, a dashboard's filter, a chart's "By" and alerts all ask here.
+//! boxes, dashboard filters, the grouping of charts and alerts all use this module, so that a name means the same in
+//! each.
 //!
 //! | name | in messages | in spans |
 //! |---|---|---|
@@ -7,7 +8,9 @@
 //! | `host` | `fields.host`, `hostname` | also `resource_attributes.host.name` |
 //! | `route`, if the rows have only `http.route` | also `fields.http.route` | also `attributes.http.route` |
 //!
-//! `known` always lists the fields that the rows have, with their prefixes. It is empty if nobody has looked.
+//! A field's *prefix* is the map column that holds it, as in `fields.user`. Throughout this file, the parameter `known`
+//! lists the fields that the rows are known to have, with their prefixes. The list is empty if the caller has not
+//! looked at any rows.
 use crate::anywhere::{ANY_FIELD, TEXT};
 use crate::column;
 use crate::nearest::{called_elsewhere, nearest};
@@ -22,8 +25,8 @@ pub(crate) const LONGER_NAMES_MAX: usize = 5;
 const OF_RESOURCE: [&str; 9] =
     ["service.", "deployment.", "host.", "k8s.", "container.", "cloud.", "process.", "os.", "telemetry."];
 
-/// Returns where senders put one of the [`STANDARD`] values, in any table. Prometheus has `_` for each dot of
-/// OpenTelemetry.
+/// Returns the places, across all tables, in which senders usually put one of the [`STANDARD`] values. Some appear
+/// twice, because Prometheus writes OpenTelemetry's names with `_` for each dot.
 fn standard(name: &str) -> &'static [&'static str] {
     match name {
         "host" | "hostname" | "host.name" => {
@@ -81,12 +84,15 @@ pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
         places.push(format!("resource_attributes.{key}"));
     }
     let is_there = |place: &String| exists(table, place, known);
+    // If the rows have the name itself or one of its standard places, add only the standard places that exist.
     let mut usual = Vec::from_iter(standard(name).iter().map(|&place| place.to_owned()));
     usual.retain(|place| resolved(table, place).is_some() && !places.contains(place));
     if places.iter().chain(&usual).any(is_there) {
         places.extend(usual.into_iter().filter(is_there));
         return places;
     }
+    // Otherwise add the known fields that end in the name, such as `http.route` for `route`, or that spell it as a
+    // Prometheus label. If there are none either, add all standard places.
     let ending = format!(".{name}");
     let as_label = format!("tags.{}", name.replace('.', "_"));
     // `telemetry.sdk.version` is on most rows of OpenTelemetry, and is not what anybody means by `version`.
@@ -126,7 +132,8 @@ pub fn full_name(table: Table, name: &str, known: &[String]) -> Option<String> {
 pub fn suggestion(table: Table, name: &str, known: &[String]) -> Option<String> {
     let key = key_of(table, name);
     let short = key.as_deref().unwrap_or(name);
-    // Nobody who types `country` means the column `count` of a metric.
+    // For metrics, suggest no column but `service`. The others hold statistics, and nobody who types `country` means
+    // the column `count`.
     let columns = if table == Table::Metrics { vec![column::SERVICE.to_owned()] } else { column::names(table) };
     let keys = known.iter().filter_map(|field| Some(field.split_once('.')?.1));
     let endings = keys.clone().filter_map(|key| key.rsplit('.').next());

@@ -33,9 +33,11 @@ pub struct Row<'a> {
     pub env_version: &'a str,
     /// The message's own fields, which come first in the `fields` column. A key may be repeated.
     pub own: Vec<Pair<'a>>,
-    /// The fields that the message shares with the other messages of its stream. These follow `own`.
+    /// The fields that many messages from one source have in common, and that are therefore held only once. These
+    /// follow `own`.
     pub shared: Cow<'a, [Pair<'a>]>,
-    /// Constant fields, which come last. Each applies only if `own` and `shared` lack the key.
+    /// *Constant fields*: configured values that all messages of an input get. These come last, and each applies only
+    /// if `own` and `shared` lack the key.
     pub constants: &'a [(String, String)],
 }
 

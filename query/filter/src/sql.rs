@@ -21,6 +21,7 @@ pub(super) fn condition(expression: &Expression) -> String {
     stated(expression, true)
 }
 
+/// Writes an expression as SQL, negated unless `is_wanted`.
 fn stated(expression: &Expression, is_wanted: bool) -> String {
     match expression {
         Expression::Not(inner) => stated(inner, !is_wanted),

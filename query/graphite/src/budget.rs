@@ -1,9 +1,11 @@
 //! Limits the memory and work of one request, because functions can produce far more data than was fetched.
 //!
-//! Sizes are measured in points of 16 bytes. Names and tags count as the number of points that would fill their bytes.
+//! Sizes are measured in *points*, the values of a series, which take 16 bytes each. Names and tags count as the number
+//! of points that would fill their bytes.
 //!
-//! A call's result replaces its arguments. With three fetched series of the size `n`, `sumSeries(a.*)` is charged
-//! about:
+//! Fetched series stay *cached* until the request ends. The arguments and results of calls are *held*, and a call's
+//! result replaces its arguments. *Computed* is the sum of all that was ever held, and so measures work. With three
+//! fetched series of the size `n`, `sumSeries(a.*)` is charged about:
 //!
 //! ```text
 //! after                 cached    held    computed

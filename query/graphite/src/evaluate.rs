@@ -25,7 +25,8 @@ const READS_MAX: usize = 64;
 /// Maximum nesting of calls, including those of targets that functions build.
 const DEPTH_MAX: usize = 64;
 
-/// The cache key of a fetch: the `from`, `until`, `step_range` and `keeps_empty` of the [`Context`], and the path.
+/// The cache key of a fetch: the start and end of the range, the length of range by which the step between points is
+/// chosen, whether series without values are kept, and the path.
 type Key = (i64, i64, i64, bool, String);
 
 #[derive(Default)]
@@ -105,6 +106,8 @@ impl<'r> Evaluator<'r> {
         if paths.is_empty() {
             return Ok(());
         }
+        // Look for names before the range too, because a series still has points for `idle_after` after its last row.
+        // To keep series without values, look for names as far as a name search does, on both sides of the range.
         let remembered = if context.keeps_empty { self.idle_after.max(FIND_HOURS * 3_600) } else { self.idle_after };
         let first = (context.from - remembered).max(context.until - RENDER_HOURS_MAX * 3_600);
         let last = if context.keeps_empty { context.now.min(context.until + remembered) } else { context.until };
@@ -133,6 +136,7 @@ impl<'r> Evaluator<'r> {
             idle_after: self.idle_after,
             step_range: context.step_range,
         };
+        // A *leaf* is one statistic of one series, such as a counter's rate. `fetch` omits the leaves without values.
         let mut points = fetch(self.rows, &leaves, span, self.names.naming().names_hosts()).await?;
         if context.keeps_empty {
             leaves.retain(|leaf| !points.contains_key(&leaf.path));
@@ -198,6 +202,8 @@ impl<'r> Evaluator<'r> {
         if scope.depth >= DEPTH_MAX {
             return Err(Error::new(ErrorKind::Limit, format!("calls are nested more than {DEPTH_MAX} deep")));
         }
+        // A function such as `divideSeriesLists` pairs two lists by position. Its arguments must keep their series
+        // without values, or the other series would shift into the wrong pairs.
         let keeps_empty = scope.context.keeps_empty || call.pairs_by_position();
         let context = &Context { keeps_empty, ..scope.context.clone() };
         let mark = self.state.lock().budget.mark();
@@ -217,6 +223,7 @@ impl<'r> Evaluator<'r> {
         }
         let mut args = spec.bind(by_place, by_name)?;
         self.check_room(spec, &args)?;
+        // Some functions need their first argument again over another range, as `timeShift` does.
         if let Some(again) = spec.again
             && let Some(other) = again(scope.context, &args).map_err(|why| spec.failed(why))?
         {

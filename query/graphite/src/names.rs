@@ -1,9 +1,10 @@
 //! An in-memory index of series and their Graphite names, so that a name search can skip the hours that an earlier
 //! search has recently read.
 //!
-//! The index records which series have values in each hour. For an hour whose files have been compacted, the query
-//! engine answers from a stored summary of the series. Files can arrive late, so an hour is read again once its entry
-//! expires ([`is_fresh`]):
+//! The index records which series have values in each hour, and hours are numbered from 1970. A search uses a [`Tree`],
+//! which arranges the series of the searched hours by the dotted parts of their Graphite paths. For an hour whose files
+//! have been compacted, the query engine answers from a stored summary of the series. Files can arrive late, so an hour
+//! is read again once its entry expires ([`is_fresh`]):
 //!
 //! | the hour ended | the entry expires after |
 //! |---|---|
@@ -133,7 +134,7 @@ impl Names {
             let mut hours = HOURS_AT_FIRST;
             while let Some((begin, end)) = self.missing(rows.reader(), first, newest, now, hours) {
                 let found = rows.rows(query(begin, end)).await?;
-                // Mark a partial read as already expired, so that no other request relies on it.
+                // Give a partial read the time 0, so that it has already expired and no other request relies on it.
                 let read_at = if found.reason().is_some() { 0 } else { now };
                 let found = found.complete_unless_allowed()?;
                 self.keep(rows, begin, end, &found, read_at)?;
@@ -186,7 +187,7 @@ impl Names {
     }
 
     /// Returns whether an untagged series in the hours `first..=last` could have the same path as a different, known
-    /// series.
+    /// series. The points of such series are merged, so these hours could then not be skipped.
     async fn may_share_paths(&self, rows: &dyn MetricSource, first: i64, last: i64, now: i64) -> Result<bool, Error> {
         // With these settings, the counter `gauges.a` can get the same path as the gauge `a`, and the host `a.b` the
         // same as the host `a_b`.
@@ -214,6 +215,7 @@ impl Names {
         Ok(false)
     }
 
+    /// Returns the lock that a reader's requests hold while they load hours.
     fn turn(&self, reader: &str) -> Arc<tokio::sync::Mutex<()>> {
         let mut turns = self.turns.lock();
         if turns.len() >= READERS_MAX && !turns.contains_key(reader) {
@@ -233,6 +235,8 @@ impl Names {
         Some((begin, end))
     }
 
+    /// Stores the result of a [`query`] for the hours `begin..=end` in the reader's index. If there are too many series
+    /// or readers, the other readers' indexes are dropped first.
     fn keep(
         &self,
         source: &dyn MetricSource,

@@ -69,8 +69,9 @@ pub fn nodes(path: &str) -> Result<Vec<Pattern>, TooManyVariants> {
 fn variants(text: &str) -> Result<Vec<String>, TooManyVariants> {
     let mut open = BTreeSet::from([text.to_owned()]);
     let mut done = BTreeSet::new();
-    // Each round expands one pair of braces in every pattern. Equal patterns merge at once, or `{a,a}` would double
-    // the work without reaching the limit.
+    // Each round expands one pair of braces in every pattern, and merges equal patterns at once. If they were merged
+    // only at the end, each `{a,a}` would double the work, while the number of distinct patterns would never reach the
+    // limit.
     while !open.is_empty() {
         for text in std::mem::take(&mut open) {
             let braces = text.find('}').and_then(|close| Some((text[..close].rfind('{')?, close)));

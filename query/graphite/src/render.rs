@@ -24,6 +24,7 @@ pub(super) struct RenderRequest {
     pub(super) context: Context,
     targets: Vec<String>,
     format: Format,
+    /// `maxDataPoints`: a JSON result combines neighbouring values until each series has about this many points.
     points_max: Option<i64>,
     without_nulls: bool,
     is_pretty: bool,
@@ -169,6 +170,7 @@ fn consolidate(series: &mut [Series], most: i64) {
         }
         let per_point = (points / most as f64).ceil() as i64;
         let seconds = per_point * each.step;
+        // Move the start forward to the next boundary of the wider points, which are `seconds` long.
         let nudge = seconds + each.start.rem_euclid(each.step) - each.start.rem_euclid(seconds);
         each.start += nudge;
         // The start has moved forward by `nudge / step` values, but one value fewer is dropped. graphite-web does the

@@ -25,8 +25,11 @@ pub trait MetricSource: Send + Sync {
     }
 }
 
-/// True if a request has run out of time, perhaps because of another server. The request then gets one more time limit
-/// on this server alone. The engine's own second run cannot ensure that, since a request's queries share one limit.
+/// Returns whether a request that timed out should be run again on this server alone, with a new time limit.
+///
+/// When servers share the work of a query, another server may have caused the timeout. The query engine can itself
+/// rerun a query alone, but only within that query's time limit. All queries of a Graphite request share one limit, so
+/// the engine's rerun may have no time left.
 pub(crate) fn deserves_run_alone<T>(pool: &Pool, result: &Result<T, Error>) -> bool {
     pool.is_distributed() && result.as_ref().is_err_and(|error| error.kind == ErrorKind::Timeout)
 }
@@ -49,7 +52,7 @@ impl OfPool {
 
     async fn run_until(&self, deadline: Instant, query: Query) -> Result<MaybePartial<Vec<RecordBatch>>, Error> {
         let timed_out = || too_late(self.pool.config().query.time_max);
-        // A query that is started and then cancelled would cost its worker.
+        // Do not start a query whose time is already up, because cancelling a running query ends its worker process.
         if Instant::now() >= deadline {
             return Err(timed_out());
         }

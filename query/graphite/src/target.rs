@@ -98,7 +98,8 @@ pub fn paths(expression: &Expression, templates: &[(String, String)], found: &mu
     match expression {
         Expression::Path(path) => found.push(replaced(path, templates)),
         Expression::Call(call) if call.function == "seriesByTag" => found.push(call.raw.clone()),
-        // The arguments of such a call are fetched separately, because empty series must be kept.
+        // Such a call needs its series without values too, which an ordinary fetch omits. The evaluator therefore
+        // fetches the call's arguments separately.
         Expression::Call(call) if call.pairs_by_position() => (),
         Expression::Call(call) => {
             let named = call.named.iter().map(|(_, argument)| argument);

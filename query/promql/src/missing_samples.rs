@@ -11,6 +11,10 @@
 //!
 //! The latest value of a series that was read is trusted, as it is between two scrapes. Values are assumed not to be
 //! negative. Missing samples therefore affect only operations that count samples, combine series or test for absence.
+//!
+//! Bounds are combined with three methods. `and` gives the bound of a value that rises with both inputs, such as their
+//! sum. `reversed` swaps lower and upper, as for a divisor. `either_way` forgets the direction, for a function that may
+//! rise or fall with its input.
 use crate::tree::{Aggregation, Expression, Operation, Operator, Order, Range, Reduction, Samples, Scalar};
 use crate::tree::{SetOperator, Vector};
 use metlog_engine::Bound;
@@ -27,7 +31,8 @@ pub(crate) fn bound(expression: &Expression) -> Bound {
 fn scalar_bound(scalar: &Scalar) -> Bound {
     match scalar {
         Scalar::Number(_) => Bound::Exact,
-        // The clock runs on while samples stop, so an age such as `time() - last_success` seems too high.
+        // `time()` keeps rising while samples are missing, so an age such as `time() - last_success` seems too high.
+        // Marking `time()` as an upper bound makes such an age an upper bound too.
         Scalar::Time => Bound::Upper,
         Scalar::Only(_) => Bound::Unknown,
         Scalar::Binary(_, left, right) => scalar_bound(left).and(scalar_bound(right)).either_way(),
@@ -107,7 +112,8 @@ fn set_bound(operator: SetOperator, left: &Vector, right: &Vector) -> Bound {
     match (operator, right) {
         (SetOperator::And, _) if vector_bound(right) != Bound::Doubtful => vector_bound(left),
         (SetOperator::And | SetOperator::Unless, _) => Bound::Doubtful,
-        // A default such as `or vector(0)` replaces exactly the series that may be missing.
+        // A default such as `or vector(0)` may stand in for a series that is only missing. That series' real value is
+        // at least 0, so a default of 0 is a lower bound. Any other default can be too high or too low.
         (SetOperator::Or, Vector::Constant(default)) => {
             vector_bound(left).and(if constant(default) == Some(0.0) { Bound::Lower } else { Bound::Unknown })
         }

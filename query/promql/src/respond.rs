@@ -61,7 +61,9 @@ fn evaluate(evaluation: &Evaluation, storage: &dyn Storage, limits: &Limits) -> 
     Ok((outcome, missing_samples::bound(&parsed.expression)))
 }
 
-/// Adds a note for each unmatched metric that has no series with other labels either.
+/// Adds a note for each metric that has no series at all in the time that was read, as with a misspelt name.
+/// `notes.unmatched` has the metrics of the selectors that matched nothing. Each is looked up again by name alone,
+/// because the selector's other matchers may be the reason.
 fn note_missing_metrics(notes: &mut Notes, storage: &dyn Storage) -> Result<(), Error> {
     for (name, &(start, end)) in &notes.unmatched {
         let matchers = &[Matcher::new(NAME, Comparison::Equal, name)?];
@@ -75,6 +77,7 @@ fn note_missing_metrics(notes: &mut Notes, storage: &dyn Storage) -> Result<(), 
     Ok(())
 }
 
+/// Returns notes with a warning if some rows could not be read, and otherwise empty notes.
 fn notes_on_gap(storage: &dyn Storage) -> Notes {
     let warning = storage.gap().map(|reason| format!("partial result: {reason}"));
     Notes { warnings: warning.into_iter().collect(), ..Notes::default() }

@@ -16,10 +16,13 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let request =
         serde_json::from_str(&task.request).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
     let config = engine.config().clone();
-    // Scans of series are never distributed, and the small table of metadata is not worth waiting for another server.
+    // Do not share the work with other servers. The engine never distributes scans of series anyway. The only other
+    // read is of the small metadata table, which is not worth waiting for another server.
     let source = Source::new(engine.with_cluster(None), task.permissions, task.deadline);
     let mut response = respond(&request, &source, &config, task.deadline);
-    // The selectors chose different bucket bounds for timers, so evaluate again with the bounds of all selectors.
+    // Timers are stored without bucket bounds, so each selector picks bounds for the values that it reads. An operator
+    // drops the buckets that only one side has. If the selectors picked different bounds, evaluate again with the
+    // bounds of all selectors.
     if source.needs_another_evaluation() {
         drop(response);
         response = respond(&request, &source, &config, task.deadline);

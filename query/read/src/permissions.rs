@@ -1,9 +1,10 @@
 //! Users, and which rows each user may see.
 //!
-//! [`Permissions`] travel with each query to the process that runs the query and builds its catalogue of tables. For a
-//! reader who is restricted to some loggers, the catalogue has only tables that filter their rows
-//! (`query/engine/src/scan/restricted.rs`), so a plan never sees a hidden row. A table that does not declare who owns
-//! its rows ([`Definition::owner`]) is omitted from such a catalogue.
+//! [`Permissions`] travel with each query to the process that runs the query and builds its catalogue of tables. A
+//! reader can be restricted to some *loggers*, the names under which programs send their data. For such a reader, the
+//! catalogue has only tables that filter their rows (`query/engine/src/scan/restricted.rs`), so a plan never sees a
+//! hidden row. A table that does not declare who owns its rows ([`Definition::owner`]) is omitted from such a
+//! catalogue.
 //!
 //! [`Definition::owner`]: metlog_model::table::Definition::owner
 use crate::error::{Error, ErrorKind};

@@ -23,19 +23,22 @@ pub(crate) struct Announcement {
     pub(crate) address: SocketAddr,
     /// The ID of the listener's host; see [`crate::trust::HOST`].
     pub(crate) host: String,
-    /// A lower bound on the times of the unstored rows, in µs. The listener announces itself again when an older row
-    /// arrives.
+    /// A lower bound on the times of the rows that the listener has not stored yet, in µs. A query for earlier times
+    /// need not call the listener. The listener announces itself again when an older row arrives.
     pub(crate) oldest: i64,
     pub(crate) stopped: bool,
     /// Whether the listener accepts signed calls. Earlier releases accept only the token itself.
     #[serde(default)]
     pub(crate) verifies_signatures: bool,
-    /// Set only for a *forwarding host*, a listener that sends its segments to gateways instead of the store, and is
-    /// announced by those gateways. The host counts as down if its silence and its lag together exceed this time.
+    /// Set only for a *forwarding host*: a listener that does not write to the store itself, but sends its journal to
+    /// *gateways*, other listeners that store the rows and write this announcement. The host counts as down if the
+    /// announcement's age plus the lag in `report` exceeds this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) overdue_seconds: Option<u32>,
+    /// Where the listener's metrics go, so that listeners that overwrite each other in Graphite can be found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) profile: Option<Profile>,
+    /// How many messages the listener has received and stored, and how far behind it is with storing.
     #[serde(flatten)]
     pub(crate) report: Report,
 }

@@ -6,7 +6,8 @@
 //!
 //! - within a second if the listener's name or profile changes, or a row arrives that is older than announced;
 //! - after the announce interval if the listener's report has changed;
-//! - otherwise after a third of `gone_after`, as a heartbeat.
+//! - otherwise after a third of `gone_after`, as a heartbeat. `gone_after` is the silence after which the others
+//!   consider a listener gone.
 use crate::announcement::{self, Announcement, now};
 use crate::config::Config;
 use crate::member::Member;
@@ -95,8 +96,9 @@ struct Writer {
     interval: Duration,
     heartbeat: Duration,
     last: Option<(Instant, Announcement)>,
-    /// The time of the oldest row seen since the last announcement. A row counts even if it is stored by now, because
-    /// late rows tend to keep coming.
+    /// The time of the oldest row seen since the last announcement. Queries for earlier times skip this listener. A row
+    /// counts even if it is stored by now: late rows tend to keep coming, and each would otherwise force a new
+    /// announcement.
     oldest: i64,
     is_failing: bool,
 }
@@ -166,7 +168,8 @@ impl Writer {
             profile,
             report,
         };
-        // A write that fails may still have reached the store, so forget what was last announced.
+        // A write that fails may still have reached the store, so the store's content would then be unknown. Forget the
+        // last announcement until the write has succeeded, which makes the next step write again.
         self.last = None;
         let started = Instant::now();
         announcement.write(&self.store).await?;
@@ -178,7 +181,8 @@ impl Writer {
 
 /// Returns a lower bound on the times of the rows, or `i64::MAX` if there are no rows.
 fn oldest(rows: &HotRows) -> i64 {
-    // The times in segments that are only in the journal are unknown until those segments are decoded.
+    // `cold` lists the journal's files whose rows are no longer in memory. The times of these rows are unknown without
+    // decoding the files, so assume the earliest.
     if !rows.cold.is_empty() {
         return TIMESTAMP_MIN;
     }

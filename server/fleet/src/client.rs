@@ -128,7 +128,8 @@ pub(crate) struct Client {
     tls: Option<Tls>,
     timeout: Duration,
     queries: Slot,
-    /// A separate connection for tails, which stay open and would use up the calls that one connection allows.
+    /// A separate connection for live tails, the streams of newly received messages. These stay open, and would use up
+    /// the calls that one connection allows.
     tails: Slot,
 }
 
@@ -158,6 +159,8 @@ impl Client {
         }
     }
 
+    /// Sends a ticket, which is an encoded [`Request`], with a signature. Sends the ticket again with the token itself
+    /// only under the two conditions at the top of this file.
     async fn call_over(
         &self,
         connection: &Connection,

@@ -114,8 +114,8 @@ impl Directory {
             }
         }
         let known = self.known.lock();
-        // A listener without peers ignores errors. It might lack the permission to list announcements, and the query's
-        // scan reports an outage of the store anyway.
+        // A listener without peers ignores errors, because it might only lack the permission to list announcements. If
+        // the store itself is down, the query fails anyway when it reads the stored rows.
         let error = late.or_else(|| known.error.clone()).filter(|_| !self.is_alone(&known));
         let error = error.map(|why| format!("the listeners of the warehouse cannot be listed: {why}"));
         (known.peers.values().cloned().collect(), error)
@@ -176,8 +176,11 @@ impl Directory {
         self.known.lock().peers.get(name).cloned()
     }
 
-    /// Reads one announcement, and updates or removes the peer. `listed` is the object's metadata from the listing.
-    /// That metadata is kept for comparison with later listings, because a response's headers may differ from it.
+    /// Reads one announcement, and updates or removes the peer.
+    ///
+    /// `listed` is the object's metadata from the listing. Later listings are compared with it to detect a change. The
+    /// metadata that comes with the object itself is less suitable, because it may differ from a listing's even if the
+    /// object is unchanged.
     async fn read(&self, name: String, listed: Option<ObjectMeta>) {
         let found = Announcement::read(&self.store, &name).await;
         let peers = &mut self.known.lock().peers;
@@ -189,8 +192,9 @@ impl Directory {
                 Some(peer)
             }
             (Err(ReadError::Store(object_store::Error::NotFound { .. })), _) => None,
-            // After a store error, keep what is known if the peer responds to calls, or if no change was listed.
-            // Otherwise the peer may have restarted, so it is marked as unreadable below.
+            // The store failed. Keep what is known if no change was listed, or if the peer's last call did not fail,
+            // which shows that its address is still right. Otherwise the peer may have restarted at another address, so
+            // the next arm marks it as unreadable.
             (Err(ReadError::Store(_)), listed) if previous.is_some_and(|it| listed.is_none() || it.is_expected()) => {
                 return;
             }

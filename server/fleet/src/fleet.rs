@@ -27,8 +27,9 @@ use tonic::{Status, Streaming};
 /// A scan waits at most this many times `fleet.timeout` for all peers together. With the defaults that is 16 s, well
 /// within the 30 s of `query.time_max`.
 const SCAN_TIMEOUTS: u32 = 8;
-/// A peer has `fleet.timeout` to send each message, and as long again for each journal segment that it must decode
-/// first. At most this many segments count: with 2 segments the wait is 3 timeouts, and with 9 it is 5.
+/// A peer has `fleet.timeout` to send each message, and as long again for each *cold segment*: a file of its journal
+/// whose rows are no longer in memory, and must be decoded first. At most this many segments count: with 2 segments the
+/// wait is 3 timeouts, and with 9 it is 5.
 const COLD_TIMEOUTS_MAX: u32 = 4;
 
 /// A server's view of the other listeners of its warehouse. Clones share state.
@@ -87,6 +88,7 @@ impl Fleet {
         peer.row(false, self.config()).problem
     }
 
+    /// Opens a snapshot on each peer that may have unstored rows from the time `latest` or earlier.
     async fn take_snapshot(&self, latest: i64, permissions: Permissions) -> PeerSnapshot {
         let (peers, discovery_error) = self.directory.peers().await;
         let (wanted, mut others): (Vec<_>, Vec<_>) =
@@ -105,6 +107,8 @@ impl Fleet {
             of_peers.push(Snapshot::new(peer, summary, permissions.clone(), self.config().timeout));
             open.push(rest);
         }
+        // The rows of the peers without a snapshot are visible only once stored. Hash how far each has stored, so that
+        // a query can tell when an earlier listing of the warehouse's files is out of date.
         let mut hasher = DefaultHasher::new();
         others.iter().for_each(|peer| (&peer.name, peer.stored_segment()).hash(&mut hasher));
         coverage.others = hasher.finish();
@@ -112,7 +116,8 @@ impl Fleet {
         PeerSnapshot { coverage, rows: Arc::new(Snapshots { of_peers, patience, _open: open.into() }) }
     }
 
-    /// Returns every listener with its profile, sorted by name, and an error message if the list may be incomplete.
+    /// Returns every listener with its profile (where its metrics go), sorted by name, and an error message if the list
+    /// may be incomplete.
     ///
     /// # Errors
     /// If the listener of this process cannot report.
@@ -227,6 +232,7 @@ impl Peers for Fleet {
 
 struct Snapshots {
     of_peers: Vec<Snapshot>,
+    /// The longest that one scan waits for all peers together.
     patience: Duration,
     /// The open responses, which make the peers keep their snapshots. The mutex is only there to make the type `Sync`.
     _open: parking_lot::Mutex<Vec<Streaming<FlightData>>>,
@@ -235,6 +241,7 @@ struct Snapshots {
 /// One peer's snapshot.
 struct Snapshot {
     tables: Vec<String>,
+    /// Whether the peer can send its newest rows apart from the rest. If not, it sends all rows as the newest.
     knows_portions: bool,
     source: Arc<Source>,
 }

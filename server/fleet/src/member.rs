@@ -1,4 +1,5 @@
-//! Represents this process's own listener in the fleet: its name, address and [`Profile`], and access to its rows.
+//! Represents this process's own listener in the fleet: its name, its address, its [`Profile`] (where its metrics go),
+//! and access to its rows. The *fleet* is all listeners of one warehouse, which read each other's unstored rows.
 use crate::profile::Profile;
 use arrow::error::ArrowError;
 use bytes::Bytes;
@@ -40,8 +41,8 @@ impl Member {
         })
     }
 
-    /// Sets the profile to announce, and keeps the profile's addresses of carbon up to date. Later calls have no
-    /// effect.
+    /// Sets the profile to announce. If the profile names a carbon server (Graphite's receiver), that name is looked up
+    /// periodically from now on. Later calls have no effect.
     pub async fn set_profile(&self, profile: Profile) {
         let followed = profile.follow_carbon(Profile::clone).await;
         self.profile.get_or_init(|| followed);
@@ -51,8 +52,8 @@ impl Member {
         Some(self.profile.get()?.borrow().clone())
     }
 
-    /// The listener's name as of the last observation. The name changes if another listener turns out to store under
-    /// the same name.
+    /// The listener's name as of the last call of [`Member::observe`]. A listener renames itself if another listener
+    /// turns out to store under the same name.
     pub(crate) fn name(&self) -> String {
         self.name.borrow().clone()
     }
@@ -63,8 +64,9 @@ impl Member {
         self.name.send_replace(rows.listener.to_string());
         let local = Arc::clone(&self.local);
         let mut report = blocking(move || Ok(local.report())).await?;
-        // A new journal's segment numbers do not start at zero, so report a stored segment only once something is
-        // stored.
+        // The journal's files, or segments, are numbered, and those before `first_segment` are stored. In a new journal
+        // the numbers do not start at zero, so the segment before the first never existed. Therefore report a stored
+        // segment only once some message has been stored.
         report.stored_segment = rows.first_segment.checked_sub(1).filter(|_| report.ledger.stored > 0);
         Ok((rows, report))
     }

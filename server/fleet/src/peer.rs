@@ -1,4 +1,5 @@
-//! Tracks one other listener: its last announcement, the outcome of the last call, and the state that follows.
+//! Tracks one *peer*, another listener of the warehouse. The peer's state follows from the outcome of the last call,
+//! and from its last *announcement*, the object in the warehouse with its address and its counts of messages.
 //!
 //! | state | meaning | makes results partial |
 //! |---|---|---|
@@ -24,8 +25,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
-/// A peer that is silent, or timed out last time, is awaited for at most the timeout divided by this number. The call
-/// then continues in the background.
+/// A peer that timed out last time, or is *silent* (not heard from for `gone_after`), is awaited for at most the
+/// timeout divided by this number. The call then continues in the background.
 const IMPATIENCE: u32 = 8;
 /// How often a peer that is gone is called again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
@@ -39,9 +40,12 @@ pub(crate) struct Peer {
     pub(crate) announced_at: i64,
     announcement: Option<Announcement>,
     route: Route,
+    /// Up to what time the peer's rows are stored. Kept only for a *forwarding host*, a listener that stores its rows
+    /// through another listener, and cannot be called.
     progress: Progress,
 }
 
+/// Whether and how the peer can be called.
 #[derive(Clone)]
 enum Route {
     Call(Arc<Link>),
@@ -103,6 +107,8 @@ impl Peer {
         };
         let name = announcement.name.clone();
         let announced_at = crate::announcement::written_at(&object);
+        // A new announcement shows that the process still runs, so no other program can have taken its port. The client
+        // may then send the token to that port again.
         let is_news = |old: &Peer| old.announced_at < announced_at || old.announcement.as_ref() != Some(&announcement);
         if let Route::Call(link) = &route
             && previous.is_some_and(is_news)
@@ -139,9 +145,9 @@ impl Peer {
         !self.has_stopped() && !self.is_silent(config)
     }
 
-    /// Returns the time up to which an isolated peer has stored its rows; see
-    /// [`metlog_read::peers::Peers::stored_until`]. A peer that is down has no such time, and makes results partial
-    /// instead.
+    /// Returns the time up to which an isolated peer has stored its rows. Queries see such a peer's rows only once they
+    /// are stored, so results for later times may still change. A peer that is down has no such time, and makes results
+    /// partial instead.
     pub(crate) fn stored_until(&self, config: &Config) -> Option<i64> {
         if !matches!(self.route, Route::Isolated) || self.is_silent(config) {
             return None;
@@ -149,8 +155,8 @@ impl Peer {
         let report = &self.announcement.as_ref()?.report;
         match self.behind() {
             Some((seconds, allowed)) => self.progress.stored_until.filter(|_| seconds <= allowed),
-            // A peer that writes to the store itself mostly announces only changes, so estimate from the present time
-            // rather than from the announcement's.
+            // A peer that writes to the store itself announces again mostly when its report changes, so an old report
+            // is probably still true. Therefore estimate from the present time rather than from the announcement's.
             None => (report.ledger.held > 0).then(|| progress::estimate(now(), report)),
         }
     }
@@ -181,6 +187,8 @@ impl Peer {
         self.link().is_some_and(|link| link.history.lock().failure.as_ref().is_some_and(|failure| failure.is_timeout))
     }
 
+    /// True if the peer has neither responded nor announced itself for `gone_after`, or is a forwarding host that is
+    /// that far behind.
     fn is_silent(&self, config: &Config) -> bool {
         let responded = self.link().and_then(|link| Some(link.history.lock().response.as_ref()?.0));
         let last = responded.map_or(self.announced_at, |at| at.max(self.announced_at));
@@ -188,8 +196,9 @@ impl Peer {
             || self.behind().is_some_and(|(seconds, _)| seconds > config.gone_after.as_secs_f64())
     }
 
-    /// For a forwarding host, which stores its segments through a gateway, returns how many seconds it is behind with
-    /// storing its sealed segments, and how many are allowed. Returns `None` for any other peer.
+    /// For a forwarding host, returns how many seconds it is behind with storing its rows, and how many are allowed.
+    /// The host is behind by the lag that it last reported, plus the age of that report. Returns `None` for any other
+    /// peer.
     fn behind(&self) -> Option<(f64, f64)> {
         let announcement = self.announcement.as_ref()?;
         let silence = now().saturating_sub(self.announced_at) as f64 / 1e6;
@@ -202,6 +211,7 @@ impl Peer {
     pub(crate) async fn call(&self, call: &Call, permissions: &Permissions, config: &Config) -> Option<Reply> {
         let link = self.link()?;
         let is_silent = self.is_silent(config);
+        // The process has probably ended, and another program may have its port, so withhold the token.
         if is_silent {
             link.client.set_in_doubt(true);
         }

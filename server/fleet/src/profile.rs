@@ -112,9 +112,11 @@ impl<'a> RunningSink<'a> {
         Some(RunningSink { name: &row.name, target, started_at: profile.started_at, last_contact: row.last_contact })
     }
 
-    /// Whether the two sinks overwrite each other's points. Each must have been heard from since the other started,
-    /// because a killed isolated listener looks alive for a while, and would otherwise seem to conflict with its
-    /// successor.
+    /// Whether the two sinks overwrite each other's points.
+    ///
+    /// Each must have been heard from since the other started. A listener that cannot be called from here is known only
+    /// by its announcement, so it still looks alive for a while after it is killed. Without this check, it would seem
+    /// to conflict with the listener that replaced it.
     fn overwrites(&self, other: &RunningSink<'_>) -> bool {
         self.name != other.name
             && self.started_at <= other.last_contact

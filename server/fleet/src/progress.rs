@@ -1,7 +1,9 @@
 //! Works out up to what time a forwarding host's rows are stored, from the ledgers in its successive announcements.
 //!
-//! A *forwarding host* is a listener that stores its rows through a gateway. Its *ledger* counts the messages that it
-//! has `received`, and those that are still `held` in its journal, waiting to be stored.
+//! A *forwarding host* is a listener that stores its rows through another listener, its gateway. The gateway also
+//! writes the host's *announcement*, the object in the warehouse with the host's state. The *ledger* in that
+//! announcement counts the messages that the host has `received`, and those that are still `held` in its journal,
+//! waiting to be stored.
 //!
 //! Messages are stored in the order of arrival. Once `received - held` reaches the `received` of an earlier
 //! announcement, everything from before that announcement is stored:
@@ -16,7 +18,8 @@ use metlog_model::fleet::Report;
 use metlog_model::time::SECOND;
 use std::collections::VecDeque;
 
-/// How long a row is assumed to wait for the store if nothing else is known: the default `roll_after`, and a margin.
+/// How long a row is assumed to wait for the store if nothing else is known: the default of `roll_after`, the setting
+/// for how long rows are collected before they are stored, and a margin.
 const USUAL_WAIT: i64 = 75 * SECOND;
 /// The assumed time between reading a ledger and writing the announcement that contains it.
 const TRANSIT: i64 = SECOND;
@@ -46,8 +49,9 @@ impl Progress {
             self.stored_until = Some(*at);
             self.awaited.pop_front();
         }
-        // Announcements are read only on demand. If alert rules run seldom, the previous one that this server saw may
-        // be hours old, and the estimate is then better.
+        // If only the new announcement is still awaited, `stored_until` comes from the previous one that this server
+        // read. That may be hours old, because announcements are read only when needed, as when an alert rule runs. So
+        // use the estimate if it is later.
         if self.awaited.len() == 1 {
             self.stored_until = self.stored_until.max(Some(estimate(announced_at, report)));
         }

@@ -1,5 +1,8 @@
 //! The protocol between peers: Arrow Flight's `DoGet`, with a [`Request`] in JSON as the ticket. Later releases may add
 //! fields, which readers must ignore.
+//!
+//! A query first makes a `Snapshot` call, which pins the rows that the listener has not stored yet, and then a `Rows`
+//! call for each scan. The listener keeps such rows in its journal, a series of numbered files called *segments*.
 use metlog_model::fleet::Report;
 use metlog_read::Permissions;
 use metlog_read::peers::{Portion, Selection};
@@ -54,13 +57,15 @@ pub(crate) enum Call {
 pub(crate) struct Summary {
     /// The number of the snapshot, if one was requested.
     pub(crate) snapshot: u64,
-    /// See [`metlog_read::HotRows::first_segment`].
+    /// The first segment whose rows are in the snapshot. The query must skip this listener's stored rows from this
+    /// segment on, or it would count them twice.
     pub(crate) first_segment: u64,
     /// The tables in which the listener may have unstored rows.
     pub(crate) tables: Vec<String>,
-    /// The number of segments that the listener must decode before it can send their rows.
+    /// The number of segments whose rows are no longer in memory, and must be decoded before they can be sent.
     pub(crate) cold_segments: u32,
-    /// Whether the listener honours a [`Portion`]. Earlier releases always send all selected rows.
+    /// Whether the listener honours a [`Portion`], which asks for only the newest rows or only the rest. Earlier
+    /// releases always send all selected rows.
     #[serde(default)]
     pub(crate) knows_portions: bool,
     pub(crate) report: Report,

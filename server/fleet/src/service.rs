@@ -36,10 +36,10 @@ use tonic_prost::ProstCodec;
 
 /// The most open snapshots. A limit is needed because each snapshot keeps rows in memory even after they are stored.
 const SNAPSHOTS_MAX: usize = 256;
-/// Batches are combined up to this many rows. Every query ends the listener's current batch, so there can be many small
-/// ones.
+/// Batches are combined up to this many rows. There can be many small ones, because each snapshot makes the listener
+/// finish the batch that it is filling.
 const BATCH_ROWS_MIN: usize = 1_024;
-/// The memory for decoding a segment, as a multiple of its size.
+/// The memory for decoding a *segment*, a file of the listener's journal, as a multiple of the file's size.
 const DECODING_FACTOR: u64 = 3;
 
 type Batches = BoxStream<'static, Result<RecordBatch, ArrowError>>;
@@ -145,8 +145,9 @@ impl Service {
             Call::Status => (stream::empty().boxed(), false),
         };
         let (rows, report) = self.member.observe().await.map_err(internal)?;
-        // Refuse if the listener has just been renamed. The caller would otherwise skip the stored rows of the other
-        // listener that uses the old name, instead of this listener's.
+        // Refuse if the listener has just renamed itself, because another listener stores under its old name. To avoid
+        // counting a row twice, the caller skips the newest stored objects under the name that it called. It would skip
+        // the other listener's objects instead of this one's.
         if *rows.listener != request.listener {
             return Err(Status::not_found("it has another name now"));
         }
@@ -238,7 +239,8 @@ impl Chosen {
 
 /// Returns the requested portion of the selected rows of these batches. The rows are computed as the stream is read.
 fn select(selector: Arc<Selector>, portion: Portion, batches: Vec<RecordBatch>) -> Batches {
-    // A filter gives each row a copy of the fields that rows share, which can be far larger than the batch.
+    // A batch holds the fields that its rows share only once, but selecting gives each row its own copy, which can be
+    // far larger than the batch. So first cut the batches into pieces whose copies are of bounded size.
     let batches = match batches.iter().map(pieces).collect::<Result<Vec<_>, _>>() {
         Ok(pieces) => pieces.concat(),
         Err(error) => return stream::once(ready(Err(error))).boxed(),
@@ -255,6 +257,7 @@ fn select(selector: Arc<Selector>, portion: Portion, batches: Vec<RecordBatch>) 
     stream::once(choosing).try_flatten().boxed()
 }
 
+/// Selects the rows of each batch, and combines the results of consecutive small batches into one.
 fn select_chosen(selector: Arc<Selector>, batches: Vec<Chosen>) -> Batches {
     let mut groups = Vec::<Vec<Chosen>>::new();
     let mut rows = 0;

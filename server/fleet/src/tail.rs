@@ -1,4 +1,5 @@
-//! Follows the live tails of all peers, including peers that start or come back later.
+//! Follows the live tails of all peers, including peers that start or come back later. A *peer* is another listener of
+//! the warehouse, and its *live tail* is the stream of messages as it receives them.
 use crate::fleet::Fleet;
 use crate::protocol::Call;
 use arrow_flight::FlightData;

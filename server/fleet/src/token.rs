@@ -42,8 +42,11 @@ impl Token {
         self.may_be_sent.then(|| self.bearer.clone())
     }
 
-    /// Returns the `authorization` header of one call. The ticket names the receiving process and what the caller may
-    /// read. The address is signed too, so that a false announcement cannot collect signatures for a process elsewhere.
+    /// Returns the `authorization` header of one call. The *ticket* is the request, which names the receiving process
+    /// and what the caller may read.
+    ///
+    /// The address is signed too. Otherwise an attacker could announce a real listener's name and ID with the
+    /// attacker's own address, and replay the signed calls that arrive there to the real listener.
     pub(crate) fn sign(&self, address: SocketAddr, ticket: &[u8]) -> Option<AsciiMetadataValue> {
         let mut mac = Hmac::<Sha256>::new_from_slice(self.bearer.as_encoded_bytes()).ok()?;
         mac.update(format!("{address}\n").as_bytes());

@@ -86,8 +86,9 @@ impl PeerPort {
         tokio::spawn(metlog_listener::serve_grpc(self.socket, routes, KEY, Limits::default(), budget, self.tls));
     }
 
-    /// Serves a listener's unstored rows for as long as the runtime lives, and announces the listener as `name` in the
-    /// warehouse. `is_protected` is true if the listener's readers must authenticate.
+    /// Serves a listener's unstored rows for as long as the runtime lives, and announces the listener as `name`: an
+    /// object in the warehouse then tells the peers its address. `is_protected` is true if the listener's readers must
+    /// authenticate.
     pub async fn join(
         self,
         listener: &Listener,

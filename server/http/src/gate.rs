@@ -2,6 +2,9 @@
 //!
 //! The gate counts requests and not queries, because one page makes several queries in turn, and because a result is
 //! still being sent after its query has ended.
+//!
+//! Each admitted request holds a *pass* until its response has been sent. A stop closes the gate to new requests, and
+//! waits until all passes are gone.
 use crate::error;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
@@ -28,7 +31,7 @@ enum Phase {
     Abandoned,
 }
 
-/// Held for as long as a request is under way.
+/// Held for as long as a request is under way. The channel's number of receivers is therefore the number of passes.
 type Pass = watch::Receiver<Phase>;
 
 /// Admits requests until the server stops. Clones share state.
@@ -84,7 +87,8 @@ fn refusal() -> Response {
     error::response(StatusCode::SERVICE_UNAVAILABLE, "storage", message)
 }
 
-/// A response's body, or some of the body's bytes. A connection drops the body first, and the bytes once they are sent.
+/// A response's body, or some of the body's bytes, together with a pass. A connection drops the body as soon as it has
+/// taken the last bytes, but drops the bytes only once they are sent. So the bytes need a pass too.
 struct WithPass<T> {
     content: T,
     pass: Pass,

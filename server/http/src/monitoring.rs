@@ -72,8 +72,8 @@ async fn health(
     let without_listener = || Health { ok: true, problems: Vec::new(), warnings: Vec::new() };
     let mut health = monitored.listener.as_ref().map_or_else(without_listener, Listener::health);
     let is_stopping = health.is_stopping();
-    // An invalid certificate leaves `ok` true, as does any other input that has failed. A failed health check would
-    // cause a restart, which would not renew the certificate.
+    // An invalid certificate is listed as a problem, but leaves `ok` true, as does a failed input of the listener. A
+    // failed health check would cause a restart, which would not renew the certificate.
     for certificate in reloading.iter().flat_map(|process| process.certificates()) {
         health.problems.extend(certificate.problem());
         health.warnings.extend(certificate.warning());

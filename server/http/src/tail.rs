@@ -1,4 +1,5 @@
-//! `GET /api/tail`: streams messages as JSON lines, as they arrive at any listener. Each listener applies the filter.
+//! `GET /api/tail`: streams messages as JSON lines, as they arrive at this process's listener or at its *peers*, the
+//! other listeners of the warehouse. Each listener applies the filter.
 //!
 //! A line is a message unless it has the key `missed_batches` or `live`:
 //!

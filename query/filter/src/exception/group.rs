@@ -62,9 +62,11 @@ pub struct Group {
     /// The ID under the first rules, if the refined rules give a different one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_id: Option<String>,
-    /// The concatenated hashes of the parts that make up the ID, with the outermost call last. A Python traceback has
-    /// only the calls that the exception has unwound so far. If the same exception is logged again further up the
-    /// stack, the earlier value is therefore a prefix of the later one.
+    /// The concatenated hashes of the parts that make up the ID, with the outermost call last.
+    ///
+    /// This lets a caller recognise one exception that was logged twice. A Python traceback has only the calls that the
+    /// exception has unwound so far. If the exception is logged again further up the stack, it has more calls and so
+    /// another ID, but the earlier `parts` are a prefix of the later ones.
     pub parts: String,
 }
 
@@ -97,7 +99,8 @@ fn hash(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// Returns the parts under the first rules, which apply to most exceptions.
+/// Returns the parts under the first rules, which apply to most exceptions. For the traces of Ruby, PHP, Firefox and
+/// Safari (`is_of_script`), these rules use only the type.
 fn first_parts(thrown: &Thrown<'_>) -> Vec<String> {
     if thrown.is_of_script { vec![short_kind(thrown.kind).to_owned()] } else { parts(thrown, calls, false) }
 }
@@ -124,6 +127,8 @@ fn refined_parts(thrown: &Thrown<'_>) -> Option<Vec<String>> {
     }
 }
 
+/// Returns the parts of an ID: the exception's type, one part for each cause, and the exception's own calls. `calls`
+/// chooses the calls of one exception in the chain.
 fn parts(thrown: &Thrown<'_>, calls: fn(&Raised<'_>, bool) -> Vec<String>, sorts_causes: bool) -> Vec<String> {
     let Some((outermost, causes)) = thrown.chain.split_first() else { return vec![short_kind(thrown.kind).to_owned()] };
     // Node reports an error's code as the type in spans, but its class in logs. The stack trace is the same in both, so
@@ -160,7 +165,7 @@ fn calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     distinct(text.into_iter().chain(own.map(call)))
 }
 
-/// Like [`calls`], for the stack traces that the `scripts` module parses.
+/// Like [`calls`], for the stack traces of Ruby, PHP, Firefox and Safari.
 fn script_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let own = Vec::from_iter(raised.frames.iter().filter(|frame| frame.is_own || !has_own));
     // A built-in function is reported at its caller's line, so check every frame at the innermost line. Ruby names the

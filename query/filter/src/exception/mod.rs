@@ -60,7 +60,8 @@ pub struct Thrown<'a> {
     pub stack: &'a str,
     /// The parsed stack trace: the exception itself, followed by its causes. Empty if the trace could not be parsed.
     pub chain: Vec<Raised<'a>>,
-    /// True if the `scripts` module parsed the chain. Such exceptions are grouped by different rules.
+    /// True for a trace from Ruby, PHP, Firefox or Safari, which the `scripts` module parses. Such exceptions are
+    /// grouped by different rules.
     is_of_script: bool,
 }
 

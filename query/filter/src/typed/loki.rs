@@ -27,7 +27,8 @@ pub(super) fn is_used_in(text: &str) -> bool {
 pub(super) fn translate(table: Table, query: &str) -> Option<String> {
     let mut rest = query.trim_end();
     let mut terms = Vec::new();
-    // A label is stored under its own name, so `env` needs none of its other places.
+    // The query's labels, which are passed on as fields that are known to exist. A Loki label is stored as a field with
+    // the same name, so `env` need not be expanded to every field that can hold an environment.
     let mut labels = Vec::new();
     while !rest.is_empty() {
         let step = STEP.captures(rest)?;

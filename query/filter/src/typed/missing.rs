@@ -18,14 +18,16 @@ fn compared_names(table: Table, filter: &str) -> Vec<String> {
 
 /// Returns the names in typed text that stand for no column and for none of the `known` fields.
 ///
-/// A name with its prefix counts only if all of its alternatives are missing too, because `user:u3` is written out as
-/// `attributes.user=u3 or resource_attributes.user=u3`, and few spans have both.
+/// The text may already have been expanded by the search box, which turns `user:u3` into `attributes.user=u3 or
+/// resource_attributes.user=u3`. Few spans have both fields. So a name with a prefix, such as `attributes.user`, is
+/// reported only if all the other names in its `or` are missing too.
 pub fn missing_names(table: Table, typed: &str, known: &[String]) -> Vec<String> {
     let Some(Ok(spelled)) = (typed.len() <= FILTER_BYTES_MAX).then(|| groups::spell_out(table, typed)) else {
         return Vec::new();
     };
     let are_missing = |names: &[String]| !names.iter().any(|name| exists(table, name, known));
     let mut missing = Vec::new();
+    // First check the names without a prefix, each against all the columns and fields that it can stand for.
     let written = rewrite(table, &spelled, |term| {
         let Term::Comparison(comparison) = term else { return None };
         let name = &comparison.name;
@@ -36,6 +38,7 @@ pub fn missing_names(table: Table, typed: &str, known: &[String]) -> Vec<String>
         }
         written
     });
+    // Then check the names with a prefix, in each part of the expanded filter that `and` joins.
     if missing.is_empty() {
         let parts = Filter::parse(table, &written).map(|filter| filter.parts()).unwrap_or_default();
         let each = parts.iter().map(|part| compared_names(table, &part.to_string()));

@@ -111,7 +111,8 @@ fn search(table: Table, value: &Value) -> String {
                 ]);
             }
             (LISTED_DIGITS, false) => terms.push(format!("trace_id~\"^(0{{{SPAN_DIGITS}}})?{stored}\"")),
-            // Drop the `text` term: span names are not in the search index, and a UUID is rarely a name.
+            // For a UUID, drop the `text` term. That term searches span names, which the search index does not cover,
+            // so it would make the search slow. A span's name rarely contains a UUID.
             (TRACE_DIGITS.., true) => drop(terms.remove(0)),
             _ => (),
         }
@@ -135,6 +136,8 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
     if let Some(term) = as_elsewhere(table, comparison) {
         return Some(term);
     }
+    // A *plain* comparison is already in the filter language's syntax. `ours` is metlog's column for a name from
+    // another system, such as `payload` for `message`.
     let is_plain = !is_respelled && !comparison.has_wildcard();
     let ours = called_elsewhere(name).filter(|ours| resolved(table, ours).is_some());
     let is_code = value.text().len() == 3 && value.text().parse::<u16>().is_ok();

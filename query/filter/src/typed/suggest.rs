@@ -198,8 +198,9 @@ fn in_any_case(own: &Expression) -> Option<Expression> {
 /// Builds a search for a phrase that may have colour codes between its words. The web UI hides the codes, so a phrase
 /// copied from the screen lacks them.
 ///
-/// `text` does not allow for colour codes, because the search index cannot answer such a regular expression. This
-/// search starts with a plain term, so that the index can rule out the payloads that have no code at all.
+/// An ordinary `text=` search does not allow for colour codes, because the search index cannot answer such a regular
+/// expression. The search that is built here therefore begins with a plain term for the start of a colour code. With
+/// that term, the index can rule out the payloads that have no code at all.
 fn across_colours(table: Table, own: &Expression) -> Option<Expression> {
     let Expression::Anywhere(Anywhere { kind: Kind::Contains(_), value, .. }) = own else { return None };
     let letters = Vec::from_iter(value.chars());

@@ -93,8 +93,8 @@ struct Forecast {
 }
 
 impl Forecast {
-    /// Runs triple exponential smoothing with a season of `season` points, at least two. A gap resets the level and the
-    /// trend. The first `bootstrap_seconds` only train the model, and are dropped from the result.
+    /// Runs triple exponential smoothing with a season of `season` points, at least two. A missing value resets the
+    /// level and the trend. The first `bootstrap_seconds` only train the model, and are dropped from the result.
     fn new(input: Series, season: usize, bootstrap_seconds: i64) -> Forecast {
         let count = input.values.len();
         let mut seasonal = vec![0.0; count];

@@ -171,6 +171,7 @@ fn aggregation(args: &Args, place: usize) -> Result<(String, Aggregation), CallE
     Ok((name, found))
 }
 
+/// Fails if cutting the series into intervals of this many seconds would give too many points.
 fn bounded(series: &[Series], interval: i64) -> Result<(), CallError> {
     let total: i64 = series.iter().map(|series| (series.end - series.start) / interval).sum();
     if total > POINTS_MAX { Err(CallError::TooMany { what: "intervals", limit: POINTS_MAX as usize }) } else { Ok(()) }
@@ -308,10 +309,12 @@ pub(super) fn preview(args: &Args) -> Result<i64, CallError> {
     if seconds > 366 * 86_400 { Err(CallError::WindowTooLong) } else { Ok(seconds) }
 }
 
+/// Returns the requested range with the history that a moving window needs, or `None` if there are no series.
 fn before(context: &Context, args: &Args) -> Result<Option<Context>, CallError> {
     let seconds = preview(args)?;
     let wider = match args.value(1) {
-        // A number of points was converted to seconds by the present step, which must therefore stay.
+        // The window's number of points was converted to seconds with the step of the requested range. A longer range
+        // can get a coarser step, and would then have too few points of history. `with_history` keeps the step.
         Some(Value::Integer(_)) => context.with_history(seconds),
         _ => Context { from: context.from - seconds, ..context.clone() },
     };
@@ -372,7 +375,8 @@ fn time_shift(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let does_reset = args.value(2).is_none() || args.is_true(2);
     let shifted = args.again.take().unwrap_or_default();
     let offset = parse_offset(&shift)?;
-    // A series without values in the requested range is not fetched, as during an outage.
+    // The shifted series take the times of the unshifted ones. There may be no unshifted series, as during an outage,
+    // because series without values are not fetched. The times are then computed from the shift.
     let original = args.seen(0).first().map(|series| (series.start, series.end));
     let moved = |series: Series| {
         let (start, end) = original.unwrap_or((series.start - offset, series.end - offset));

@@ -34,9 +34,11 @@ fn steps_of(values: &[f64]) -> impl Iterator<Item = usize> {
 }
 
 impl Evaluator<'_> {
-    /// Applies an operation to one value of a series (`own`) and the other operand. Either value can be the handle of a
-    /// native histogram: the histogram of `own` is consumed, but that of `other` is copied. A comparison without `bool`
-    /// returns `kept` if the comparison is true, and otherwise `None`.
+    /// Applies an operation to one value of a series (`own`) and the other operand. A comparison without `bool` returns
+    /// `kept` if the comparison is true, and otherwise `None`.
+    ///
+    /// Either value can be a *handle*: a NaN that stands for a native histogram in `self.natives`. The histogram of
+    /// `own` is consumed. That of `other` is copied, because `other` may be combined with several series.
     #[inline]
     fn apply(&self, operation: Operation, own: f64, other: f64, is_own_left: bool, kept: f64) -> Option<f64> {
         let operator = operation.operator;
@@ -114,13 +116,16 @@ impl Evaluator<'_> {
         union.emit(emit)
     }
 
-    /// Evaluates an operator between two vectors. Series come and go, so a match has to be unique only within a step.
-    /// For each set of matching labels, the partner is therefore recorded per step. The partner comes from the `one`
-    /// side, which is the right operand except with `group_right`.
+    /// Evaluates an operator between two vectors.
+    ///
+    /// Each series of the `many` side is combined with its *partner*, the series of the `one` side that has the same
+    /// matching labels. The `one` side is the right operand, except with `group_right`. Series come and go, so the
+    /// partner is recorded for each step, and has to be unique only within a step.
     pub(super) fn join(&self, join: &Join, timing: Timing, emit: Emit<'_>) -> Result<(), Error> {
         let ones = self.collect(&join.one, timing)?;
         let mut partners = self.grid(timing, NONE);
-        // Two series in one match group are an error, but only at steps where the `many` side has any series.
+        // The steps at which two series of the `one` side have the same matching labels. That is an error, but only if
+        // the `many` side has any series at such a step.
         let mut clashes = std::collections::BTreeMap::new();
         for (at, (labels, values)) in ones.rows.iter().enumerate() {
             let partners = partners.row(join.matching.of(labels))?;

@@ -1,5 +1,10 @@
-//! Turns stored samples into values per step: the latest sample for a selector, and a window of samples for a function
-//! over a range.
+//! Turns stored samples into one value for each *step*, a time at which the query is evaluated.
+//!
+//! A selector such as `up` takes the latest sample at or before each step. A function such as `rate(up[5m])` is applied
+//! to each step's *window*: the samples of the five minutes up to that step.
+//!
+//! A counter that several processes sent at once arrives as several *tracks*, each a run of samples that can be read as
+//! one counter. Functions such as `rate` are applied to each track, and the results are added.
 use super::series::{ABSENT, Emit, is_present, present};
 use super::{Evaluator, Limits};
 use crate::functions::native::Native;
@@ -10,7 +15,8 @@ use crate::timing::Timing;
 use crate::tree::{Range, Samples, Scalar, Shift, Vector};
 use metlog_engine::Error;
 
-/// Returns the first and last millisecond that any step's window covers, for windows of this length.
+/// Returns the first and last millisecond that any step's window covers, for windows of this length. `shift` holds the
+/// selector's `offset` and `@`.
 fn span(timing: Timing, shift: Shift, length: i64) -> (i64, i64) {
     (shift.apply(timing.start) - length + 1, shift.apply(timing.last()))
 }
@@ -150,6 +156,7 @@ impl Evaluator<'_> {
         }
     }
 
+    /// Applies a range function to each step's window, and emits one series of results for each input series.
     fn windows(
         &self,
         function: &RangeFunction,
@@ -235,8 +242,8 @@ struct Steps<'s> {
 }
 
 impl Steps<'_> {
-    /// Visits each step whose window has samples. `visit` gets the step, the index of the window's first sample, and
-    /// the window.
+    /// Visits each step whose window has samples. For samples that are increases rather than totals, `starts` has the
+    /// start of each sample's period. `visit` gets the step, the index of the window's first sample, and the window.
     fn each(
         &self,
         times: &[i64],

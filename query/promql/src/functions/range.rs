@@ -43,9 +43,12 @@ impl RangeSamples<'_> {
 
     /// Returns the seconds over which the window's increments accumulated, as the divisor for a rate.
     ///
-    /// The first increment can have begun before the window, which moves the start back. If the next increment is
-    /// probably still accumulating or in transit, the period ends at the last sample instead of at the end of the
-    /// window. That is assumed while the last sample is less than twice its own period from the window's end.
+    /// The period is usually not the window. It starts earlier if the first increment began to accumulate before the
+    /// window. It ends at the last sample if the next increment is probably still accumulating or in transit, because
+    /// counting that time as idle would lower the rate.
+    ///
+    /// The next increment is expected for twice the length of the last one. For example, if the last increment covers
+    /// 50 to 60 s, the period ends at 60 s for any window that ends before 80 s.
     fn seconds_of_increments(&self) -> f64 {
         let last = self.times[self.times.len() - 1];
         let since = self.starts[self.starts.len() - 1];
@@ -68,6 +71,7 @@ pub(crate) type Apply = fn(&RangeSamples<'_>) -> Option<f64>;
 /// How a function treats native histograms. The values of the [`RangeSamples`] are then the histograms' counts.
 #[derive(Clone, Copy)]
 pub(crate) enum OfHistograms {
+    /// The function ignores histograms, and the result gets a warning.
     Nothing,
     /// The function is applied to the counts, and returns a float.
     AsOfCounts,
@@ -208,9 +212,11 @@ fn change(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
     Some(change * factor(window, change, of)?)
 }
 
-/// Returns a counter's increase or rate in the last `argument` seconds of the window, counted from the last sample
-/// before those seconds. The increases of adjacent buckets therefore add up exactly, whereas `increase` misses whatever
-/// happens between the last sample of one bucket and the first of the next.
+/// Returns a counter's increase or rate in the *bucket*: the last `argument` seconds of the window, such as the time of
+/// one bar in a chart.
+///
+/// The increase is counted from the last sample before the bucket, so the increases of adjacent buckets add up exactly.
+/// `increase` instead misses whatever happens between the last sample of one bucket and the first of the next.
 fn within(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
     let length = Some((window.argument * 1e3).round() as i64).filter(|length| *length > 0)?;
     let start = window.end.saturating_sub(length).max(window.start);
@@ -220,10 +226,11 @@ fn within(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
         RangeSamples { times: &window.times[first..], values: &window.values[first..], starts, start, ..*window }
     };
     let last_time = *window.times.last()?;
-    // Half an interval allows for a late scrape.
+    // The series is taken to go on if its next sample is not overdue, allowing half an interval for a late scrape.
     let goes_on = window.last_interval().is_some_and(|(interval, _)| seconds(window.end - last_time) < 1.5 * interval);
     if last_time <= start {
-        // The bucket lies between two samples, unless the series has ended.
+        // The bucket has no sample. If the series goes on, use the rate between the last two samples. The increase is
+        // 0, because the bucket with the next sample will count all the growth.
         return if of == Change::Rate { instant_rate(window) } else { Some(0.0) }.filter(|_| goes_on);
     }
     if window.are_increments() {
@@ -231,7 +238,8 @@ fn within(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
     }
     let read = from(earlier.saturating_sub(1));
     let growth = resets(&read).iter().fold(read.values.last()? - read.values[0], |growth, (_, lost)| growth + lost);
-    // A series that begins or ends in the bucket is idle for the rest, so that its successor's rate can be added.
+    // If the series begins or ends within the bucket, count the rest of the bucket as idle time. When one process
+    // replaces another, their two rates then add up to the true rate, instead of to twice as much.
     let end = if goes_on { last_time } else { window.end };
     Some(if of == Change::Rate { growth / seconds(end - read.times[0].min(start)) } else { growth })
 }
@@ -247,7 +255,8 @@ fn change_of_histograms(window: &RangeSamples<'_>, all: &[Native], of: Change) -
 fn growth_of_histograms(window: &RangeSamples<'_>, all: &[Native]) -> Native {
     let resets = resets(window).iter().map(|(time, _)| window.times.partition_point(|other| other < time));
     let mut lasts = resets.chain([all.len()]).map(|after| after - 1);
-    // If a reset follows the first sample, skip that sample, so that its scale cannot make the result coarser.
+    // If a reset follows the first sample, that sample adds no growth. Skip it, because a sum of histograms gets the
+    // widest buckets of any of them, and this sample's may be wider than the others'.
     let first_run = lasts.next().filter(|last| *last > 0);
     let mut growth = first_run.map(|last| difference(&all[last], &all[0])).unwrap_or_default();
     lasts.for_each(|last| growth.add(&all[last], 1.0));

@@ -39,6 +39,8 @@ pub(crate) struct Source {
     deadline: Instant,
     now: i64,
     settings: Settings,
+    /// The bucket bounds that the request's selectors share. Timers are stored without bounds, so each query picks
+    /// bounds to suit the values that it reads.
     steps: RefCell<SharedSteps>,
     warnings: RefCell<BTreeSet<String>>,
     /// Why some data could not be read, if a scan returned only a partial result. Only the first reason is kept.
@@ -86,8 +88,9 @@ impl Source {
         }
     }
 
-    /// Returns whether the query must be evaluated again, because its selectors got different bucket bounds. After this
-    /// call all selectors get the same bounds, and later calls return false.
+    /// Returns whether the query must be evaluated again, because its selectors cut timers into buckets at different
+    /// bounds. An operator between two such selectors would drop the buckets that only one has. After this call all
+    /// selectors get the same bounds, and later calls return false.
     pub(crate) fn needs_another_evaluation(&self) -> bool {
         self.steps.borrow_mut().settle()
     }
@@ -252,7 +255,8 @@ impl Storage for Source {
 
     fn metadata(&self, name: Option<&str>) -> Result<Vec<Metadata>, Error> {
         let start = self.now - METADATA_MILLISECONDS;
-        // No series has an empty name, so the scan collects metadata without decoding any sketch.
+        // Only the metadata is wanted, and a scan collects that from every row that it reads. So select the empty name,
+        // which no series has, to avoid building any series or decoding any timer's values.
         let matchers = &[Matcher::new(NAME, Comparison::Equal, "")?];
         let selection = whole_hours(&Selection { matchers, start, end: self.now, function: None });
         let mut found = self.metrics(&selection)?.metadata;

@@ -1,5 +1,8 @@
-//! *Hot* rows, which are not in the warehouse yet: their source, how they are searched, and the decoding of segments
-//! that are only in the journal.
+//! Reads *hot* rows: the rows that a listener has received, but not yet stored in the warehouse.
+//!
+//! A listener writes what it receives to its *journal*, a series of local files called *segments*. Most hot rows are
+//! also in the listener's memory, where `search` filters them. A *cold* segment is one that is only in the journal, so
+//! a query has to decode it first.
 pub mod pushdown;
 mod search;
 mod text_set;
@@ -17,12 +20,14 @@ use std::io;
 
 /// A source of hot rows: a running listener.
 pub trait Hot: Send + Sync + 'static {
-    /// The rows of all tables that are not stored, as of now. Messages may be [compact](metlog_model::streams).
+    /// The rows of all tables that are not stored, as of now. Messages may be [compact](metlog_model::streams), which
+    /// means that the fields that many rows share are held only once.
     fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>>;
-    /// One row per sender: see `senders_schema` in the listener.
+    /// The `senders` table: one row for each program that sends to the listener, with how much of its data was lost.
+    /// `senders_schema` in the listener defines the columns.
     fn senders(&self) -> Result<RecordBatch, ArrowError>;
-    /// If queries are meant to see the whole of an input, and the listener has not finished reading that input,
-    /// describes what is left. Results are partial until this method returns `None`.
+    /// Describes what the listener has not read yet, of an input that queries are meant to see in full, such as a file.
+    /// Results are partial until this method returns `None`.
     fn backlog(&self) -> Option<String> {
         None
     }

@@ -1,5 +1,8 @@
-//! Applies a [`Pushdown`] to a listener's batches, without first expanding the *compact* ones. A compact batch holds
-//! the fields that many rows share only once, and the rows that share them form a *stream*.
+//! Applies a [`Pushdown`], the conditions and wanted fields that a query sends to a listener, to the batches in that
+//! listener's memory.
+//!
+//! *Compact* batches are searched without expanding them first. A compact batch holds the fields that many rows share
+//! only once, and the rows that share them form a *stream*.
 //!
 //! Rows are selected with bit masks. A field that the rows of a stream share is tested once for each batch, not for
 //! each row. A condition on a column that is missing, or of an unexpected type, keeps every row.
@@ -60,6 +63,7 @@ impl Node {
             _ if rows.count_set_bits() == 0 => rows,
             Node::All(parts) => parts.iter().fold(rows, |rows, part| part.select(batch, rows)),
             Node::Any(parts) => {
+                // Test each part only on the rows that have failed all the earlier parts.
                 let failing = parts.iter().fold(rows.clone(), |left, part| &left ^ &part.select(batch, left.clone()));
                 &rows ^ &failing
             }
@@ -236,14 +240,18 @@ fn of_entry(column: &dyn Array, key: &str, test: &CompiledTest, rows: &BooleanBu
     }))
 }
 
-/// Keeps every row that has an exception field, without testing the text, since such rows are few. The other rows have
-/// an empty exception text, so this works only for a test that the empty text fails.
+/// Keeps every row that has an exception field, without testing the text, since such rows are few.
+///
+/// All other rows are dropped, and their exception text is empty. If the empty text would pass the test, that would be
+/// wrong, so the function returns `None` and the caller keeps every row.
 fn of_exception(column: &dyn Array, test: &CompiledTest, rows: &BooleanBuffer) -> Option<BooleanBuffer> {
     let has_one = |maps: Maps<'_>, row| maps.entries(row).any(|at| is_exception_key(maps.keys.value(at).as_bytes()));
     let fields = Fields::new(column, has_one).filter(|_| !test.passes_text(Some("")))?;
     Some(keep(rows, |row| fields.of_stream(row) == Some(&true) || has_one(fields.own, row)))
 }
 
+/// Returns the mask of the `rows` in which any item passes: of a list, of a map's values, or of the attributes in a
+/// list of events or links.
 fn of_items(column: &dyn Array, test: &CompiledTest, rows: &BooleanBuffer) -> Option<BooleanBuffer> {
     let of_children = |offsets: &[i32], items: &dyn Array| {
         let items_of = |row: usize| offsets[row] as usize..offsets[row + 1] as usize;

@@ -44,7 +44,8 @@ pub struct PeerSnapshot {
 /// Which rows come from peers, and which are missing.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Coverage {
-    /// The [`crate::HotRows::first_segment`] of each peer that responded.
+    /// For each peer that responded, the number of the first *segment* (file of the peer's journal) whose rows are in
+    /// the snapshot. The rows of earlier segments are in the warehouse.
     pub first_segments: BTreeMap<String, u64>,
     /// The tables of which any peer may have rows.
     pub tables: BTreeSet<String>,
@@ -52,15 +53,17 @@ pub struct Coverage {
     pub missing: BTreeMap<String, String>,
     /// The error that kept the peers from being discovered, in which case some may be unknown.
     pub discovery_error: Option<String>,
-    /// Changes when a listener that has no snapshot here is known to have stored something.
+    /// A number that changes when a listener without a snapshot here is known to have stored rows. After such a change,
+    /// an earlier listing of the warehouse's files may be out of date.
     pub others: u64,
 }
 
 /// The rows of a [`PeerSnapshot`].
 pub trait PeerRows: Send + Sync {
-    /// The Flight messages of all peers, interleaved.
+    /// Reads the selected rows from all peers, as interleaved Arrow Flight messages.
     fn read(&self, selection: Selection) -> BoxStream<'static, Result<Piece, ArrowError>>;
-    /// Like [`PeerRows::read`], for a portion of each peer's rows.
+    /// Like [`PeerRows::read`], but reads only each peer's newest rows, or only the rest. By default, all rows count as
+    /// the newest.
     fn read_portion(&self, selection: Selection, portion: Portion) -> BoxStream<'static, Result<Piece, ArrowError>> {
         match portion {
             Portion::All | Portion::Newest(_) => self.read(selection),

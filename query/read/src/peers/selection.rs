@@ -13,8 +13,10 @@ use metlog_model::streams::expand;
 use metlog_model::table::Table;
 use serde::{Deserialize, Serialize};
 
-/// Marks a [`Pushdown`] in JSON among the filters. No valid filter begins like this, so a release without pushdowns
-/// fails to parse the entry, and ignores it.
+/// The prefix of an entry in [`Selection::filters`] that is not a filter, but a [`Pushdown`] in JSON.
+///
+/// A pushdown is a newer form of a query's conditions, which also lists the wanted fields. No valid filter begins with
+/// `and`, so a peer of a release without pushdowns fails to parse the entry, and ignores it.
 const PUSHDOWN_PREFIX: &str = "and ";
 
 /// Rows and columns of a table. The conditions only save transfer: the query applies them again.

@@ -111,7 +111,8 @@ fn process(resource: &Resource) -> Process {
 const OWN: &str = "jaeger";
 
 fn write(span: &Span, process_id: String) -> SpanJson {
-    // If the parent reference was not `CHILD_OF`, a link records the real kind and replaces the default reference.
+    // The parent is normally written as a `CHILD_OF` reference. If a Jaeger client sent another kind of reference to
+    // the parent, that reference was stored as a link, and only the link is written.
     let is_parent = |link: &Link| link.trace_id == span.trace_id && link.span_id == span.parent_id;
     let is_told = span.source == OWN && span.links.iter().any(is_parent);
     let parent = (!span.is_root() && !is_told).then(|| Reference {

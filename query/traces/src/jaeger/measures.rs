@@ -51,8 +51,8 @@ struct Gauge {
     double_value: f64,
 }
 
-/// One of the Monitor's metrics: the name, the help text, and a function that computes the value from a point and the
-/// step in nanoseconds.
+/// One of the Monitor tab's metrics: the name, the help text, and a function that computes one value of the chart. The
+/// function gets a [`Point`], which sums up the spans of one interval, and that interval's length in nanoseconds.
 struct Measure {
     name: &'static str,
     help: String,

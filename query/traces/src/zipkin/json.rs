@@ -2,6 +2,10 @@
 //!
 //! Apart from the case of names, spans from Zipkin clients are shown as sent: with Zipkin's own flags, and without the
 //! attributes that were derived from the remote endpoint.
+//!
+//! To make that possible, a span from a Zipkin client is stored with *extras*: values that OpenTelemetry's model has no
+//! field for, such as the original endpoints in `zipkin.local` and `zipkin.remote`. For other spans, the endpoints and
+//! some tags are derived from the attributes.
 use crate::lazy::Mapped;
 use crate::trace::{Span, SpanKind, Status, Trace, Value, value_of};
 use metlog_read::conventions::Callee;
@@ -102,6 +106,7 @@ fn address_key(ip: &str) -> &'static str {
 }
 
 fn tags(of: &Span) -> Map<String, Json> {
+    // `zipkin.tags` is the number of attributes that the client sent as tags. Those after them were derived.
     let own = of.extra("zipkin.tags").and_then(|count| count.parse().ok()).unwrap_or(of.attributes.len());
     let own = of.attributes.iter().take(own);
     let mut tags: Map<String, Json> = own.map(|of| (of.key.clone(), of.value.to_text().into())).collect();

@@ -93,6 +93,8 @@ async fn admit(
         let message = "unknown Host header for a server on loopback: add the name to `hosts` in [access]";
         return Err(rejection(StatusCode::MISDIRECTED_REQUEST, "forbidden", message));
     }
+    // A browser attaches cookies and Basic credentials to other sites' requests by itself, but never a bearer token. So
+    // a request with only a token needs no check of its origin.
     let has_only_token = matches!(credentials::authorization(headers), Some(credentials::Authorization::Bearer(_)))
         && !headers.contains_key(header::COOKIE);
     if !has_only_token && origin::is_of_another_site(method, uri, headers) {
@@ -106,14 +108,15 @@ async fn admit(
     // A reload request is never cut off. Its sender must learn the outcome, even if the reload removes that sender.
     let revoked = match authenticated.clone() {
         Ok(permissions) if !is_open && uri.path() != crate::reload::PATH => {
-            // Tokio's cooperative scheduling could otherwise return `Pending` to a busy task, which would read as "not
-            // revoked".
+            // `respond` polls this future once, and takes `Pending` to mean that access is unchanged. Tokio also
+            // returns `Pending` to make a busy task yield, and `unconstrained` turns that off.
             unconstrained(Arc::clone(access).revoked(Arc::clone(&policy), caller, permissions)).boxed()
         }
         _ => pending().boxed(),
     };
     let permissions = match authenticated {
         Ok(permissions) if policy.is_required() || is_local => Some(permissions),
+        // On a server without authentication, only local clients may save anything.
         Ok(permissions) => Some(permissions.read_only()),
         Err(_) if is_open => None,
         Err(error) => return Err(unauthenticated(&request, error)),

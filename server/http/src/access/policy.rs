@@ -95,6 +95,8 @@ impl Policy {
             (Some(old), Some(new)) if old == new => Some(session.clone()),
             (Some(old), Some(new)) if old.password == new.password && token.is_none() => Some(new.permissions.clone()),
             (Some(_), _) => None,
+            // No configured user had this name, so the session is from a token, or from a proxy's groups. If groups
+            // were configured, it ends when they change, or when a configured user now has the name.
             (None, new) => {
                 (before.groups.is_empty() || (before.groups == self.groups && new.is_none())).then(|| session.clone())
             }

@@ -2,8 +2,9 @@
 //! that can be read as one counter: see [`Track`].
 //!
 //! An *increment* is the amount that was added during one period. statsd and OTLP's delta points provide increments, as
-//! do the OTLP rows that earlier releases stored without totals. `windows` puts the increments on one track. For OTLP's
-//! cumulative *points*, `writers` reconstructs the totals that each sender had.
+//! do the OTLP rows that earlier releases stored without totals. `windows` puts the increments on one track. A
+//! cumulative *point* is an OTLP measurement that reports a running total, although its row usually stores only the
+//! increment. `writers` adds such rows up again, to the totals that each sender had.
 //!
 //! Functions such as `rate` use the tracks separately. Everything else sees one series, the sum of the tracks. Here a
 //! track of increments, which add up to 1, 3 and 3, is summed with a track of totals:
@@ -127,7 +128,8 @@ impl<T> Counter<T> {
 }
 
 impl<T: Amount> Counter<T> {
-    /// Builds the counter's tracks. Unless `pace.wants_tracks`, they are summed into a single track of totals.
+    /// Builds the counter's tracks. `pace` has the query's settings, such as when an idle series ends. Unless
+    /// `pace.wants_tracks`, the tracks are summed into a single track of totals.
     pub(super) fn tracks(mut self, pace: Pace) -> Tracks<T> {
         self.sort();
         let ends = self.points.iter().filter(|point| point.link == Link::End);
@@ -157,6 +159,7 @@ fn added_up<T: Amount>(mut all: Vec<Ending<T>>, marks_ends: bool) -> Track<T> {
             value.clone_from(&total);
         }
     }
+    // Each event is a time, whether the track ends then, the track's index, and the track's new total.
     let mut events: Vec<(i64, bool, usize, Option<&T>)> = Vec::new();
     for (place, (track, ends)) in all.iter().enumerate() {
         events.extend(track.times.iter().zip(&track.values).map(|(time, total)| (*time, false, place, Some(total))));

@@ -39,6 +39,7 @@ pub(super) struct Ladder {
 #[derive(Debug, Default)]
 pub(in crate::source) struct SharedSteps {
     used: BTreeSet<usize>,
+    /// True if a selector used a bound that the selectors before it lacked.
     have_differed: bool,
     /// Set after the first evaluation, to freeze the bounds. If a value arrives between the two evaluations and its
     /// bucket is not among the frozen ones, the value is counted in the next higher bucket.
@@ -90,8 +91,8 @@ impl Ladder {
         Ladder { used: (0..bounds.len()).collect(), bounds, written }
     }
 
-    /// Adds this selector's bounds to `shared`, unless `shared` is frozen, and then adopts all the shared bounds. Does
-    /// nothing if this selector has named its own bounds.
+    /// Adds this selector's bounds to those of the query's other selectors in `shared`, unless `shared` is frozen, and
+    /// then adopts all the shared bounds. Does nothing if this selector has named its own bounds.
     pub(super) fn share(&mut self, shared: &mut SharedSteps) {
         if !self.written.is_empty() {
             return;
@@ -120,9 +121,11 @@ impl Ladder {
         self.bounds[step]
     }
 
-    /// Returns the upper and lower bounds of the buckets that hold values. Other bounds would not change any quantile.
+    /// Returns the upper and lower bounds of the buckets that hold values. `histogram_quantile` interpolates between
+    /// these two bounds of one bucket, so other bounds would not change any quantile.
     pub(super) fn needed(&self) -> Vec<f64> {
-        // If the first bucket ends at 0, omit its lower bound. Otherwise a quantile of zeros would become negative.
+        // If the first bucket ends at 0, omit its lower bound, which is negative. Otherwise a quantile of values that
+        // are all 0 would be interpolated from that bound, and become negative.
         let has_lower = |step: &&usize| self.bounds[**step] != 0.0 || self.used.first() != Some(*step);
         let is_finite = |step: &&usize| self.bounds[**step].is_finite();
         let lower = self.used.iter().filter(has_lower).filter(is_finite).filter_map(|step| step.checked_sub(1));

@@ -65,6 +65,7 @@ impl Reading<'_> {
         self.selection.matchers.iter().filter(|it| it.name == name).all(|matcher| matcher.accepts(labels.get(name)))
     }
 
+    /// Returns whether the selector's name can match `target_info`, the series of an OTLP resource's attributes.
     fn may_want_targets(&self) -> bool {
         self.accepts_label(NAME, &Labels::new([(NAME, TARGET_INFO)]))
     }
@@ -74,8 +75,12 @@ impl Reading<'_> {
         self.selection.start.saturating_sub(if self.has_values { self.idle_after.max(LOOKBACK) } else { 0 })
     }
 
-    /// Returns the scan for the selection. If samples are needed, the scan starts early enough to find idle series, and
-    /// the stored total that the later rows of a cumulative series build on.
+    /// Returns the scan for the selection. If samples are needed, the scan starts before the selected range, for two
+    /// reasons:
+    ///
+    /// - A series that is idle during the range still has samples there, which come from its last earlier row.
+    /// - Most rows of a cumulative OTLP series hold only the increase since the previous row. The sender's running
+    ///   total is stored once in each `TOTALS_PERIOD`, so the scan must go back to the start of such a period.
     pub(super) fn scan(&self) -> SeriesScan {
         let with_totals = || {
             let first = self.selection.start.saturating_sub(LOOKBACK);
@@ -100,11 +105,13 @@ pub(super) struct Metrics<'s> {
     /// Maps a 128-bit hash of each stored series to an index in `routes`, or to `None` if the series is not selected.
     /// With the full name and tags as the key, rejected series could use up the query's memory.
     known: HashMap<[u64; 2], Option<usize>>,
+    /// Two hashers with different seeds, each of which gives half of a key of `known`.
     hashers: [DefaultHashBuilder; 2],
     routes: Vec<Routes>,
     output: Output,
     resources: Resources,
     pub(super) metadata: BTreeSet<Metadata>,
+    /// The decoded sketch (the summary of a timer's values) of the current row. The buffer is reused for each row.
     bins: Bins,
 }
 
@@ -122,7 +129,8 @@ impl<'s> Metrics<'s> {
         }
     }
 
-    /// Makes this selector use the same bucket bounds as the query's other selectors: see [`SharedSteps`].
+    /// Makes this selector cut timers into buckets at the same bounds as the query's other selectors, so that an
+    /// operator between two selectors finds the same `le` labels on both sides.
     pub(super) fn share_steps(&mut self, shared: &mut SharedSteps) {
         self.output.ladder.iter_mut().for_each(|ladder| ladder.share(shared));
     }
@@ -148,7 +156,8 @@ impl<'s> Metrics<'s> {
         let mut key = Vec::new();
         for at in 0..rows.num_rows() {
             let row = columns.row(at);
-            // The scan starts earlier only for the totals of cumulative series, so skip other rows from that time.
+            // Rows before `first_alive` were read only to find the running totals of cumulative series. Skip the other
+            // rows of that time.
             if windows::milliseconds(row.end) < first_alive
                 && !row.description.is_some_and(Description::is_of_cumulative)
             {

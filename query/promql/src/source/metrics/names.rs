@@ -169,8 +169,10 @@ impl<'a> Stored<'a> {
         words.retain(|word| Some(*word) != last);
         words.extend(last);
         let name = words.join("_");
-        // A name that began with punctuation also gets a leading `_`. OpenTelemetry forbids such names, and
-        // [`condition`] could not find one by its first word.
+        // A name that is empty or begins with a digit gets a leading `_`, as does one that began with punctuation,
+        // which OpenTelemetry forbids. [`condition`] skips stored names that do not start with the selected name's
+        // first word, and so would miss `.a` if that became `a`. For a selected name that starts with `_`, nothing is
+        // skipped.
         let has_odd_start = self.name.starts_with(|first: char| !is_of_word(first) && first != '_');
         let needs_start = has_odd_start || !name.starts_with(|first: char| !first.is_ascii_digit());
         if needs_start { format!("_{name}") } else { name }

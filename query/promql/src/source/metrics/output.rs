@@ -110,19 +110,21 @@ pub(super) enum Bounds {
 /// sender changed the bounds.
 pub(super) type Histogram = Vec<(Bounds, Counter<Cells>)>;
 
-/// The period that a row covers, from `since` to `end` in µs.
+/// The period that a row covers, from `since` to `end` in µs, and the row's place among its sender's running totals.
 #[derive(Clone, Copy)]
 pub(super) struct Stamp {
     pub(super) since: i64,
     pub(super) end: i64,
-    /// Set if the row is a [`Point`] of a cumulative series or marks a series' end: the ID of the sending process, and
-    /// the [`Link`] that says how to find the point's total.
+    /// `None` if the row is a plain increase. Set if the sender reports running totals, or the row marks a series' end:
+    /// the ID of the sending process, and the [`Link`], which says whether the total is stored in this row or must be
+    /// added up from earlier rows.
     pub(super) point: Option<(u64, Link)>,
 }
 
 impl Stamp {
-    /// Adds the row to a counter, and returns how many bytes the counter grew by. Unless `has_values`, only the first
-    /// row is kept, which is enough to show that the counter exists.
+    /// Adds the row to a counter, and returns how many bytes the counter grew by. `value` is the increase during the
+    /// row's period, and `total` is the running total if the row stores one. Unless `has_values`, only the first row is
+    /// kept, which is enough to show that the counter exists.
     pub(super) fn add_to<T>(self, counter: &mut Counter<T>, has_values: bool, value: T, total: T) -> usize {
         let before = counter.memory_bytes();
         let increment = Increment { since: self.since, end: self.end, value };
@@ -142,6 +144,7 @@ pub(super) struct Output {
     pub(super) counters: Listed<Counter<f64>>,
     pub(super) histograms: Listed<Histogram>,
     pub(super) natives: Listed<Counter<Native>>,
+    /// The bucket bounds for histograms that declare none. `None` until a row needs them.
     pub(super) ladder: Option<Ladder>,
     pub(super) warnings: BTreeSet<String>,
     pub(super) bytes: usize,
@@ -232,6 +235,7 @@ struct Visitor<'v, 's> {
 }
 
 impl Visitor<'_, '_> {
+    /// Returns the settings for generating the samples of a series while it is idle, and for ending the series.
     fn pace(&self, kind: Kind) -> Pace {
         let Reading { selection, now, idle_after, .. } = self.reading;
         let is_otlp = kind == Kind::Otlp;
@@ -291,12 +295,14 @@ impl Visitor<'_, '_> {
         }
     }
 
+    /// Cuts each histogram into one counter for each bucket, and visits these counters.
     fn histograms(&mut self, all: Vec<(Labels, Kind, Histogram)>, ladder: Option<Ladder>) -> Result<(), Error> {
         if all.is_empty() {
             return Ok(());
         }
         let ladder = ladder.unwrap_or_else(|| Ladder::new(&self.reading.selection));
         let needed = ladder.needed();
+        // For each metric name, the longest list of bounds that a sender declared. `Bounds::Lost` borrows that list.
         let mut declared = HashMap::<String, Vec<f64>>::new();
         for (labels, _, histogram) in &all {
             for (bounds, _) in histogram {

@@ -7,6 +7,21 @@
 //!
 //! A timer's row holds a *sketch*, which counts the values in narrow bins. Buckets and quantiles that were not stored
 //! are computed from the sketch.
+//!
+//! A *point* is one measurement that an OTLP sender exported, and is stored as one row. A *cumulative* point reports a
+//! running *total*, but its row usually holds only the *increase* since the sender's previous point. The row's [`Link`]
+//! says how to get the total back:
+//!
+//! ```text
+//! total sent   increase   link
+//! 10           10         Restart    the total is the increase
+//! 14           4          Follows    the total is the previous row's, plus the increase
+//! 15           1          Total      the row also stores the total
+//! none         none       End        the sender has marked the series as ended
+//! ```
+//!
+//! This file does not add up the rows. It passes on each row's increase and total with a [`Stamp`], which holds the
+//! row's period, its sending process and its link. The totals are rebuilt from these after the scan.
 use super::ladder::Ladder;
 use super::names::{Stored, TARGET_INFO};
 use super::output::{Bounds, Cells, Kind, Stamp};
@@ -46,14 +61,18 @@ enum Form {
 /// The indexes of the output series that a stored series feeds. A series that is not wanted is `None`.
 pub(super) struct Routes {
     form: Form,
-    /// Identifies the stored series. Together with a row's start time, this identifies the sending process. The ID
-    /// stays the same if only the scale or the bounds change.
+    /// A hash of the stored series. [`Routes::stamp`] combines it with a point's start time, the time at which the
+    /// sender began counting, to tell sending processes apart. The hash leaves out a histogram's scale and bounds, so
+    /// that a process that changes these is still the same process.
     id: u64,
     gauge: Option<usize>,
     count: Option<usize>,
     sum: Option<usize>,
+    /// The index of the histogram behind the `_bucket` series, and of that histogram's *layer*: its rows that have the
+    /// same bucket bounds as this stored series.
     buckets: Option<(usize, usize)>,
     native: Option<usize>,
+    /// The `target_info` series, whose labels are the attributes of the sender's OTLP resource.
     resource: Option<usize>,
     /// The labels of the quantile series without `quantile`, if the selection may want any of these series.
     summary: Option<Labels>,
@@ -65,7 +84,8 @@ pub(super) struct Routes {
 struct Names<'r> {
     reading: &'r Reading<'r>,
     labels: Labels,
-    /// The labels that earlier releases guessed for the series, if different from `labels`.
+    /// The *former* labels: those that earlier releases gave to the series, by guessing how it was sent. Selectors that
+    /// were written for these labels keep working. `None` if the labels are the same as `labels`.
     former: Option<Labels>,
     /// The value of [`TYPE`] for a statsd series, and empty for OTLP.
     statsd_kind: &'r str,
@@ -209,6 +229,8 @@ impl Metrics<'_> {
         Routes { form, id: 0, gauge, count, sum, buckets, native, resource: None, summary, quantiles: Vec::new() }
     }
 
+    /// Adds a row to each output series in `self.routes[at]`. Unless `has_values`, the query wants only the labels of
+    /// the series, and no samples.
     pub(super) fn add_row(&mut self, at: usize, row: &Row<'_>) -> Result<(), Error> {
         let Routes { form, gauge, count, sum, resource, .. } = &self.routes[at];
         let has_values = self.reading.has_values;
@@ -227,6 +249,7 @@ impl Metrics<'_> {
         if has_values && row.count.is_none() && link != Some(Link::End) {
             return Ok(());
         }
+        // The rest of the row goes to counters: first `_count` and `_sum` (or a plain counter), then the buckets.
         let (divisor, is_summary) = match form {
             Form::Statsd(divisor) => (*divisor, false),
             Form::Otlp(description) => (1.0, description.metric_type == MetricType::Summary),
@@ -283,8 +306,11 @@ impl Metrics<'_> {
             // An older row without a sketch is from a summary, which has no buckets.
             Form::Older if row.sketch.is_none() && (count > 0.0 || row.quantiles().next().is_some()) => return,
             _ => {
-                // Use only the row's increase and ignore its total, because the totals of an exponential histogram
-                // would move between buckets whenever the histogram's scale changes.
+                // Cut the row's sketch into buckets at the bounds of the *ladder*, a fixed list of candidate bounds.
+                //
+                // Clear the stamp's `point` unless the row ends the series, so that the row counts only by its
+                // increase. An exponential histogram's totals are unusable here: when its scale changes, values that
+                // were already counted would move to other buckets.
                 stamp.point = stamp.point.filter(|(_, link)| *link == Link::End);
                 // A sketch's weights are whole numbers, so rescale them to make the `+Inf` bucket equal `_count`.
                 let weight = count / self.bins.count();
@@ -355,6 +381,8 @@ impl Form {
 }
 
 impl Routes {
+    /// Returns a row's period. For a cumulative point or the end of a series, the stamp also has the ID of the sending
+    /// process and the row's link. Any other row is a plain increase.
     fn stamp(&self, row: &Row<'_>) -> Stamp {
         let link = match &self.form {
             Form::Otlp(description) => Some(row.sent.link).filter(|it| description.is_cumulative || *it == Link::End),

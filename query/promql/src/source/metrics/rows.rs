@@ -55,11 +55,14 @@ pub(super) struct Row<'b> {
     pub(super) sum: Option<f64>,
     pub(super) min: Option<f64>,
     pub(super) value: Option<f64>,
+    /// A timer's *sketch*, still encoded: the counts of the timer's values in narrow bins.
     pub(super) sketch: Option<&'b [u8]>,
     /// The encoded description of an OTLP metric, such as its type and the origin of each tag. `None` for statsd, and
     /// for the OTLP rows that earlier releases stored without a description.
     pub(super) description: Option<&'b str>,
+    /// What an OTLP sender sent beyond the row's columns, such as its running total and its start time.
     pub(super) sent: Sent,
+    /// The statsd types (`ms`, `h` or `d`) with which a timer's values were sent. Only `ms` implies a unit.
     pub(super) timer_types: TimerTypes,
     /// True if the times look like statsd's: a window aligned to the clock, or a value sent with its own timestamp.
     pub(super) has_statsd_times: bool,

@@ -90,8 +90,11 @@ pub(super) fn track<T: Amount>(increments: &[Increment<T>], ends: &[i64], pace: 
         let expiry = end.saturating_add(pace.idle);
         let next = windows.peek().map(|rows| start_of(rows, Some(end)));
         let announced = ends.get(ends.partition_point(|time| *time < end)).map_or(i64::MAX, |time| time - 1);
+        // Add zeros until the next window starts, the series expires, or the sender marks the series as ended.
         let until = next.map_or(pace.last, |next| next - 1).min(expiry).min(announced);
         let step = (end - start).max(STEP_MIN);
+        // After the last row, the next one may only be late. So leave out the first zero, which would make the rate
+        // dip, and let the second zero cover both windows.
         let is_awaited = next.is_none() && pace.may_be_late;
         for time in pace.idle_times(end, until, step, i64::from(is_awaited)) {
             push(if is_awaited && time == end + 2 * step { end } else { time - step }, time, T::default());

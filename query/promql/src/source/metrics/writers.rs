@@ -1,7 +1,9 @@
 //! Reconstructs the totals of a cumulative series from its stored rows, and arranges the totals on tracks.
 //!
-//! A *writer* is a process with one start time. Most of a writer's rows store only the increase since its previous row,
-//! so the totals are found by adding up a chain of rows.
+//! An OTLP sender of a *cumulative* series reports a running total in each *point*, together with the time at which it
+//! began counting. A *writer* is a process with one such start time. Each point is stored as a row, but most rows hold
+//! only the increase since the writer's previous row. The totals are therefore found by adding up a *chain* of rows,
+//! which begins with a row whose total is known.
 //!
 //! Writers that follow each other share a *track*, which then holds the samples that Prometheus would have. Writers
 //! that overlap, which Prometheus would mix up, get a track each:
@@ -62,7 +64,8 @@ impl<T> Writer<T> {
 }
 
 impl<T: Amount> Writers<T> {
-    /// Adds a point. Returns false if the point's total is unknown, because the row that it continues is missing.
+    /// Adds a point, whose `link` says how to find its total. Returns false if the total is unknown, because the row
+    /// that the point continues is missing.
     fn add(&mut self, point: &Point<T>) -> bool {
         let Increment { since, end, value } = &point.increment;
         let known = self.indexes.get(&point.writer).map(|index| &mut self.list[*index]);
@@ -105,9 +108,9 @@ impl<T: Amount> Writers<T> {
 /// Builds the tracks of a series from its `points`, which must be sorted by time. Also returns whether any point in the
 /// selected time range has an unknown total.
 ///
-/// `increments` holds the series' rows that have no totals. A point that precedes the first known total is added to
-/// `increments`. The increments that lead up to that first total are then removed, and become samples of the first
-/// writer.
+/// `increments` holds the series' rows that have only an increase. A point that precedes the first known total is added
+/// to them. The increments before that total are then removed, and become samples of the first writer: if the first
+/// known total is 10 with an increase of 3, the row before it gets the total 7.
 pub(super) fn tracks<T: Amount>(
     mut points: Vec<Point<T>>,
     increments: &mut Vec<Increment<T>>,
@@ -134,7 +137,9 @@ pub(super) fn tracks<T: Amount>(
     increments.sort_by_key(|increment| increment.end);
     if let Some((writer, increase)) = writers.list.first_mut().zip(first_increase) {
         let mut history = history(&writer.samples[0], &increase, increments);
-        // A negative total shows that the counter was reset, at a time that the rows do not reveal.
+        // Subtracting backwards gives a negative total if the counter was reset, at a time that the rows do not reveal.
+        // Drop such samples, unless the query computes only growth (`wants_tracks`), which needs only the differences
+        // between totals.
         history.retain(|sample| pace.wants_tracks || sample.total.count() >= 0.0);
         writer.samples.splice(..0, history);
     }

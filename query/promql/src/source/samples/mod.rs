@@ -25,9 +25,10 @@ const SERIES_BYTES: usize = 128;
 /// A run with at least this many rows is kept as a slice of the decoded batch, if memory allows. Other runs are usually
 /// compressed into [`Packed`].
 const RUN_ROWS_MIN: usize = 32;
-/// Limits the cache `Samples::settled`, which is cleared when it exceeds the query's memory limit divided by this
-/// number. The cache saves parsing the same key again, because the recent rows in a listener's memory constantly switch
-/// between the same series.
+/// The cache `Samples::settled` is cleared when it exceeds the query's memory limit divided by this number.
+///
+/// The cache saves parsing a series' labels for each of its runs. That matters for the recent rows in a listener's
+/// memory, which alternate between series, so that their runs are very short.
 const SETTLED_FRACTION: usize = 16;
 
 /// What the caller needs from the selected series.
@@ -60,7 +61,7 @@ pub(super) struct Samples<'s> {
     name: Option<String>,
     /// Series that differ only in this label come from Prometheus replicas, and are merged into one.
     replica_label: Option<String>,
-    /// Maps the key of each accepted series to an index in `samples`.
+    /// Maps the *key* of each accepted series, which is its name and its labels as JSON, to an index in `samples`.
     known: HashMap<Box<[u8]>, usize>,
     samples: Vec<Series>,
     /// A cache of keys that need no more work, because the series was rejected or has been added to `texts`.
