@@ -1,8 +1,12 @@
 //! Marks an HTTP or gRPC response as *partial*: it may lack rows, because part of the store was unreadable.
 //!
-//! An endpoint sends a marked response if its readers are shown the reason, as with SQL, PromQL and Jaeger's API. It
-//! also does so if readers lose nothing by overlooking the mark, as with lists of names. Every other endpoint fails
-//! with 503 instead, unless the request allows partial results.
+//! The mark is a header, which many clients ignore, and their users would take a partial response for a complete one.
+//! So an endpoint sends a partial response only in two cases:
+//!
+//! - Its users are shown the reason, as with SQL, PromQL and Jaeger's API.
+//! - Its users lose nothing by overlooking the mark, as with lists of names.
+//!
+//! Every other endpoint fails with 503 instead, unless the request allows partial results.
 use crate::output::{MaybePartial, harmless};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};

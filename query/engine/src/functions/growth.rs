@@ -4,7 +4,8 @@
 //! guard estimates a call's output for a batch from the arguments, and refuses the call if the estimate is too large.
 //! For example, `replace(text, 'a', long)` is assumed to insert `long` at every byte of `text`.
 //!
-//! The same wrapper also corrects a few functions that give wrong results in DataFusion.
+//! [`Growth`] says which estimate a function gets. The guard is a wrapper around the function, and also corrects a few
+//! functions that give wrong results in DataFusion.
 use super::listed::Growth;
 use super::{documents, formats, json, regex, types};
 use crate::error::{Error, ErrorKind};
@@ -233,8 +234,9 @@ impl Given {
     }
 }
 
-/// Returns a generous estimate of the bytes that a call produces. For a function that compares all pairs of items, the
-/// estimate also covers the steps that the call takes.
+/// Returns a generous estimate of the bytes that a call produces. A function such as `levenshtein` has a small result,
+/// but compares all pairs of items. For such a function, each comparison counts as a byte, so the same limit bounds its
+/// work.
 fn made(function: &str, growth: Growth, given: &[Given], rows: usize) -> usize {
     let all = given.iter().fold(0usize, |sum, given| sum.saturating_add(given.bytes)).saturating_mul(FACTOR);
     match (function, given) {
@@ -275,6 +277,8 @@ pub(super) fn check(function: &str, bytes: usize) -> Result<()> {
 /// the registry of functions, so the calls would otherwise have no size check.
 #[derive(Debug)]
 pub(super) struct Operators {
+    /// The guard for each operand of `||`. The other fields are the functions for `[…]`, `MAP {…}`, `@>`, `->` and
+    /// `->>`.
     short: Arc<ScalarUDF>,
     list: Arc<ScalarUDF>,
     map: Arc<ScalarUDF>,

@@ -75,8 +75,10 @@ impl BatchSize {
         Arc::new(BatchSize { rows, bytes, fitting_rows: rows.into(), exceeded: Notify::new() })
     }
 
-    /// Applies this batch size to all filters of a plan. A filter that DataFusion pushes into a union, such as the
-    /// union of hot and stored rows, gathers 8,192 rows whatever the configuration says.
+    /// Applies this batch size to all filters of a plan.
+    ///
+    /// A table is a union of its stored and unstored rows. A filter that DataFusion pushes into a union gathers 8,192
+    /// rows whatever the configuration says, so its batch size has to be set afterwards.
     pub(crate) fn limit_filters(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         let limited = plan.rewrite_up(|plan| match plan.downcast_ref::<FilterExec>() {
             Some(filter) if filter.batch_size() > self.rows => {
@@ -87,9 +89,11 @@ impl BatchSize {
         Ok(limited?.data)
     }
 
-    /// Returns how many rows of an object to decode at a time, judging by the columns for which `is_read` holds.
-    /// Measuring decoded rows would come too late here: one row group in each of a plan's scans may already be more
-    /// than a worker can hold.
+    /// Returns how many rows of an object to decode at a time, judging by the footer's sizes of the columns for which
+    /// `is_read` holds.
+    ///
+    /// Measuring the rows after decoding would come too late. A plan's scans decode at the same time, and one row group
+    /// for each of them may already be more than the process can hold.
     pub(crate) fn rows_to_decode(&self, footer: &ParquetMetaData, is_read: impl Fn(&str) -> bool) -> usize {
         let bytes_max = self.bytes * DECODING_TOLERANCE;
         let decoded_bytes = |chunk: &ColumnChunkMetaData| {

@@ -1,10 +1,14 @@
 //! Divides a query's memory among its operators.
 //!
-//! A sort or an aggregate spills when it is refused memory. But such an operator fails if the refusal comes while it
-//! holds nothing, or while it merges spilled data. DataFusion's own pools let one operator take the memory that another
-//! needs for these steps. This pool guarantees each operator a small share, even if the total then exceeds the limit
-//! for a while. Even that share is refused if the total would exceed twice the limit, which is what a worker is allowed
-//! to use.
+//! A sort or an aggregate spills to disk when it is refused memory. But such an operator fails if the refusal comes
+//! while it holds nothing, or while it merges spilled data. DataFusion's own pools let one operator take the memory
+//! that another needs for these steps.
+//!
+//! This pool guarantees each operator a small share, even if the total then exceeds the limit for a while. Even that
+//! share is refused if the total would exceed twice the limit, which is what the query's worker process may use.
+//!
+//! Hash joins and windows cannot spill at all. If one is refused, the query restarts with a slower plan that can spill.
+//! The pool records what was refused, so that the query can choose its next plan.
 use super::size_text;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
@@ -56,7 +60,7 @@ struct State {
     is_last_plan: bool,
     /// True once an operator that can spill has been refused.
     has_spilled: bool,
-    /// True once a join without an equality has been refused.
+    /// True once a join without an equality, which runs as a nested loop or a cross join, has been refused.
     has_refused_loop: bool,
     /// True if the plan keeps a set of values for each group, as `count(DISTINCT x)` can.
     has_sets: bool,
@@ -69,6 +73,7 @@ pub(crate) struct QueryMemory {
     partitions: usize,
     can_spill: bool,
     state: Mutex<State>,
+    /// Notified when an aggregate is refused memory in a plan that keeps sets of values.
     sets_refused: Notify,
 }
 
@@ -83,7 +88,8 @@ impl QueryMemory {
     pub(crate) fn settle_on_plan(&self) {
         let mut state = self.state.lock();
         state.is_last_plan = true;
-        // Any refusal so far concerned an earlier plan, in which a hash join may have taken the memory.
+        // Forget a refused join. That refusal concerned an earlier plan, in which a hash join may have taken the
+        // memory, so it does not show that the join's own side is too large.
         state.has_refused_loop = false;
     }
 
@@ -92,8 +98,9 @@ impl QueryMemory {
         self.state.lock().has_sets = true;
     }
 
-    /// Waits until an aggregate is refused memory in a plan with sets (see `expect_sets`). Such an aggregate should not
-    /// spill: each set becomes one row, and a batch of such rows can be as large as the whole input.
+    /// Waits until an aggregate is refused memory in a plan with sets (see `expect_sets`), so that the query can
+    /// restart with a plan that has no sets. Letting such an aggregate spill would not help: each set becomes one row,
+    /// and a batch of such rows can be as large as the whole input.
     pub(crate) async fn sets_refused(&self) {
         self.sets_refused.notified().await;
     }
@@ -108,8 +115,11 @@ impl QueryMemory {
         self.state.lock().has_refused_loop
     }
 
-    /// Decides whether an operator that `has` so many bytes gets `more`. Until the plan is final, hash joins and
-    /// windows get only half of the limit, because they copy their data.
+    /// Decides whether an operator that `has` so many bytes gets `more`.
+    ///
+    /// Operators that cannot spill share the limit among themselves. Until the plan is final, hash joins and windows
+    /// get only half of it, because they copy their data. An operator that can spill gets memory while there is room,
+    /// and otherwise only its guaranteed share.
     fn allows(&self, state: &State, consumer: Consumer, has: usize, more: usize) -> bool {
         let total = state.total.saturating_add(more);
         if !self.can_spill {

@@ -1,4 +1,8 @@
 //! Accounts for the memory in which the server builds responses and keeps them until clients have read them.
+//!
+//! The server has one memory budget, `limits.memory`, and all results together may take half of it. Code that builds a
+//! result reserves the memory first, with [`ResultMemory::grow`], and waits if other results hold it. A result that
+//! reserves in several steps must hold the *turn*, a lock that only one result has at a time.
 use super::size_text;
 use crate::error::{Error, ErrorKind};
 use metlog_runtime::budget::{Budget, Reservation, Use};
@@ -48,8 +52,11 @@ impl ResultBudget {
         ResultMemory { budget: self.clone(), needed: 0, whole, part, turn: None }
     }
 
-    /// Counts a response that already exists. Only the memory of other results can cause a refusal. Waiting for a
-    /// worker's reservation would be useless, since the response takes its memory in the meantime anyway.
+    /// Counts a response that has already been built, without waiting.
+    ///
+    /// The response is refused only if results have used up their share. It is charged to the server's whole budget
+    /// even if that is full, as when query workers have reserved it. Waiting for room there would be useless, since the
+    /// response takes its memory in the meantime anyway.
     pub(crate) fn admit(&self, bytes: u64) -> Result<ResultMemory, Error> {
         let part = self.part.reserve(Use::Queries, bytes).ok_or_else(|| self.refusal(bytes))?;
         let whole = self.whole.charge(Use::Queries, bytes);
@@ -74,7 +81,9 @@ impl ResultBudget {
 #[derive(Debug)]
 pub struct ResultMemory {
     budget: ResultBudget,
+    /// The bytes that the result has asked for. They are reserved only once they exceed `SMALL_BYTES`.
     needed: u64,
+    /// The same bytes are reserved twice: here in the server's budget, and in `part` in the share for results.
     whole: Reservation,
     part: Reservation,
     turn: Option<OwnedMutexGuard<()>>,
@@ -129,8 +138,8 @@ impl ResultMemory {
     fn try_reserve(&mut self, needed: u64) -> bool {
         let had = self.part.bytes();
         let whole = &self.budget.whole;
-        // Check first, because the budget reports every refusal as a problem of the server, and a result that merely
-        // waits is none.
+        // Check for room before asking. The budget reports every refusal as a problem of the server, but a result that
+        // merely has to wait is not a problem.
         let has_room = whole.committed().saturating_add(needed - had) <= whole.bytes_max();
         let is_reserved = has_room && self.part.grow(needed) && self.whole.grow(needed);
         if !is_reserved {

@@ -30,6 +30,7 @@ pub struct Spill {
     /// An `OsString` can be serialised even if it is not UTF-8, unlike a `PathBuf`.
     directory: OsString,
     bytes_max: u64,
+    /// The free space to leave for the journal, in which the server keeps received data until it is stored.
     journal_bytes: u64,
 }
 

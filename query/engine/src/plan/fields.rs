@@ -1,8 +1,8 @@
 //! Pushes `map['key']` and `log_pattern(text)` down into object scans, which may get these values from an index without
 //! decoding the map or the text.
 //!
-//! DataFusion does not do this itself. Hot and stored rows meet in a union, and DataFusion moves a projection through a
-//! union only if the projection has fewer columns than its input.
+//! DataFusion does not do this itself. A table is a union of its stored rows and the rows that are not stored yet, and
+//! DataFusion moves a projection through a union only if the projection has fewer columns than its input.
 use crate::scan::objects::ObjectScan;
 use crate::scan::objects::search::takes_fields;
 use crate::walk::Walk;

@@ -1,14 +1,19 @@
-//! Keeps an expression that can fail, such as a cast, behind the conditions that guard it: see [`short_circuit`].
+//! Keeps an expression that can fail, such as a cast, behind its *guards*: the conditions and joins that remove the
+//! rows on which it would fail.
 //!
 //! ```text
 //! select * from messages join web using (hostname) where cast(fields['v'] as int) > 1
 //! ```
 //!
 //! DataFusion would push this condition below the join, where the cast fails on rows that the join was going to drop.
-//! The rules here keep the condition above the join, and push down only a lenient copy that never fails.
+//! The rules here keep the condition above the join. They push down only a *lenient* copy, which keeps the whole batch
+//! instead of failing.
 //!
-//! **Invariant.** A fallible expression sees the same rows whether the rows are hot, stored or merged, unless a limit
-//! ends the query early.
+//! Guards within one expression, as in `logger = 'web' and cast(…) > 1`, are the work of [`short_circuit`]. To keep
+//! DataFusion from reordering or moving an expression, the rules *seal* it: they disguise it as one function call.
+//!
+//! **Invariant.** A *fallible* expression, one that can fail, sees the same rows wherever the rows are kept: still in a
+//! server's memory, in a new object, or in a merged one. The only exception is a limit that ends the query early.
 use super::workarounds;
 use crate::functions::short_circuit;
 use crate::functions::short_circuit::fallible::{can_fail, node_can_fail};
@@ -47,15 +52,18 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
     builder.with_optimizer_rules(rules).with_physical_optimizer_rule(Arc::new(GuardsFirst))
 }
 
-/// Gives short circuits to the expressions of an optimised plan, and then applies [`workarounds::keys`]. Filters are
-/// left until physical planning, so that scans can still inspect the conditions. Also turns off the joins' dynamic
-/// filters in `state` where these would break the invariant.
+/// Seals each expression of an optimised plan that has a guard within it, and then applies [`workarounds::keys`].
+///
+/// The `AND` and `OR` of a sealed expression ignore an operand's failure for the rows that another operand decides.
+/// Filters are left until physical planning, so that scans can still inspect the conditions. This function also turns
+/// off the joins' dynamic filters in `state` where these would break the module's invariant.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn apply(plan: LogicalPlan, state: &mut SessionState) -> Result<LogicalPlan> {
-    // Only object scans apply the dynamic filter that a join derives from its other side. A fallible expression below a
-    // join would then see different rows for hot and stored data, so such a plan gets no dynamic filters.
+    // A join derives a *dynamic filter* from the keys of one side, and pushes it into the scans of the other. Scans of
+    // stored objects apply that filter, but scans of unstored rows do not. A fallible expression below the join would
+    // then fail or not depending on where a row is kept, so such a plan gets no dynamic filters.
     let below_joins = plan.walk_with_subqueries(|node| {
         Ok(match node {
             LogicalPlan::Join(_) if node.inputs().into_iter().any(has_fallible) => TreeNodeRecursion::Stop,
@@ -138,12 +146,15 @@ impl OptimizerRule for PushDownGuards {
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let LogicalPlan::Filter(filter) = &plan else { return self.0.rewrite(plan, config) };
         let (conditions, input) = conditions_of(filter)?;
+        // If one condition cannot pass the projection below, it may be the guard of the others. All fallible conditions
+        // must then stay above the projection too.
         let is_split = conditions.iter().any(|condition| stays_above_projection(condition, &input));
         let mut above = Vec::new();
         let mut below = Vec::new();
         for condition in conditions {
             let is_fallible = can_fail(&condition, input.schema());
             let sealed = |seal: Seal| seal.apply(condition.clone(), input.schema(), &props(config.options())).ok();
+            // `Seal::Held` marks a condition that must not move any further down.
             if Seal::Held.is_on(&condition) || (is_fallible && is_split) {
                 above.push(condition);
             } else if workarounds::must_stay_above(&condition, &input)
@@ -219,8 +230,9 @@ fn would_overtake(condition: &Expr, node: &LogicalPlan) -> bool {
     }
 }
 
-/// Wraps DataFusion's common subexpression elimination, which computes a repeated expression once, for all rows. The
-/// rule is skipped if a repeated fallible expression may have a guard.
+/// Wraps DataFusion's common subexpression elimination, which computes a repeated expression once, for all rows. That
+/// would include the rows that a guard excludes, so the rule is skipped if a repeated fallible expression may have a
+/// guard.
 #[derive(Debug)]
 struct ShareUnguarded(Rule);
 

@@ -6,6 +6,10 @@
 //!
 //! The node stops once `n` rows are newer than every unread hour. The windows together cover all time, so their
 //! boundaries affect only the cost.
+//!
+//! Rows that are not stored yet are read with the first window. From *peers*, the other servers that hold such rows,
+//! that window asks for only the newest. If those turn out not to be enough, a window without any stored hours fetches
+//! the rest.
 use crate::plan::distribution;
 use crate::scan::forward::forward_scan;
 use crate::scan::partition::{HourWindow, Hours, Pruning, WantedRows};
@@ -47,7 +51,8 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// With a higher limit, sorting twice costs more than the hours that may be skipped.
 const LIMIT_MAX: usize = 100_000;
 
-/// The number of newest days whose hours are listed one by one, so that the first windows are not empty.
+/// The number of newest days for which the store is asked which hours have rows, so that the first windows are not
+/// empty. Older days are taken as a whole.
 const DAYS_BY_HOUR: usize = 2;
 
 /// Matches may come in bursts, so growth is limited. A window has at most this multiple of the hours of all earlier
@@ -56,8 +61,7 @@ const GROWTH_MAX: usize = 4;
 /// [`GROWTH_MAX`] does not limit a window of up to this many hours.
 const SHORT_HOURS: usize = 32;
 
-/// A window without stored hours. The first window asks other listeners, the peers, for only the newest of their
-/// unstored rows. This window reads the rest of those rows, if they turn out to be needed.
+/// The window without stored hours, which fetches the rest of the peers' rows.
 const NO_HOURS: HourWindow = HourWindow { from: None, before: Some(Hour(0)) };
 
 /// Rewrites the sorts of an optimised plan that want the newest rows of a table.
@@ -134,7 +138,7 @@ impl NewestRows {
         let (scan, name) = origin(&sort.input, column)?;
         let table = Table::from_name(scan.table_name.table())?;
         let filters = unnormalize_cols(scan.filters.iter().cloned());
-        // The trace index finds fewer objects than any window.
+        // If the filters name trace IDs, the index of traces narrows the scan to fewer objects than any window would.
         let names_traces = || trace_index::wanted(&Predicate::of_filters(&filters)).is_some();
         if name != table.definition().time || scan.fetch.is_some() || names_traces() {
             return None;
@@ -277,7 +281,8 @@ struct Progress {
     node: NewestFirstExec,
     context: Arc<TaskContext>,
     rows: SendableRecordBatchStream,
-    /// The times of the rows returned so far. Hot rows come with the first window, but may be of any age.
+    /// The times of the rows returned so far. Times are needed rather than a count, because unstored rows come with the
+    /// first window but may be older than unread hours.
     times: Vec<i64>,
 }
 

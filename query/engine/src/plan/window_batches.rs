@@ -57,8 +57,9 @@ impl Function {
             ("lag" | "lead", [value, offset]) if is_one(offset) => value,
             _ => return None,
         };
-        // DataFusion does not expose whether the function was reversed or ignores nulls, so probe which rows it needs
-        // for row 5 of 10.
+        // DataFusion may have reversed the function, turning `lag` into `lead`, or the call may ignore nulls. Neither
+        // is exposed, so ask which rows the function needs to compute row 5 of 10. The previous row means a plain
+        // `lag`, and no more than the next row a plain `lead`.
         let needed = function.create_evaluator().ok()?.get_range(5, 10).ok()?;
         match (needed.start, needed.end) {
             _ if is_volatile(value) => None,

@@ -1,5 +1,5 @@
-//! Joins span *halves*. In Milo and Zipkin, client and server each report their side of a call under the same span id,
-//! and users should see a single span.
+//! Joins span *halves*. With the tracers Milo and Zipkin, client and server each report their side of a call under the
+//! same span id, and users should see a single span.
 //!
 //! | | id | service | kind | times |
 //! |---|---|---|---|---|
@@ -21,6 +21,7 @@ const PIECES_MAX: usize = 16;
 /// everything that either half reported. A span without a kind or a duration, such as a root from Milo, is stretched to
 /// cover its children.
 pub fn join(trace: &mut Trace, is_half: impl Fn(&Span) -> bool) {
+    // For each span id, the index of the joined span in `whole`, and how many rows have been joined into it.
     let mut places: HashMap<SpanId, (usize, usize)> = HashMap::new();
     let mut whole: Vec<Span> = Vec::with_capacity(trace.spans.len());
     for span in std::mem::take(&mut trace.spans) {
@@ -59,6 +60,7 @@ fn cover_children(spans: &mut [Span], places: &HashMap<SpanId, (usize, usize)>) 
     }
 }
 
+/// True if a span does not say whether it is the client's or the server's side.
 fn is_open(span: &Span) -> bool {
     !matches!(span.kind, SpanKind::Client | SpanKind::Server)
 }
@@ -86,6 +88,7 @@ fn fits(one: &Span, other: &Span) -> bool {
     one.parent_id == other.parent_id && (one.kind != other.kind || is_open(one))
 }
 
+/// Merges `half` into `whole`. The server's values win, and the client's fill in what is missing.
 fn add(whole: &mut Span, half: Span) {
     let times = times(whole, &half);
     let half_is_server = half.kind == SpanKind::Server;

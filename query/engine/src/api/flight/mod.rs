@@ -1,5 +1,8 @@
 //! Flight SQL: queries over gRPC, for ADBC, JDBC and other Arrow tools.
 //!
+//! A client asks for a result in two calls. `get_flight_info_…` returns the schema and a *ticket*, and `do_get_…`
+//! exchanges the ticket for the rows. A query's ticket contains a *handle*, which identifies the statement.
+//!
 //! No state is kept between calls: the handle of a query or prepared statement is the SQL text itself. A handle grants
 //! no permissions. Each method takes the caller's [`Permissions`] from the request, where the authentication layer has
 //! put them.

@@ -123,7 +123,12 @@ impl ShortCircuit {
         BooleanArray::new(rows, None)
     }
 
-    /// Evaluates each operand. Operands that fail are then retried on only the rows that the others left undecided.
+    /// Computes the `AND` or `OR` for a batch.
+    ///
+    /// Each operand is evaluated once, and those that fail are set aside. These are then retried on only the
+    /// *undecided* rows, whose outcome the other operands have not fixed yet. In the module's example, a cast that
+    /// fails on the whole batch is retried on only the rows of `web`. An error is returned only if it remains for an
+    /// undecided row.
     fn decide(&self, rows: &RecordBatch) -> Result<BooleanArray> {
         let count = rows.num_rows();
         let is_or = self.logic == Logic::Or;
@@ -161,8 +166,10 @@ impl ShortCircuit {
         }
     }
 
-    /// Decides each half of the batch separately. This is needed when all remaining operands fail, since each may guard
-    /// the rows for which another fails.
+    /// Decides each half of the batch separately.
+    ///
+    /// This is needed when all remaining operands fail. One operand may fail only for rows that another would decide,
+    /// and the other way round. Splitting the batch separates those rows, until one of the operands succeeds.
     fn decide_halves(&self, rows: &RecordBatch) -> Result<BooleanArray> {
         let half = rows.num_rows() / 2;
         let first = self.decide(&rows.slice(0, half))?;

@@ -59,7 +59,8 @@ pub struct SealedOutline {
     seal: Seal,
     name: String,
     is_volatile: bool,
-    /// Which arguments were nullable when `is_nullable` was determined.
+    /// Which arguments were nullable when `is_nullable` was determined. If another argument becomes nullable later, the
+    /// result counts as nullable too.
     nullable_arguments: Vec<bool>,
     is_nullable: bool,
     pub(super) can_fail: bool,

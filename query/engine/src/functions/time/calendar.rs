@@ -147,8 +147,11 @@ impl ScalarUDFImpl for CalendarBucket {
     }
 
     /// Rewrites the call to use `time_bucket`, because rollups (precomputed aggregates) and indexes can answer that
-    /// function but not `calendar_bucket`. If the zone makes no difference, `time_bucket` replaces the call. Otherwise
-    /// `time_bucket` first rounds each row's time to a step that cannot change the result.
+    /// function but not `calendar_bucket`.
+    ///
+    /// If the zone makes no difference, as for hourly buckets in Tokyo, `time_bucket` replaces the call. Otherwise
+    /// `time_bucket` first rounds each row's time to a step that cannot change the result. A day in Tokyo begins at a
+    /// whole hour of UTC, so its buckets can be computed from times that are rounded to the hour.
     fn simplify(&self, arguments: Vec<Expr>, _: &SimplifyContext) -> Result<ExprSimplifyResult> {
         let [Expr::Literal(interval, _), time, Expr::Literal(zone, _)] = arguments.as_slice() else {
             return Ok(ExprSimplifyResult::Original(arguments));

@@ -13,7 +13,9 @@
 //!
 //! Joining `children` with `spans` in the first part finds the call from `web` to `db`.
 //!
-//! In a *shared span*, as Zipkin's tracers send, the client and the server of one call report the same span ID.
+//! In a *shared span*, as Zipkin's tracers send, the client and the server of one call report the same span ID. The
+//! server's caller is then that client rather than its parent. Server spans are therefore kept apart from other
+//! children, and are counted last, once it is known which IDs are shared.
 use super::State;
 use crate::trace::find::text;
 use arrow::array::{Array, ArrayRef, AsArray, StringArray};
@@ -103,6 +105,7 @@ fn reserve<T>(list: &mut Vec<T>) {
 /// Spans that share a hash prefix.
 #[derive(Debug, Default)]
 struct Part {
+    /// Every span of the part, keyed by its own hash.
     spans: Pairs,
     /// The spans that have a parent and are not servers, keyed by the parent's hash.
     children: Pairs,
@@ -116,6 +119,7 @@ struct Part {
 #[derive(Debug, Default)]
 pub(super) struct Spans {
     parts: Vec<Part>,
+    /// The service names, indexed by service number. `numbers` is the reverse mapping.
     names: Vec<String>,
     numbers: HashMap<String, u32>,
     /// The previous row's service number. Rows are sorted by service, so this usually saves a lookup.
@@ -283,8 +287,9 @@ impl State for Spans {
                     count(parent, child);
                 }
             }
-            // Resolve each server's parent now, and store it in place of the hash. Whether the server shares its span
-            // is known only after all parts have been seen.
+            // Look up each server's parent while this part's table is filled, and store the parent's service and flags
+            // in place of its hash. The call cannot be counted yet: a client with the server's own ID may be in a later
+            // part.
             for key in &mut part.servers.keys {
                 *key = u64::from(table.parent(*key).unwrap_or(EMPTY));
             }

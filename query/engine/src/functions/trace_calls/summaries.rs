@@ -1,8 +1,11 @@
 //! The state of `summary_calls`, which counts calls between services from rows of `trace_summaries`.
 //!
-//! A row has a *shape*, which is the structure of its spans without their IDs, and a list of the span IDs. A trace with
-//! a single row is counted by its shape alone, and each distinct shape is resolved only once. The rows of any other
-//! trace are joined by span ID, so a call is counted even if its two ends were stored in different rows.
+//! A row of that table describes some or all spans of one trace. It has a *shape*, which is the structure of these
+//! spans without their IDs, and a list of the span IDs. Many traces have the same shape.
+//!
+//! If a trace has a single row, its calls follow from the shape alone, and are worked out only once for each distinct
+//! shape. The rows of any other trace are joined by span ID, so a call is counted even if its two ends were stored in
+//! different rows.
 //!
 //! ```text
 //! trace    shape                          span IDs
@@ -58,11 +61,15 @@ impl Row {
 /// The summaries of any number of traces. Besides the distinct shapes, they take 24 bytes a row and 8 bytes a span.
 #[derive(Debug, Default)]
 pub(super) struct Summaries {
+    /// The rows, divided by a hash of the trace ID. All rows of a trace are in one bucket.
     buckets: Vec<Vec<Row>>,
+    /// The span IDs of all rows. A row's IDs are together in one block.
     blocks: Vec<Vec<[u8; 8]>>,
     shapes: Vec<Shape>,
+    /// Maps an encoded shape to its index in `shapes`.
     shape_numbers: HashMap<Vec<u8>, u32>,
     services: HashMap<String, u32>,
+    /// The estimated memory of the shapes and the service names.
     shape_bytes: usize,
 }
 

@@ -1,10 +1,13 @@
-//! Cuts the [parts](super::part) of a scan into chunks, the unit of both caching and parallelism.
+//! Cuts a scan into *chunks*, each of which is aggregated and cached separately. A chunk is a run of
+//! [parts](super::part), which are small objects or stretches of large ones.
 //!
-//! Each day is cut separately, starting from its oldest object. New objects therefore usually change only the last
-//! chunk, and a sliding time range changes only the chunks of its first day. Daily objects, which each hold a whole
-//! day, are the exception: they are grouped by longer periods.
+//! A cache entry is found again only if the next query forms the same chunk. So each day is cut separately, starting
+//! from its oldest object. New objects then usually change only the last chunk, and a sliding time range changes only
+//! the chunks of its first day. *Daily* objects, which each hold a whole day, are the exception: they are grouped by
+//! longer periods.
 //!
-//! The last chunk, and any chunk in which the time range begins or ends, are cut further into [`blocks`].
+//! The chunks that do change are the last one, and any in which the time range begins or ends. These are cut further
+//! into [`blocks`], so that most of their work can still be reused.
 use super::part::Part;
 use super::window::Overlap;
 use crate::scan::objects::OPEN_BYTES;
@@ -44,7 +47,7 @@ pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>>
     let share = total / (4 * threads as u64);
     // A power of two rarely changes as the scan grows, so the chunks of earlier queries stay valid.
     let bytes_max = share.next_power_of_two().clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
-    // The hours of a large fleet would otherwise have too many chunks.
+    // A very large scan gets larger chunks than `CHUNK_BYTES_MAX`, so that it stays within `CHUNKS_MAX`.
     let bytes_max = bytes_max.max((2 * total / CHUNKS_MAX as u64).next_power_of_two());
     let mut chunks = Vec::<Range<usize>>::new();
     let mut chunk_bytes = 0;
@@ -71,8 +74,9 @@ pub(super) struct Block {
 /// Cuts a chunk into blocks, which are cached separately. `overlaps` has an entry for every part of the scan.
 ///
 /// If a chunk gains or loses parts from one query to the next, its blocks have 1, 2, 4… parts, and each begins at a
-/// multiple of its length. For example, 7 parts are cut into 4, 2 and 1. Most blocks then survive a change, and there
-/// are still only a few. Daily objects change too rarely to benefit, and are better fetched together.
+/// multiple of its length. For example, 6 parts are cut into 4 and 2. When a seventh arrives, the blocks are 4, 2 and
+/// 1, so only the new part is read. Most blocks thus survive a change, and there are still only a few. Daily objects
+/// change too rarely to benefit, and are better fetched together.
 pub(super) fn blocks(chunk: Range<usize>, overlaps: &[Overlap], is_daily: bool) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut start = chunk.start;

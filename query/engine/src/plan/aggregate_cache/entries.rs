@@ -1,6 +1,7 @@
 //! Stores the cached partial aggregates, within a limit on memory. The least recently used entries are evicted first.
 //!
-//! The cache also remembers the time range of each [part](super::part) that queries have read.
+//! The cache also remembers the earliest and latest time in each [part](super::part), a small object or a stretch of a
+//! large one. A later query can then tell, without reading a footer, whether its time range covers the whole part.
 use super::recipe::Recipe;
 use super::window::Window;
 use arrow::array::RecordBatch;
@@ -10,8 +11,9 @@ use std::sync::Arc;
 
 /// The number of entries is limited, because a lookup is a linear search.
 const ENTRIES_MAX: usize = 4_096;
-/// An entry that no lookup has found yet is dropped after this many queries. A range that ends at `now()` never recurs,
-/// and such entries would otherwise fill the cache.
+/// An entry that no lookup has found yet is dropped after this many queries. The key of an entry for the end of a time
+/// range includes the exact bound, and a bound such as `now()` never recurs. Such entries would otherwise fill the
+/// cache.
 const FIRST_USE_QUERIES_MAX: u64 = 512;
 /// One entry may take at most the cache's size divided by this number.
 const ENTRY_FRACTION: usize = 4;
@@ -22,12 +24,13 @@ const TIMES_MAX: usize = 28_000;
 /// Identifies a partial aggregate: what was computed, and over which rows of which objects.
 #[derive(Debug, Clone)]
 pub(super) struct Key {
-    /// What was computed. The recipe comes from [`Session::intern`], so that recipes can be compared by address.
+    /// What was computed: the aggregate and the operators below it, without their conditions on time. The value comes
+    /// from [`Session::intern`], so that recipes can be compared by address.
     pub(super) recipe: Arc<Recipe>,
     /// The time range of the rows that were aggregated.
     pub(super) window: Window,
-    /// For each of the recipe's other comparisons with the time column, the time range in which the comparison was
-    /// true.
+    /// For each comparison with the time column that is not a plain filter, such as one in a selected column, the time
+    /// range in which the comparison was true.
     pub(super) comparisons: Vec<Window>,
     /// A digest of the parts that were read, and of the versions of their objects.
     pub(super) objects: [u8; 32],

@@ -1,5 +1,8 @@
-//! The operator that replaces a partial aggregate: it replays the cached states of a scan's [chunks](super::chunk), and
-//! computes and records the states of the others.
+//! The operator that replaces a partial aggregate whose results are cached.
+//!
+//! A partial aggregate outputs *states*, such as a sum and a count for each group of an average. The scan below it has
+//! been cut into [chunks](super::chunk) of neighbouring objects. The operator replays the states of the chunks that are
+//! in the cache, and computes and records the states of the others.
 use super::Plan;
 use super::entries::Session;
 use super::source::Source;
@@ -111,7 +114,8 @@ impl Recorder {
     async fn advance(mut self) -> Result<Option<(RecordBatch, Recorder)>> {
         let bytes_max = self.session.entry_bytes_max();
         let Some(batch) = self.input.try_next().await? else {
-            // A query that is not strict skips unreadable objects, and such incomplete states must not be cached.
+            // A query that accepts a partial result skips unreadable objects. Such incomplete states must not be
+            // cached.
             if !self.gaps.has_skipped_objects()
                 && let Some(key) = self.source.key_after_reading(self.parts)
                 && self.bytes <= bytes_max
@@ -181,7 +185,8 @@ impl ExecutionPlan for CachedAggregateExec {
         self.started.enter(partition)?;
         let rest = self.rest.as_ref().filter(|rest| partition < rest.output_partitioning().partition_count());
         let rest = rest.map(|rest| rest.execute(partition, Arc::clone(&context))).transpose()?;
-        // A union has more partitions than there are threads; more tasks at a time would only cost memory.
+        // If the input is a union, this operator has more partitions than there are threads. Running a task in each
+        // would only cost memory, so the extra partitions take none.
         let takes_tasks = partition < context.session_config().target_partitions();
         let this = self.clone();
         let tasks = std::iter::from_fn(move || takes_tasks.then(|| this.start_next_task(&context))?);

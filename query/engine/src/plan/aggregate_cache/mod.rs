@@ -1,9 +1,12 @@
 //! A cache of partial aggregates, so that a repeated report, dashboard or alert reads only the objects that are new.
 //!
-//! DataFusion aggregates in two steps: partial aggregates over parts of the input, then a merge. Where the input is a
-//! scan of stored objects, this module cuts the scan into [chunks](chunk) and keeps each chunk's partial aggregate. A
-//! sliding time range changes the computation only for the [parts](part) at the range's ends: see [`source`]. A chunk
-//! that is not cached yet is computed from [`weighted`] rows where possible.
+//! DataFusion aggregates in two steps: partial aggregates over portions of the input, then a merge. A partial aggregate
+//! outputs *states*, such as a sum and a count for each group of an average. Where the input is a scan of stored
+//! objects, this module cuts the scan into [chunks](chunk) of neighbouring objects, and caches each chunk's states.
+//!
+//! A chunk consists of [parts](part), each a small object or a stretch of a large one. When a time range slides, only
+//! the parts at its two ends give other states than before: see [`source`]. For a chunk that is not cached yet, the
+//! scan returns equal rows as one row with a count where possible: see [`weighted`].
 //!
 //! For example, a dashboard that counts the messages of the last 24 hours does this when it refreshes:
 //!
@@ -12,10 +15,10 @@
 //! | the part in which the range now begins | read again |
 //! | the objects that the previous run covered completely | taken from the cache |
 //! | new objects | read, and added to the cache |
-//! | hot rows | read, and never cached |
+//! | rows that are not stored yet | read, and never cached |
 //!
-//! **Invariant.** Results are never stale. Every query lists the store and reads the hot rows, which are not stored
-//! yet, as usual; an entry is used only for the same [computation](recipe) over the same versions of the same objects.
+//! **Invariant.** Results are never stale. Every query lists the store and reads the unstored rows as usual. An entry
+//! is used only for the same computation, called a [recipe], over the same versions of the same objects.
 mod chunk;
 mod entries;
 mod execute;
@@ -57,6 +60,9 @@ type Plan = Arc<dyn ExecutionPlan>;
 
 /// Rewrites the partial aggregates of an optimised plan to use the cache. `threads` is the query's parallelism.
 ///
+/// `gaps` records what the query could not read. If the query had to fall back on an old listing of the store, the
+/// cache is not used, since its entries may include rows that have been erased since.
+///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt operator, which would be a defect.
 pub(crate) fn apply(plan: Plan, cache: &Arc<AggregateCache>, gaps: &Gaps, threads: usize) -> Result<Plan> {
@@ -78,8 +84,8 @@ pub(crate) fn apply(plan: Plan, cache: &Arc<AggregateCache>, gaps: &Gaps, thread
     rewritten.map(|rewritten| rewritten.data)
 }
 
-/// Turns the cacheable scans below an aggregate into tasks. The visiting methods return what remains of the given plan,
-/// or `None` if tasks cover all of it.
+/// Turns the cacheable scans below an aggregate into *tasks*, each of which replays cached states or computes missing
+/// ones. The visiting methods return what remains of the given plan, or `None` if tasks cover all of it.
 struct Split<'s> {
     session: &'s Session,
     threads: usize,

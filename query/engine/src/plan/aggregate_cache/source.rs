@@ -1,9 +1,12 @@
 //! A scan below an aggregate, and the cache keys of the scan's partial aggregates.
 //!
-//! A key includes an end of the query's time range only if that end cuts through the [parts](super::part) that the key
-//! covers. So a run of parts with rows from 10:00 to 11:00 has the same key for a range from 09:00 as for a range from
-//! 09:05. The same holds for any other comparison with the time column. A part's time range is learned from the
-//! object's footer when the part is first read.
+//! A key covers a run of [parts](super::part), which are small objects or stretches of large ones. If the key always
+//! included the query's time range, a range that slides would never find an entry again. So a key includes an end of
+//! the range only if that end cuts through the key's parts. For example, parts with rows from 10:00 to 11:00 have the
+//! same key for a range from 09:00 as for a range from 09:05. The same holds for any other comparison with the time
+//! column.
+//!
+//! A part's own time range is learned from the object's footer when the part is first read.
 use super::entries::{Key, Session};
 use super::part::Part;
 use super::recipe::{Recipe, Times};
@@ -34,9 +37,11 @@ impl Source {
         Ok(Source { scan: scan.clone(), parts, session: session.clone(), recipe: session.intern(recipe), times, time })
     }
 
-    /// Returns how the query's time range overlaps each part. A part that was never read is assumed to lie within the
-    /// range, as most do. A wrong guess only affects how chunks are cut, because the key of such a part includes the
-    /// whole range.
+    /// Returns how the query's time range overlaps each part.
+    ///
+    /// A part that was never read is assumed to lie within the range, as most do. A wrong guess only affects how the
+    /// parts are grouped. It cannot give a wrong result, because the key of a part with unknown times includes both
+    /// ends of the query's range.
     pub(super) fn overlaps(&self) -> Vec<Overlap> {
         let overlap = |part| self.known_times(part).map_or(Overlap::All, |times| self.times.window.overlap(times));
         self.parts.iter().map(overlap).collect()
@@ -67,8 +72,11 @@ impl Source {
         Key { recipe: Arc::clone(&self.recipe), window, comparisons, objects: Part::digest(parts) }
     }
 
-    /// Returns the key for what was just computed from `parts`. Returns `None` if the footers now show that the next
-    /// query will cut these parts into other blocks, or skip them.
+    /// Returns the key for what was just computed from `parts`, whose times are now known from the footers.
+    ///
+    /// Parts are cached together only if the query's time range overlaps them all in the same way. If the footers show
+    /// otherwise, or that the parts are outside the range, the next query will not ask for this key. The result is then
+    /// `None`, and nothing is cached.
     pub(super) fn key_after_reading(&self, parts: Range<usize>) -> Option<Key> {
         let overlap = |part| self.times.window.overlap(self.known_times(part).unwrap_or(Window::ALWAYS));
         let overlaps: Vec<Overlap> = self.parts[parts.clone()].iter().map(overlap).collect();

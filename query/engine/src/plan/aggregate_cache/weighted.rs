@@ -1,15 +1,18 @@
 //! Rewrites a partial aggregate over a scan so that the aggregate reads [tallied](crate::scan::objects::search::tally)
 //! rows. A tallied row stands for several equal rows, and has their count.
 //!
-//! The filters and projections between the aggregate and the scan move into the scan. Each function is replaced by one
-//! that computes the same state from the counts:
+//! For `select logger, count(*) … group by 1`, the scan then returns one row per logger with a count, instead of a
+//! row per message. The filters and projections between the aggregate and the scan move into the scan. Each function is
+//! replaced by one that computes the same *state*, or partial result, from the counts:
 //!
 //! | original | over tallied rows |
 //! |---|---|
 //! | `count(*)` | `sum(count)` |
 //! | `sum(x)` | `sum(x * count)` |
 //!
-//! The scan itself supplies the earliest and latest time, and the total duration, of the rows behind each tallied row.
+//! The equal rows may still differ in their exact time and duration. For `min` and `max` of the time, and the `sum` of
+//! the durations, the scan therefore supplies *totals*: the earliest time, the latest time and the summed duration of
+//! the rows behind each tallied row.
 //!
 //! An `unnest` stays between the aggregate and the scan, and repeats each tallied row for the items of its list.
 use super::Plan;
@@ -96,6 +99,7 @@ struct State {
     function: Arc<AggregateUDF>,
     argument: Expression,
     filter: Option<Expression>,
+    /// True if the function is a sum that stands for a count, and so must give 0 instead of null.
     is_count: bool,
 }
 
@@ -125,7 +129,7 @@ struct Rewrite {
     schema: SchemaRef,
     /// The scan's output, in terms of its table.
     scanned: ProjectionExprs,
-    /// The columns of the operator that was added last.
+    /// The output columns of the operator that was added last, as expressions over the scan's output.
     input: ProjectionExprs,
     conditions: Vec<Expression>,
     /// What the tallied scan returns.
@@ -168,7 +172,8 @@ impl Rewrite {
             Ok(if nodes > INLINED_NODES_MAX { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         };
         (inlined.walk(count).ok()? != TreeNodeRecursion::Stop).then_some(())?;
-        // The scan would also evaluate the expression for rows with an empty list, which the unnest drops.
+        // The unnest drops the rows with an empty list, so the original plan never evaluates the expression for them.
+        // The scan would, so an expression that can fail must not move there.
         let may_fail_anew = self.unnest.is_some() && can_fail_physical(&inlined, &self.schema) && !is_bucket(&inlined);
         (!may_fail_anew).then_some(inlined)
     }
@@ -184,7 +189,8 @@ impl Rewrite {
         }
         let filter = operator.downcast_ref::<FilterExec>()?;
         for condition in split_conjunction(filter.predicate()) {
-            // The scan chooses the order of its conditions, so one that can fail could overtake its guard.
+            // The scan chooses the order of its conditions. One that can fail, such as a cast, could then run before
+            // the condition that excludes the rows on which it fails. So give up the rewrite.
             let condition = self.inline(condition).filter(|it| !can_fail_physical(it, &self.schema))?;
             self.conditions.push(condition);
         }
@@ -246,6 +252,7 @@ impl Rewrite {
         self.column(expr)
     }
 
+    /// Adds the states that replace one aggregate function. Returns `None` if the function is not supported.
     fn add_function(&mut self, function: &AggregateFunctionExpr, filter: Option<&Expression>) -> Option<()> {
         let [argument] = &function.expressions()[..] else { return None };
         let argument = self.inline(argument).filter(|_| !function.is_distinct())?;
@@ -265,6 +272,8 @@ impl Rewrite {
                 self.states.push(State { is_count: true, ..sum(Arc::clone(&count), Some(and(has_value, filter))) });
             }
             name @ ("sum" | "avg") if is_float => {
+                // The scan has already summed the durations of each tallied row. Any other value is the same in all the
+                // rows behind a tallied row, and is multiplied by their count.
                 let is_summed = is_duration(&self.scanned.unproject_expr(&argument).ok()?);
                 let value = match is_summed {
                     true => self.total(|totals| &mut totals.duration, argument),

@@ -1,5 +1,8 @@
-//! Divides the partial states of one partition into buckets, and keeps the buckets in memory or on disk until the input
-//! ends.
+//! Divides the input of a final aggregate into buckets by the hash of the group keys, and keeps the buckets in memory
+//! or on disk until the input ends.
+//!
+//! The input consists of *states*: the results of partial aggregates, such as a sum and a count for an average. One
+//! group may have many states.
 //!
 //! **Invariant.** All states of a group are in one bucket, in the order in which they arrived.
 use super::Plan;
@@ -25,9 +28,11 @@ use std::sync::Arc;
 
 type Batches = BoxStream<'static, Result<RecordBatch>>;
 
-/// The same hash, modulo the number of partitions, has already chosen the partition. To keep all buckets in use, this
-/// number is a prime that is an unusual count of cores. If a bucket's table is still too large, DataFusion spills that
-/// table.
+/// The number of buckets.
+///
+/// The same hash, modulo the number of partitions, has already chosen the partition. If the two numbers had a common
+/// factor, some buckets would stay empty. So this is a prime that is an unusual count of cores. If a bucket's hash
+/// table is still too large, DataFusion spills that table.
 const BUCKETS: usize = 31;
 
 /// States up to this size are merged without buckets, since their table is small anyway.
@@ -108,8 +113,9 @@ impl States {
         held.into_iter().zip(files).map(|(held, mut file)| Ok(Bucket { spilled: file.finish()?, held })).collect()
     }
 
-    /// Merges the held states of a bucket. Unless merging halves their size, the states are removed and returned for
-    /// spilling. Groups that fit into memory therefore need no disk, however many partial states arrive.
+    /// Frees memory by merging a bucket's states into one for each group. If that halves their size, the states stay in
+    /// memory. Otherwise they are removed and returned for spilling. Groups that fit into memory therefore need no
+    /// disk, however many partial states arrive.
     async fn shrink(&self, states: &mut Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
         let bytes_before: usize = states.iter().map(held_bytes).sum();
         *states = self.merge(take(states)).await?;

@@ -55,7 +55,8 @@ impl Attempt {
         parts.into_plan(self.state.config_options(), Arc::clone(&self.store))
     }
 
-    /// Applies the last passes to a part of a plan. These passes depend on this process's caches and disk.
+    /// Applies the last rewrites to a part of a plan: the use of cached aggregates, and aggregation in buckets that can
+    /// spill. These depend on this process's caches and disk, so each process applies them to its own part.
     ///
     /// # Errors
     /// Only if DataFusion rejects a rebuilt node, which would be a defect.
@@ -73,8 +74,8 @@ impl Attempt {
         self.store.fetched_bytes()
     }
 
-    /// Returns false if the query has fallen back on an earlier listing. Other servers' caches may then still hold rows
-    /// that have since been erased.
+    /// Returns false if listing the store has failed, and the query uses an earlier listing instead. That listing may
+    /// name old versions of objects, which other servers may still have cached with rows that have since been erased.
     pub fn has_current_listings(&self) -> bool {
         self.store.gaps.trusts_caches()
     }

@@ -1,8 +1,11 @@
 //! The interface between the engine and the crate that runs one query on several servers.
 //!
-//! The engine plans every query as if it ran alone. Each attempt at the query then lets a [`Coordinator`] replace parts
-//! of the physical plan with nodes that run elsewhere. For that, the other servers lend it their worker processes. Each
-//! such *loan* has an ID. A lent worker gets its own [`Attempt`], in which it runs the parts that it is sent.
+//! Queries run in *workers*, which are child processes of a server. The engine plans every query as if it ran in one
+//! worker. An *attempt* is one run of the query; a query that restarts makes a new attempt. Each attempt lets a
+//! [`Coordinator`] replace parts of the physical plan with nodes that run elsewhere.
+//!
+//! For that, the other servers each lend the query one of their workers. Each such *loan* has an ID. A lent worker gets
+//! its own [`Attempt`], in which it runs the parts that it is sent.
 mod attempt;
 mod expressions;
 mod local;
@@ -60,9 +63,13 @@ pub trait Coordinator: Send + Sync {
     fn has_lenders(&self) -> bool;
     /// True if the attempt has failed on another server, or on the way to one.
     fn has_failed(&self) -> bool;
-    /// Fails the attempt if this server has finished its share of a stage and waits for another server's share, and the
-    /// stage has taken `patience` longer than this server would have needed alone. A server that has read as much as
-    /// this one has fetched from the store does not count. With no patience, any such wait fails the attempt.
+    /// Fails the attempt if another server lags so far behind that this server would do better alone.
+    ///
+    /// A server lags if this server has finished its own share of a stage of the plan and still waits for that server's
+    /// share, and the stage has already taken `patience` longer than this server would have needed for all shares.
+    ///
+    /// Finishing a small or cached share early proves nothing. So a server is excused if it has read at least as many
+    /// bytes as this one has fetched from the store. With zero `patience`, no server is excused.
     fn fail_if_lagging(&self, patience: Duration);
     /// Returns what the distributed parts of the plans have read so far, on all servers.
     fn scanned(&self) -> Scanned;

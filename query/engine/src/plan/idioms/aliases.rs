@@ -29,6 +29,8 @@ pub(crate) fn select_sort_keys(query: &mut Query, state: &SessionState) {
         added.push((expr, alias.clone()));
         Expr::Identifier(alias)
     };
+    // An alias that could be mistaken for an input column is selected once more, under a name that cannot. The keys
+    // that refer to the alias are then pointed at that copy.
     let copies: Vec<(String, Expr)> = confusable.into_iter().map(|(name, value)| (name, add(value))).collect();
     let copy_of = |alias: &Ident| copies.iter().find(|(name, _)| *name == normalized(alias)).map(|it| it.1.clone());
     for key in keys.iter_mut().map(|key| &mut key.expr) {
@@ -135,8 +137,10 @@ fn without_subqueries(clause: &Expr) -> Expr {
     own
 }
 
-/// Returns each alias, with its expression, whose name another selected column reads as an input. An example is the `x`
-/// of `x::date AS day, max(x) AS x`, where DataFusion's `ORDER BY x` would sort by the other column.
+/// Returns the aliases that DataFusion may confuse with an input column, each with its expression.
+///
+/// That happens if another selected column reads an input of the same name. In
+/// `SELECT x::date AS day, max(x) AS x … ORDER BY x`, DataFusion would sort by `day` instead of by the maximum.
 fn confusable(columns: &[SelectItem]) -> Vec<(String, Expr)> {
     let with_value = |column: &SelectItem| {
         let SelectItem::ExprWithAlias { expr, alias } = column else { return None };

@@ -32,9 +32,13 @@ fn has_limit(query: &Query) -> bool {
 
 /// Moves the union of a step into an inner step of the same name, so that the clauses belong to a plain query.
 ///
-/// A sort waits for the last row. So `ORDER BY` is ignored if the step has no limit and plainly no last row, which lets
-/// an outer query's limit end the recursion. It is also dropped if the rows already come in that order. Any other step
-/// keeps its sort.
+/// A sort waits for the last row, so it would never finish in an endless recursion, even if an outer query's limit
+/// needs only a few rows. `ORDER BY` is therefore dropped in two cases:
+///
+/// - The rows already come in that order, so the result is the same.
+/// - The step has no limit and plainly never ends. The result then gets a note that says so.
+///
+/// Any other step keeps its sort.
 pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     let mut sql = format!("WITH RECURSIVE step AS (SELECT 1) SELECT * FROM {}", step.alias.name);
     let has_limit = has_limit(&step.query);
@@ -60,7 +64,7 @@ pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     Ok(())
 }
 
-/// True if each row of a round is sure to make a row of the next round.
+/// True if the recursion plainly never ends, because each row of a round is sure to make a row of the next round.
 fn is_endless(step: &Cte) -> bool {
     let Some((_, next)) = sides(step) else { return false };
     let keeps_duplicates = matches!(*step.query.body, SetExpr::SetOperation { set_quantifier: SetQuantifier::All, .. });

@@ -1,7 +1,14 @@
 //! Follows each column of a plan back to the aggregates and stored fields that the column is computed from.
 //!
-//! In `select n * 8 from (select count(*) as n from messages)`, for example, the result is known to add up like a
-//! count. The same walk collects the notes on likely mistakes, such as sorting `fields['bytes']` as text.
+//! The walk gives each column an [`Origin`], which answers three questions:
+//!
+//! - Is the value a count or a sum? In `select n * 8 from (select count(*) as n from messages)`, the result still adds
+//!   up like a count, which charts and alerts need to know.
+//! - Which stored columns does the value come from, whatever the query has renamed it to?
+//! - Is the value the text of a map field or of a JSON value? Such a text often holds a number.
+//!
+//! The same walk collects *notes*: remarks on likely mistakes, which are shown with the result. For example,
+//! `order by fields['bytes']` gets a note, because it sorts `'9'` after `'10'`.
 //!
 //! Recursion is bounded by the limits on the depth of plans and expressions.
 use super::measure::Measure;
@@ -29,12 +36,14 @@ const ADDING: [&str; 5] = ["count", "sum", "approx_distinct", "hashed_distinct",
 const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
 /// The aggregates and window functions, besides `min` and `max`, that return one of their input values.
 const PICKING: [&str; 8] = ["any_value", "arg_max", "arg_min", "first_value", "lag", "last_value", "lead", "nth_value"];
-/// The functions whose result still counts as the text of a field if an argument is.
+/// The functions that pass a field's text on, so that sorting their result is still sorting that field as text.
+/// `TO_KEY` and `FROM_KEY` are the internal calls around a `min` or `max` that orders texts as numbers.
 const KEEPING_TEXT: [&str; 6] = ["coalesce", "nvl", "nullif", "btrim", TO_KEY, FROM_KEY];
 
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Origin {
+    /// Whether the value is a count or a sum, or is computed from one.
     pub(super) measure: Measure,
     /// True if the value depends on no column.
     is_constant: bool,
@@ -42,8 +51,10 @@ pub(super) struct Origin {
     is_group_key: bool,
     /// If the value is the text of a map field or JSON value, the SQL that names that field, such as `fields['bytes']`.
     text_of: Option<String>,
+    /// What is known of the stored columns that the value comes from.
     source: Source,
-    /// True for a `min` or `max` that is computed purely in text order, even if the texts are numbers.
+    /// True for a `min` or `max` that is computed purely in text order, in which `'9'` beats `'10'`. Using such a value
+    /// as a number gets a note.
     is_text_extreme: bool,
     /// True for a time that is computed from a result of `from_unixtime`, and that still has no zone.
     is_unix_time: bool,
@@ -260,6 +271,8 @@ impl Lineage<'_> {
             self.in_text_order.extend(operands.iter().filter_map(Origin::ordered_as_text));
         }
         self.note_misspelt_day(expr, &operands);
+        // Start from all that holds for the operands, and then take away what this operation does not preserve. For
+        // example, `sum(x) * 8` still adds up, but `sum(x) + 8` does not.
         let mut origin = Origin::of_all(&operands);
         self.follow_times(expr, &mut origin, input.schema);
         origin.measure.adds_up &= keeps_sums(expr, &operands);
@@ -287,6 +300,7 @@ impl Lineage<'_> {
         origin
     }
 
+    /// Adds a note if `operation` compares the text column `dt`, a row's day, with a text in another format.
     fn note_misspelt_day(&mut self, operation: &Expr, operands: &[Origin]) {
         if let Some(day_at) = operands.iter().position(|operand| operand.source.has_day) {
             self.mistakes.extend(mistakes::beside_partition_day(operation, day_at == 0));
@@ -315,6 +329,8 @@ impl Lineage<'_> {
         let of_arguments = Origin::of_all(&arguments).measure;
         let adds_up = ADDING.contains(&name);
         let counts_rows = adds_up || COLLECTING.contains(&name);
+        // An aggregate such as `max` of a total for the whole time range is still that total. A sum or count of it is
+        // not.
         let is_total = of_arguments.is_total && !counts_rows;
         let first = arguments.first().cloned().unwrap_or_default();
         let measure = Measure { grows: counts_rows || of_arguments.grows, adds_up, is_total };

@@ -1,5 +1,8 @@
-//! Works out from a plan how each column could change if missing rows arrived: the column's [`Bound`]. Anything that is
-//! not known to be safe is assumed to be unsafe.
+//! Works out from a plan how each column could change if missing rows arrived: the column's [`Bound`].
+//!
+//! Rows are missing if part of the store cannot be read. A count is then a `Lower` bound of the true count, and a
+//! minimum is an `Upper` bound. An `Unknown` value may go either way, and a `Doubtful` value's whole row may vanish.
+//! Anything that is not known to be safe is assumed to be unsafe.
 //!
 //! | query | bound |
 //! |---|---|
@@ -30,7 +33,8 @@ const RISING: [&str; 10] =
 #[derive(Debug, Clone, Copy)]
 struct Value {
     bound: Bound,
-    /// True if the query itself may have made the value negative.
+    /// True if the query itself may have made the value negative, as by a subtraction. More rows can then lower a sum
+    /// of the value, and a product with it need not rise with the other factor.
     is_signed: bool,
 }
 
@@ -114,8 +118,11 @@ impl Scope<'_> {
         }
     }
 
-    /// After a sort and a limit, missing rows could displace the current ones. Only the first sort key has a bound,
-    /// since a displacing row's key is at least as extreme.
+    /// Returns the bounds of the columns above a limit.
+    ///
+    /// After a sort and a limit, missing rows could displace the current ones, so most columns could change in any way.
+    /// The first sort key is the exception. With `order by n desc limit 1`, a displacing row has an `n` at least as
+    /// high, so `n` can only rise.
     fn limited(&self, limit: &Limit) -> Vec<Value> {
         let mut columns = vec![UNKNOWN; limit.input.schema().fields().len()];
         match limit.input.as_ref() {

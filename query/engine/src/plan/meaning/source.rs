@@ -1,7 +1,7 @@
 //! Tracks which stored columns a value comes from, whatever the query has renamed it to.
 //!
-//! The dialect's rules and the notes depend on this. For example, `day` in `select dt as day` is still treated as `dt`,
-//! the column that has each row's day as text.
+//! The rules of metlog's SQL dialect, and the notes on likely mistakes, treat some columns specially. One is `dt`,
+//! which has each row's day as text. With this module, `day` in `select dt as day` is still treated as `dt`.
 use arrow::datatypes::Field;
 
 /// The stored text columns that have a fixed format, and never hold numbers. An ID such as `…00e5` would parse as a
@@ -17,12 +17,14 @@ pub(crate) struct Source {
     pub(super) has_day: bool,
     /// True if the value is null or a copy of a result of `from_unixtime` in every row.
     pub(crate) has_only_unix_times: bool,
-    /// True if the text may be a number: for what senders have written, such as a field or a label, and for a computed
-    /// value. False for `dt`, a trace or span ID, a constant, and a cast to text.
+    /// True if the text may spell a number, so that `min` and `max` should put `'9'` before `'10'`. This holds for what
+    /// senders have written, such as a map field, and for a computed value. It is false for `dt`, a trace or span ID, a
+    /// constant, and a cast to text.
     pub(crate) may_spell_numbers: bool,
-    /// True for the `min` or `max` of a text that may spell numbers, and for the sort key that `number_order` makes of
-    /// a text.
+    /// True for the `min` or `max` of a text that may spell numbers. Also true for the sort key with which such a `min`
+    /// or `max` is computed (see `functions::operators::number_order`).
     pub(crate) is_number_extreme: bool,
+    /// True if the value is computed from the column `severity`.
     has_severity: bool,
     /// True if the value counts or adds up rows, or reads a column other than the severity, a map or a list.
     has_other: bool,
@@ -82,8 +84,9 @@ impl Source {
         self.has_day && self.has_only_days
     }
 
-    /// False for an integer that is known not to be a severity, such as `pid`. Numbers that the query itself supplies
-    /// may be severities.
+    /// True if a name such as `'error'` may stand for a severity's number when it is compared with this integer. False
+    /// for an integer that is known to be something else, such as `pid`. Numbers that the query itself supplies may be
+    /// severities.
     pub(crate) fn may_be_severity(self) -> bool {
         self.has_severity || !self.has_other
     }

@@ -5,6 +5,10 @@
 //! `select severity, count(*) from messages group by 1` becomes the sum of two aggregates: the original one over the
 //! hours without a tally, and `select severity, sum(rows) … group by 1` over the tallies. A query that covers no busy
 //! hour is left unchanged.
+//!
+//! A tally counts its rows in several ways, called *groupings*: for example by minute, or by host. The query uses the
+//! first grouping that has every column that it needs. A query that tells rows apart by no more than their hour uses
+//! the plain row counts in the *catalog*, the list of stored objects.
 use super::uniform::{depends_only_on, is_bucket_of_time, is_partition};
 use super::{Input, TIME, column_name};
 use crate::scan::counts::{Counted, Wanted};
@@ -33,7 +37,8 @@ use std::sync::Arc;
 /// Rewrites the counts of an optimised plan.
 ///
 /// # Errors
-/// If the hot rows cannot be taken, or the store fails a strict query.
+/// If the rows that are not stored yet cannot be fetched, or if the store fails and the query does not accept a partial
+/// result.
 pub(crate) async fn apply(mut plan: LogicalPlan, state: &SessionState, sources: &Arc<Sources>) -> Result<LogicalPlan> {
     let mut counts: Vec<Count> = Vec::new();
     plan.walk_with_subqueries(|node| {
@@ -70,7 +75,8 @@ struct Count {
 }
 
 impl Count {
-    /// Returns `None` if the aggregate does more than count, or distinguishes rows that every tally grouping merges.
+    /// Returns `None` if the aggregate does more than count, or needs a column that no grouping has. `is_restricted`
+    /// says that the user may see only some loggers.
     fn from_aggregate(aggregate: &Aggregate, state: &SessionState, is_restricted: bool) -> Option<Count> {
         let input = Input::from_plan(&aggregate.input)?;
         let table = input.table;
@@ -81,7 +87,8 @@ impl Count {
         let is_range = |filter: &Expr| time_range::range(TIME, &Predicate::from_expr(filter)).is_some();
         let (ranges, filters): (Vec<Expr>, Vec<Expr>) = input.filters.iter().cloned().partition(is_range);
         let is_enough = |grouping: &Option<Grouping>| {
-            // The catalog's plain row counts are not split by logger, so a restricted reader cannot use them.
+            // The catalog's plain row counts include all loggers, so they are of no use to a user who may see only
+            // some.
             let is_available = if grouping.is_some() { table == Table::Messages } else { !is_restricted };
             let mut expressions = groups.iter().chain(&filters).chain(conditions.iter().flatten());
             is_available

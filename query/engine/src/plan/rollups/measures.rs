@@ -85,6 +85,8 @@ fn stored(argument: &Expr, combine: Combine) -> Option<Expr> {
         && column_name(map) == Some("percentiles")
     {
         let key = key.as_literal()?.try_as_str()??;
+        // A rollup combines each entry of `percentiles` in one fixed way, such as `upper_90` by its maximum, so only
+        // that aggregate can use the entry. Keys with `sent::PREFIX` are not percentiles.
         return (!key.starts_with(sent::PREFIX) && Combine::of_percentile(key) == combine).then(|| argument.clone());
     }
     let source = column_name(argument)?;

@@ -1,6 +1,7 @@
 //! Decides which expressions are *uniform*: have the same value for all the rows that one rollup row combines.
 //!
-//! A series' name is uniform, and so is `date_trunc('hour', timestamp)`. The bare `timestamp` is not.
+//! A rollup row combines the rows of one metric series for a minute or an hour, its *resolution*. So a series' name is
+//! uniform, and so is `date_trunc('hour', timestamp)`. The bare `timestamp` is not.
 use super::{TIME, column_name};
 use crate::walk::Walk;
 use arrow::datatypes::{DataType, IntervalMonthDayNano, TimeUnit};
@@ -84,7 +85,8 @@ fn is_time(expr: &Expr) -> bool {
     column_name(uncast(expr)) == Some(TIME)
 }
 
-/// True for `timestamp - interval '1 microsecond'`, the last instant of a row's window.
+/// True for `timestamp - interval '1 microsecond'`. A metric row's `timestamp` is the end of the period that the row
+/// measures, so this is the last instant within that period.
 fn is_end_of_window(expr: &Expr) -> bool {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Minus, right }) = uncast(expr) else { return false };
     let microsecond = ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(0, 0, 1_000)));

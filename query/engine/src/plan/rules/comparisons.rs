@@ -47,8 +47,8 @@ pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
         }
         Expr::BinaryExpr(binary) => binary.op,
         Expr::Between(test) => {
-            // The lower bound must be the worse severity. Reversed bounds would match nothing, so they get the error of
-            // `>=`.
+            // Worse severities have lower numbers, so the lower bound must be the worse one. Reversed bounds would
+            // match nothing. Treat them as `>=`, for which `number_severity` returns an error that explains the order.
             let bounds = severity_named(&test.low).zip(severity_named(&test.high));
             let is_reversed = bounds.is_some_and(|(low, high)| low.number() > high.number());
             if is_reversed { Operator::GtEq } else { Operator::LtEq }
@@ -63,7 +63,8 @@ pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
     }
     let has_severity = values.iter().any(|value| severity_named(value).is_some())
         && integers.iter().all(|integer| scope.source_of(integer).may_be_severity());
-    // Prefer doubles where they are exact, because they are faster and indexes store them.
+    // Prefer doubles where they are exact. They are faster than decimals, and an object's search index stores numeric
+    // fields as doubles, so it can answer the comparison.
     let kind = if integers.iter().all(|it| fits_double(it, schema)) { DataType::Float64 } else { EXACT };
     for (at, value) in values.into_iter().enumerate() {
         let operator = operator.swap().filter(|_| at == 0).unwrap_or(operator);
@@ -73,8 +74,8 @@ pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
     Ok(has_changed)
 }
 
-/// True for an integer, or a decimal with few digits, such as `rank() + 1`. DataFusion would round a text to that
-/// type's precision.
+/// True for an integer, or a decimal with few digits, such as `rank() + 1`. DataFusion would cast a text that is
+/// compared with such a value to the same type, which cannot hold every fraction.
 fn is_coarse(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|kind| kind.is_integer() || matches!(kind, DataType::Decimal128(..=21, ..=17)))
 }

@@ -39,8 +39,10 @@ pub(super) fn check_overflow(expr: Expr, schema: &DFSchema) -> Result<Transforme
     Seal::Checked.apply(arithmetic, schema, &ExecutionProps::new()).map(Transformed::yes)
 }
 
-/// Adds up 64-bit integers as decimals, and casts the sums back, which fails on overflow. This pass must run after the
-/// workarounds, which would otherwise hide the added cast from the optimiser.
+/// Adds up 64-bit integers as decimals, and casts the sums back, which fails on overflow.
+///
+/// This rewrite must run after those in `plan::workarounds`. They hide certain casts inside opaque function calls, and
+/// would hide the added cast from the optimiser too.
 pub(crate) fn widen_sums(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     replace_calls(node, widened, |mut sums| sums.remove(0))
 }

@@ -1,8 +1,13 @@
 //! The rules of metlog's SQL dialect: what an expression means, whichever version of DataFusion computes it.
 //!
+//! For example, `fields['took'] > 1` compares numbers, and an integer overflow is an error. The rules run at three
+//! stages: while SQL is planned ([`Arithmetic`]), before DataFusion's *type coercion* inserts implicit casts
+//! ([`as_written`]), and after it ([`as_coerced`]).
+//!
 //! **Invariant.** A rule depends only on an operation's operands: their types, their constant values, and the stored
 //! columns that they [come from](Scope). So a result never depends on the alias that a query gives a column, on the
-//! columns beside it, or on how the value is used later. A likely mistake gets a note in `meaning` rather than a rule.
+//! columns beside it, or on how the value is used later. SQL that is merely a likely mistake is not rewritten: the
+//! module `meaning` adds a note to its result instead.
 mod comparisons;
 mod constants;
 mod extremes;

@@ -1,5 +1,8 @@
 //! Rules that keep dates and times from losing their hours, their zone or the fraction of a second.
 //!
+//! A *local time* is a timestamp in a zone other than UTC, such as `timestamp AT TIME ZONE 'Asia/Tokyo'`. A *length* is
+//! an interval or a duration.
+//!
 //! | expression | rule |
 //! |---|---|
 //! | a date `+ interval '1 hour'` | the sum is a timestamp, not a date |
@@ -188,8 +191,12 @@ fn read_as_time(conversion: &mut Expr) -> Option<&mut Expr> {
     }
 }
 
-/// Converts `dt` to a date with `try_cast`, where the query casts it or compares it with a date. That cast never fails.
-/// Saying so lets a condition on it pass below joins and aggregates, to the scan. Returns true if anything changed.
+/// Converts the text column `dt`, a row's day, to a date with `try_cast`, where the query casts it or compares it with
+/// a date. Returns true if anything changed.
+///
+/// A plain cast from text counts as an expression that can fail, and a condition with such a cast is kept above joins
+/// and aggregates. But `dt` is always a valid day, so `try_cast` gives the same result and lets the condition reach the
+/// scan.
 pub(super) fn read_days(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> bool {
     let is_day = |value: &Expr| matches!(value.get_type(schema), Ok(DataType::Utf8)) && scope.source_of(value).is_day();
     if let Expr::Cast(Cast { expr: value, field }) = expr

@@ -5,8 +5,9 @@
 //! | `count(distinct a), count(distinct b) … group by k` | one aggregate for each count, joined on `k` |
 //! | `sum(x) over (partition by k)` | `sum(x) … group by k`, joined to the rows on `k` |
 //!
-//! The first rewrite helps because DataFusion turns a lone `count(distinct a)` *into groups*: it groups by `a` as well,
-//! instead of keeping a set of values in memory.
+//! The original forms keep all their values in memory, whereas a `GROUP BY` can spill to disk. The first rewrite helps
+//! because DataFusion turns a lone `count(distinct a)` *into groups*: it groups by `a` as well, instead of keeping a
+//! set of values in memory. DataFusion does not do so if one node has several distinct aggregates.
 //!
 //! Both rewrites read the input more than once, so they apply only if the input has the same rows each time.
 use crate::walk::any_node;
@@ -22,6 +23,7 @@ use datafusion::logical_expr::{Distinct, ExprSchemable, Window, ident, lit, when
 use datafusion::optimizer::AnalyzerRule;
 use std::sync::Arc;
 
+/// The name of metlog's aggregate that counts distinct hashes. Like `count(DISTINCT …)`, it keeps a set of values.
 const HASHED_DISTINCT: &str = "hashed_distinct";
 
 #[derive(Debug)]
@@ -157,8 +159,8 @@ impl Groups {
         let on = self.keys.iter().cloned().zip(keys.iter().cloned()).collect();
         let groups = Arc::new(self.plan.clone());
         let nulls = NullEquality::NullEqualsNull;
-        // Every row has a group, so an inner join would do. But the optimiser merges inner joins, and would then apply
-        // one null rule to all of them.
+        // Every row has a group, so an inner join would do. But the optimiser merges neighbouring inner joins, and the
+        // merged joins either all match null keys or all do not. A right join is not merged.
         Join::try_new(groups, Arc::new(rows), on, None, JoinType::Right, JoinConstraint::On, nulls, false)
             .map(LogicalPlan::Join)
     }

@@ -7,13 +7,16 @@
 //! This result must be empty. But DataFusion copies a step to each use, and each copy of the limit may pick other rows.
 //! So such a step becomes a table with a plan of its own, which runs once and computes only what the uses read.
 //!
-//! 1. [`mark`] finds these steps as soon as the SQL is planned, while the copies still share one allocation.
+//! 1. [`mark`] finds these steps as soon as the SQL is planned, while the copies still share one allocation and so can
+//!    be recognised by their address.
 //! 2. [`extract`] replaces the copies with scans of a [`Step`].
-//! 3. Once the step's readers are optimised, [`Step::plan_for`] gives the step's own plan.
+//! 3. The plans that scan the step, its *readers*, are optimised. That shows which columns and rows they need, and
+//!    [`Step::plan_for`] narrows the step's own plan to these.
 //! 4. [`Step::set_rows`] takes the physical form of that plan, before the readers' physical plans are made.
 //!
-//! A shared step computes each aggregate for the groups of all uses, so a cast in it may fail for a group whose result
-//! no use reads. The query is then tried again with [`Sharing::UnlessAggregated`].
+//! Sharing can make a query fail. Say one use reads `sum(cast(v as int))` for the group `a`, and another reads only
+//! `count(*)` for the group `b`. The shared step computes both aggregates for both groups, so a bad `v` in `b` fails
+//! the cast although no use reads that sum. The query is then tried again with [`Sharing::UnlessAggregated`].
 mod rows;
 mod table;
 

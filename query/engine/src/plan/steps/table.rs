@@ -1,5 +1,8 @@
-//! Presents a shared `WITH` step as a table. The columns and conditions that the table's scans ask for are pushed into
-//! the step's own plan.
+//! Presents a `WITH` query, or *step*, as a table, so that it runs once however often it is used.
+//!
+//! The columns and conditions that the table's scans ask for are pushed into the step's own plan. For example, if one
+//! use has `where dt = 'a'` and another has `where dt = 'b'`, the step computes only the rows with
+//! `dt = 'a' or dt = 'b'`. The *readers* are the plans that scan the table.
 use super::rows::{Rows, StepExec};
 use crate::functions::short_circuit::fallible::can_fail;
 use crate::scan::forward::forward_scan;
@@ -63,7 +66,8 @@ impl Step {
         let mut rows = Arc::new(self.plan.clone());
         let conditions: Option<Vec<Expr>> = scans.iter().map(|scan| conjunction(scan.filters.clone())).collect();
         if let Some(is_wanted) = conditions.and_then(disjunction) {
-            // The whole condition stays above an aggregate if it mentions a result, but the part on the keys can pass.
+            // The optimiser cannot push a condition below an aggregate if the condition mentions one of its results. So
+            // add the part that concerns only the grouping keys as a separate condition, which can be pushed.
             let is_wanted = match on_scanned_columns(&is_wanted, &self.plan) {
                 Some(on_keys) if on_keys != is_wanted => on_keys.and(is_wanted),
                 _ => is_wanted,
@@ -173,7 +177,8 @@ impl TableProvider for Step {
     }
 
     /// Pushdown is inexact: the step keeps the rows that any use wants, so each use must filter again. A condition that
-    /// can fail is not pushed, so that it stays behind its guards.
+    /// can fail, such as a cast, is not pushed. In the step it would also see the rows that this use's other conditions
+    /// exclude.
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
         let schema = DFSchema::try_from_qualified_schema(self.name.clone(), &self.schema)?;
         let support = |filter: &&Expr| match can_fail(filter, &schema) || filter.contains_outer() {

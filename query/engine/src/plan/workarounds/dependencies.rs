@@ -1,6 +1,7 @@
 //! Hides DataFusion's functional dependencies: the belief that the keys of a grouped subquery determine its other
 //! columns.
 //!
+//! For example, in `select host, count(*) as n … group by host`, each `host` has one row, and so determines `n`.
 //! DataFusion wrongly keeps that belief after a join and another `GROUP BY`, after `unnest` (datafusion#25892), and for
 //! a cast of a key. The optimiser then adds keys to `GROUP BY`, and drops keys, joins and `DISTINCT`. No stored table
 //! declares keys, so hiding the dependencies loses little.
@@ -68,6 +69,7 @@ pub(super) fn are_sound(plan: &LogicalPlan) -> bool {
     })
 }
 
+/// True if one of the node's inputs declares a functional dependency.
 fn sees_any(node: &LogicalPlan) -> bool {
     node.inputs().iter().any(|input| !input.schema().functional_dependencies().is_empty())
 }

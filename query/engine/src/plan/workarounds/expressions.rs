@@ -1,6 +1,9 @@
 //! Corrects the operators and functions that DataFusion simplifies or evaluates wrongly.
 //!
-//! The usual remedy is to *seal* the operation as an opaque function call, which the simplifier leaves alone.
+//! The usual remedy is to *seal* the operation as an opaque function call, which the simplifier leaves alone. With
+//! `Seal::Operation`, the outermost operation moves into the function, and only its operands can still be simplified.
+//! With `Seal::Hidden`, the function just returns its argument, which keeps the expression from being combined with
+//! those around it.
 use super::{calls, groups, similar};
 use crate::functions::short_circuit::fallible::{can_fail, is_regex, is_widening};
 use crate::functions::short_circuit::sealed::{Seal, is_literal};
@@ -39,11 +42,13 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         Expr::SimilarTo(like) => similar::to_regex_match(like, schema)?,
         // `x ^ x` would become 0, even if `x` is null.
         Expr::BinaryExpr(BinaryExpr { op: Operator::BitwiseXor, .. }) => seal(Seal::Operation, expr)?,
-        // A pattern that is folded into a literal later would bypass `regex::kept`.
+        // DataFusion rewrites some literal patterns wrongly, and `regex::kept` protects the literals in the SQL from
+        // that. A constant expression becomes a literal only later, so it needs a seal instead.
         Expr::BinaryExpr(ref binary) if is_regex(binary.op) && is_computed_constant(&binary.right) => {
             seal(Seal::Operation, expr)?
         }
-        // Two `IN` lists on one value are combined as sets, and an empty set becomes false even for null.
+        // Two `IN` lists on one value are combined as sets. `x IN (1) AND x IN (2)` would become false, although it
+        // must be null if `x` is null.
         Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right })
             if listed(&right).is_some_and(|it| listed(&left) == Some(it) && it.nullable(schema).unwrap_or(true)) =>
         {
@@ -145,8 +150,12 @@ fn compared(condition: &Expr) -> Option<&Expr> {
     }
 }
 
-/// True for a cast that changes values, but that DataFusion would drop from a comparison with a literal. Also true for
-/// a cast that changes the order of values, because pruning casts only an object's smallest and largest value.
+/// True for a cast that must be hidden from DataFusion. There are two kinds:
+///
+/// - A cast that changes values, such as from a double to an integer. DataFusion would drop the cast from a comparison
+///   with a literal.
+/// - A cast that changes the order of values, such as from a timestamp to a time of day. To skip an object, DataFusion
+///   casts only the object's smallest and largest value, and takes the results for the new bounds.
 fn is_lossy_cast(expr: &Expr, schema: &DFSchema) -> bool {
     let (operand, to) = match expr {
         Expr::Cast(cast) => (&cast.expr, cast.field.data_type()),

@@ -1,5 +1,9 @@
 //! Works around the bugs of DataFusion 55: each known case is rewritten, spared the faulty optimisation, or refused.
 //!
+//! The functions here run at different stages of planning. *Type coercion* is the stage in which DataFusion inserts
+//! implicit casts. A *dynamic filter* is a condition that a sort, a join or an aggregate passes to a scan, and tightens
+//! while the query runs.
+//!
 //! `tests/upstream.txt` has cases for each workaround, with references to DataFusion's bug reports. A case fails once
 //! DataFusion alone gets it right. The workaround can then be removed, if the cases of `tests/corrections.txt` still
 //! pass.

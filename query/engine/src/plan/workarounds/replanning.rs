@@ -43,8 +43,9 @@ pub(crate) async fn plan(state: &SessionState, mut statement: Statement, sql: &s
             Fault::UngroupedSortKey if !form.names_sort_keys => form.names_sort_keys = true,
             Fault::Collision | Fault::LostSortKey if !form.separates_aliases => form.separates_aliases = true,
             Fault::Ungrouped | Fault::UngroupedSortKey => {
-                // A column need not be in `GROUP BY` if the keys of its subquery are. That takes the functional
-                // dependencies, so plan again without hiding them.
+                // A column need not be in `GROUP BY` if it comes from a grouped subquery whose keys all are, since the
+                // keys determine the column. DataFusion knows that from its functional dependencies, which are normally
+                // hidden because they can be wrong. So plan again with them, and accept the plan only if it is safe.
                 let with_keys = SessionStateBuilder::new_from_existing(state.clone());
                 let with_keys = with_keys.with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(Requalify)]);
                 let with_keys = Box::new(with_keys.build());

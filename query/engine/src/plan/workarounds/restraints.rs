@@ -14,7 +14,8 @@ type Rule = Arc<dyn OptimizerRule + Send + Sync>;
 enum Restraint {
     /// The rule is skipped for the plans that match.
     Skips(fn(&LogicalPlan) -> bool),
-    /// The rule sees no [`dependencies`] in the inputs of the nodes that match.
+    /// The rule is not told which columns are unique keys in the inputs of the nodes that match. DataFusion's beliefs
+    /// about that can be wrong: see [`dependencies`].
     SeesNoKeys(fn(&LogicalPlan) -> bool),
 }
 

@@ -1,4 +1,8 @@
 //! Refuses the clauses that DataFusion parses, and then ignores or plans as something else.
+//!
+//! [`ignored`] lists the ignored clauses. This module also refuses `INTERSECT ALL` and `EXCEPT ALL`, and the use of a
+//! *merged key*. In `a FULL JOIN b USING (id)`, a bare `id` must merge both sides, as `coalesce(a.id, b.id)` does.
+//! DataFusion takes `a.id`, which is null for the rows that only `b` has.
 use super::ignored::{self, Refusal};
 use super::refused;
 use crate::error::Error;

@@ -1,5 +1,7 @@
-//! Translates predicates into the filter language, in which searches such as `logger=shop declined` are written. Other
-//! listeners understand this language whichever release they run.
+//! Translates predicates into the filter language, in which searches such as `logger=shop declined` are written.
+//!
+//! A query sends these filters to the other *listeners*, the servers that receive rows, when it asks them for the rows
+//! that they have not stored yet. Every release understands this language.
 //!
 //! A translation may match more rows than the predicate, but never fewer. For example, `payload like 'a%refused%'`
 //! becomes a search for `refused` in the payload.
@@ -73,7 +75,8 @@ impl Names {
             _ => as_text(constant).filter(|_| matches!(operator, Operator::Eq | Operator::NotEq))?.to_owned(),
         };
         let name = self.value(subject)?;
-        // Unlike SQL, `logger!=app.log.1` also excludes the rows that were read from that file.
+        // In the filter language, `logger!=app.log.1` also excludes the rows that were read from a file of that name.
+        // The filter would match fewer rows than the SQL does, so such a comparison is not translated.
         let excludes_more = name == "logger" && operator == Operator::NotEq && !logs_of_logger(&constant).is_empty();
         (!excludes_more).then(|| term(&name, &operator.to_string(), &constant))
     }

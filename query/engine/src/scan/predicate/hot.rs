@@ -1,5 +1,8 @@
-//! Turns predicates into the [`Pushdown`] that listeners apply to their *hot* rows, which are not stored yet. A
-//! predicate that a pushdown cannot express is left out, which only lets more rows through.
+//! Turns predicates into a [`Pushdown`]: a filter that is sent along with a request for rows that are not stored yet.
+//!
+//! Such *hot* rows are held by the *listeners*, the servers that received them. A listener applies the pushdown so that
+//! it need not return all of its rows. A predicate that a pushdown cannot express is left out, which only lets more
+//! rows through.
 //!
 //! A pushdown has separate types because it is a wire format, which listeners that run other releases read too.
 use super::pattern::{Needle, Part};
@@ -75,8 +78,10 @@ fn translate(predicate: &Predicate, depth: usize) -> Option<Condition> {
     }
 }
 
-/// Translates a single test or a negated one. Only an exact test can be negated, which means a text test that is not
-/// applied to the items of a list.
+/// Translates a single test or a negated one.
+///
+/// A translation may match more rows than the predicate does. The negation of such a translation would match too few,
+/// so only exact translations are negated. These are the text tests that are not applied to the items of a list.
 fn leaf(predicate: &Predicate) -> Option<(Operand, Test)> {
     match predicate {
         Predicate::Test(subject, op) => test(subject, op),

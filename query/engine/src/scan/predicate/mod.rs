@@ -1,8 +1,11 @@
 //! Defines the conditions that are pushed down into a scan, and recognises them in DataFusion's expressions.
 //!
-//! A scan turns each filter into a [`Predicate`] once. Each source of rows then uses the predicates that it
-//! understands. *Hot* rows are not stored yet, *peers* are the other listeners, and a *pushdown* is a filter in a form
-//! that can be sent to a listener.
+//! A scan turns each filter into a [`Predicate`] once. For example, `fields['app'] = 'shop'` becomes a test with the
+//! [`Subject`] `fields['app']` and the [`Op`] `= 'shop'`. Each source of rows then uses the predicates that it
+//! understands.
+//!
+//! A *listener* is a server that receives rows, and its *peers* are the other listeners. *Hot* rows have been received
+//! but are not stored yet. A *pushdown* is a filter in a form that can be sent to a listener.
 //!
 //! | module | makes | for |
 //! |---|---|---|

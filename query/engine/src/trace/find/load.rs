@@ -1,4 +1,9 @@
-//! Loads whole traces, by reading rows of `spans` in pages and converting the rows to spans.
+//! Loads whole traces: reads their rows from the table `spans`, and converts the rows to [`Span`] values.
+//!
+//! A large trace does not fit into the result of one query. Its spans are read in *pages*, each of which is a range of
+//! start times. The rows are collected in a [`Found`], which reserves memory for them and for the response that is
+//! built from them. A load that needs several reads first waits for its *turn* (`take_turn`): only one such load runs
+//! at a time, since two could each take half of the memory and then wait for the other's half.
 use super::{Columns, SPANS_A_PAGE, SPANS_MAX, SpanScan, Traces, sql, text};
 use crate::error::{Error, ErrorKind};
 use crate::memory::results::ResultMemory;
@@ -17,8 +22,8 @@ pub(super) const IDS_AT_ONCE: usize = 1_000;
 /// A read that exceeds a limit is split into smaller reads only if it has more spans than this.
 const PAGE_MIN: usize = 100;
 
-/// The value of the column `source` for the format that reports a call as two *half* spans, one from the client and one
-/// from the server. The halves are always joined.
+/// The value of the column `source` for spans from Milo, a tracer for Thrift. Milo reports a call as two *halves*:
+/// spans with the same id, one from the client and one from the server. Readers always see the halves joined.
 pub(super) const IN_HALVES: &str = "milo";
 
 /// Joins the halves that Milo's client and server each reported of a call into one span.
@@ -32,6 +37,7 @@ pub(super) fn join_halves(trace: &mut Trace) {
 #[derive(Debug, Default)]
 pub struct Found {
     rows: Vec<Spans>,
+    /// The ids of the requested traces, in the order in which they are returned.
     order: Vec<TraceId>,
     /// The position of each span in the result, keyed by trace id, span id and start. Empty if whole traces were
     /// loaded.
@@ -137,8 +143,10 @@ impl Traces {
         Ok(found)
     }
 
-    /// Adds the spans that match `condition` to `found`. A few spans are read at once, and many spans are read in
-    /// ranges of start times with about one page each.
+    /// Adds the spans that match `condition` to `found`.
+    ///
+    /// If the spans fit into one page, a single read is enough. Otherwise only their start times are read first, and
+    /// are divided into ranges of about one page each. A range whose query exceeds a limit is divided again.
     async fn read(&self, condition: &str, found: &mut Found) -> Result<(), Error> {
         let few = SpanScan { columns: None, conditions: vec![condition.to_owned()], limit: SPANS_A_PAGE + 1 };
         match self.scan(few).await {
@@ -205,8 +213,10 @@ fn unreadable(error: &arrow::error::ArrowError) -> Error {
 }
 
 impl Found {
-    /// Adds the rows of one read. Memory for all rows is reserved in one step, so that a result with a single read
-    /// holds no memory while waiting for the budget.
+    /// Adds the rows of one read, and reserves their memory.
+    ///
+    /// The memory for all batches is reserved in one step. A result with a single read therefore holds nothing while it
+    /// waits for memory, and cannot block the results that it is waiting for.
     pub(super) async fn add(&mut self, rows: Batches) -> Result<(), Error> {
         self.partial = self.partial.take().or(rows.partial);
         let mut bytes = 0;

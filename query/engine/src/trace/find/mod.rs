@@ -1,8 +1,10 @@
 //! Reads traces from the `spans` table: lookup by id, search, and aggregates.
 //!
-//! All queries run in the pool's processes, with the caller's permissions. Spans are read in pages of [`SPANS_A_PAGE`],
-//! up to [`SPANS_MAX`] spans in total. The memory for building a response from the spans is reserved in the server's
-//! budget for as long as the caller keeps the [`Found`].
+//! All queries run in the pool of query worker processes, with the caller's permissions. Spans are read in pages of
+//! [`SPANS_A_PAGE`], up to [`SPANS_MAX`] spans in total. The memory for building a response from the spans is reserved
+//! in the server's budget for as long as the caller keeps the [`Found`].
+//!
+//! A read is *partial* if it may lack rows because part of the store could not be read.
 mod known_calls;
 mod load;
 mod outline;

@@ -1,9 +1,10 @@
 //! Charts a search over time: for each bucket, the number of matches, the number of failures, and the 95th percentile
 //! of the durations.
 //!
-//! Durations are counted in the histogram bins of `duration_bucket`. So most searches are answered from the counts that
-//! are stored in the search index, without reading spans. Counts can also be added up if memory is short and the query
-//! runs in several *passes*, each over some of the traces.
+//! Durations are counted in the histogram bins of the SQL function `duration_bucket`, and the percentile is computed
+//! here from these counts. That has two advantages. The search index stores counts for the same bins, so most searches
+//! need not read any spans. And counts can be added up, so if memory is short, the query can run in several *passes*,
+//! each over some of the traces.
 use super::search::DURATION;
 use super::{Columns, Search, Traces, span_weight, sql, tags, text};
 use crate::error::Error;
@@ -42,6 +43,7 @@ pub struct OverTime {
 struct Bin {
     count: u64,
     errors: u64,
+    /// How many matches `count` stands for, once sampling is taken into account.
     weight: f64,
     /// The mean duration in nanoseconds, or `None` for spans without an end.
     mean: Option<f64>,

@@ -1,6 +1,10 @@
 //! Searches for traces. A search is exact over the whole time range, sorted across all matches, and paginated.
 //!
-//! Each matching trace gets a *rank*, and the smallest ranks come first. The cheapest sufficient method is used:
+//! Each matching trace gets a *rank*, and the smallest ranks come first. For "newest first", the rank is the negated
+//! start of the trace's latest matching span. Orders and limits that concern whole traces, such as "longest first", use
+//! the traces' *summaries*: their rows in the table `trace_summaries`, which has times and counts of spans.
+//!
+//! The cheapest sufficient method is used:
 //!
 //! 1. If a search by tags matches few spans, all matches are fetched and ranked here.
 //! 2. If the newest matching spans already decide the page, only these spans are fetched.
@@ -34,7 +38,7 @@ const SPANS_A_TRACE: usize = 40;
 /// If [`SPANS_A_TRACE`] would give more spans than this, the search ranks all traces instead.
 const NEWEST_SPANS_MAX: usize = 20_000;
 
-/// A SQL aggregate that computes a trace's duration from the trace's *summaries*, its rows in `trace_summaries`.
+/// A SQL aggregate that computes a trace's duration from the trace's summaries.
 pub(super) const DURATION: &str = "coalesce(max(end_unix_nanos) - min(start_unix_nanos), 0)";
 
 /// The order in which a search returns traces.
@@ -154,7 +158,8 @@ impl Search {
     }
 
     /// Returns the SQL clauses `from … group by … having …` over the summaries of the traces that have a matching span
-    /// and the wanted duration.
+    /// and the wanted duration. `summaries` is the query for the summaries, and `of_pass` is the condition on
+    /// `trace_id` that selects the traces of one pass.
     pub(super) fn whole_traces(&self, summaries: &str, of_pass: &str) -> String {
         let least = self.trace_min.map(|nanos| format!("{DURATION} >= {nanos}"));
         let most = self.trace_max.map(|nanos| format!("{DURATION} <= {nanos}"));
@@ -186,9 +191,12 @@ impl Search {
         self.has_trace_duration() || matches!(self.order, Order::Longest | Order::Shortest)
     }
 
-    /// Returns SQL for the summaries of all traces that the search may find. Some senders report a call as two
-    /// *halves*, one from the client and one from the server. Stored summaries mix the clocks of the two halves, so
-    /// summaries are recomputed if the range has halves and durations affect the result.
+    /// Returns SQL for the summaries of all traces that the search may find.
+    ///
+    /// Some senders report a call as two *halves*: spans with the same id, one from the client and one from the server.
+    /// The two hosts' clocks may differ, and a stored summary takes its start and end from both, so its duration can be
+    /// wrong. If the range `has_halves` and durations affect the result, the summaries are therefore computed from the
+    /// spans, with each pair of halves joined.
     pub(super) fn summaries_around(&self, has_halves: bool) -> String {
         let around = sql::near(self.from.saturating_sub(MARGIN_NANOS), self.until.saturating_add(MARGIN_NANOS));
         match has_halves && self.needs_durations() {
@@ -322,15 +330,18 @@ impl Traces {
             let starts = Columns(batch).numbers("start_unix_nanos")?.into_iter().enumerate();
             spans.extend(starts.map(|(row, start)| (start.div_euclid(1_000), TraceId::parse(text(&ids, row)))));
         }
-        // The limit may have cut off spans from the same microsecond as the oldest span, so ignore that microsecond.
+        // The spans are sorted by `timestamp`, which has only microseconds, but are ranked by nanoseconds. So the limit
+        // may have cut off a span from the same microsecond as the oldest one, which would rank better. Only the traces
+        // with a span in a later microsecond are certain of their place.
         let oldest = spans.iter().map(|(micros, _)| *micros).min();
         let settled: HashSet<_> =
             spans.iter().filter(|(micros, _)| Some(*micros) > oldest).flat_map(|(_, id)| id).collect();
         Ok((spans.len() < limit || settled.len() >= search.end()).then_some(found))
     }
 
-    /// Returns all spans that a plain search by tags matches. Returns `None` if ranking the traces takes a SQL query,
-    /// because the search is complex, the spans are many, or some spans are halves.
+    /// Returns all spans that a plain search by tags matches. Returns `None` if ranking the traces takes a SQL query:
+    /// because the search is complex, the spans are many, or the range has halves of calls (see
+    /// [`Search::summaries_around`]), whose tags may be on the other half.
     async fn few_matches(&self, search: &Search) -> Result<Option<Batches>, Error> {
         let has_more = search.filter.as_ref().is_some_and(|filter| !filter.is_all()) || !search.more.is_empty();
         let is_of_traces = search.order.is_of_traces() || search.has_trace_duration();

@@ -101,6 +101,8 @@ impl Traces {
     #[boxed]
     pub async fn dependencies(&self, from: u64, until: u64) -> Result<(Vec<Dependency>, Option<String>), Error> {
         let within = sql::near(from, until);
+        // Counting calls is costly. So first run a cheap query for a fingerprint of the spans, and reuse an earlier
+        // result if the fingerprint is unchanged.
         let times = "min(timestamp) as first, max(timestamp) as last, bit_xor(start_unix_nanos) as mixed";
         let found = self.sql(format!("select count(*) as n, {times} from spans where {within}")).await?;
         let number = |name: &str| match found.batches.iter().find(|batch| batch.num_rows() > 0) {
@@ -130,9 +132,10 @@ impl Traces {
 
     /// Counts the calls among the spans that `spans` describes.
     ///
-    /// A span may have arrived since `spans`, the fingerprint under which the result is cached, was computed. Such a
-    /// span is read only if it lies between the first and last time. In that case the old fingerprint never occurs
-    /// again, so the cached result does no harm.
+    /// The result is cached under the fingerprint `spans`, but a span may have arrived since that was computed. If the
+    /// new span lies outside the fingerprint's first and last time, it is not read, so the result is still right. If
+    /// the span lies between them, it is counted. But it also changes the fingerprint of every later query that covers
+    /// these times, so the cached result is never used.
     async fn count_calls(&self, spans: &SpanSet) -> Result<(Vec<Dependency>, Option<String>), Error> {
         let [from, until] = [spans.first, spans.last].map(|micros| micros.unsigned_abs().saturating_mul(1_000));
         let within = sql::near(from, until);

@@ -45,8 +45,10 @@ pub(crate) enum HeldSides {
 impl HeldSides {
     /// Returns the next choice after `plan` could not hold the sides of `tried`, or `None` if every choice has failed.
     ///
-    /// One `ANY` becomes several joins, and the estimate of the tested rows shrinks from each join to the next. So only
-    /// some of the joins may have chosen the wrong side, in which case swapping all of them does not help.
+    /// The first retry swaps the sides of all joins whose size was estimated. That may not help with `ANY`, which
+    /// becomes several joins. The estimate of the tested rows shrinks from each join to the next, so some of these
+    /// joins hold the subquery and others the tested rows. Swapping all of them leaves some wrong. The later retries
+    /// therefore make all of them hold the subquery, and then all the tested rows.
     pub(crate) fn after(tried: Option<HeldSides>, plan: &Plan) -> Option<HeldSides> {
         let has_test = || plan.has_node(|node| Ok(holds_subquery(node).is_some())).unwrap_or(false);
         match tried {

@@ -134,8 +134,8 @@ fn tests_random_column(plan: &Plan) -> bool {
 /// True if what a node claims about its output may be false in a way that affects `consumer`.
 fn misleads(plan: &Plan, consumer: Consumer) -> bool {
     if let Some(kind) = join_type(plan) {
-        // A constant column is no longer constant once nulls are added. Nor does one side's order break the ties of the
-        // other side's.
+        // An outer join pads rows with nulls, so a constant column is no longer constant. And if both sides are sorted,
+        // DataFusion wrongly claims that rows which tie in one side's order are sorted by the other side's.
         let adds_nulls = matches!(kind, JoinType::Left | JoinType::Right | JoinType::Full);
         return adds_nulls || plan.children().into_iter().all(may_be_ordered);
     }
@@ -144,16 +144,17 @@ fn misleads(plan: &Plan, consumer: Consumer) -> bool {
         return true;
     }
     if plan.is::<UnionExec>() {
-        // A key that is constant within each input is left out of the dynamic filter that the inputs share
-        // (datafusion#26455).
+        // In `SELECT 1 AS k … UNION ALL SELECT 2 …`, `k` is constant within each input, so a sort of each input
+        // leaves `k` out of its keys. But those sorts share one dynamic filter, the condition with which a sort with a
+        // limit drops rows early, and that filter would then ignore `k` too (datafusion#26455).
         let constants = plan.equivalence_properties().constants();
         let varies = constants.iter().any(|it| it.across_partitions == AcrossPartitions::Heterogeneous);
         return varies && consumer == Consumer::Sorting;
     }
     if plan.is::<SortExec>() {
-        // DataFusion assumes that too many expressions keep the order of their operands (datafusion#24206,
-        // datafusion#25409). A subquery's sort without a limit is of no use here, and DataFusion removes such a sort
-        // from below a fence.
+        // DataFusion wrongly assumes for some expressions that they are sorted if their operand is, and would skip a
+        // later sort by such an expression (datafusion#24206, datafusion#25409). A subquery's sort without a limit is
+        // hidden from every consumer: its order is of no use here, and once it is below a fence, DataFusion removes it.
         return plan.fetch().is_none() || consumer == Consumer::Sorting;
     }
     if plan.is::<UnnestExec>() {

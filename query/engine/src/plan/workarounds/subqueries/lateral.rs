@@ -29,7 +29,9 @@ pub(in crate::plan::workarounds) fn correct(node: LogicalPlan) -> Result<Transfo
     Ok(Transformed::no(node))
 }
 
-/// Moves a `HAVING` without `GROUP BY` into the join's `ON`.
+/// Moves a `HAVING` without `GROUP BY` into the join's `ON`, if DataFusion would get it wrong. For example,
+/// `JOIN LATERAL (SELECT count(*) … HAVING count(*) > 1) s` selects the count once more, as a column `total 1`, and
+/// joins on `s."total 1" > 1`.
 fn having_as_condition(join: &Join, lateral: &Subquery, table: Option<&TableReference>) -> Result<Option<LogicalPlan>> {
     let LogicalPlan::Projection(selected) = lateral.subquery.as_ref() else { return Ok(None) };
     let LogicalPlan::Filter(having) = selected.input.as_ref() else { return Ok(None) };
@@ -68,7 +70,9 @@ fn mistakes_having(join: &Join, condition: &Expr) -> bool {
 
 /// Refuses a lateral subquery whose groups or aggregates DataFusion would compute over the wrong rows.
 fn check(subquery: &LogicalPlan, join: &Join) -> Result<()> {
-    // DataFusion adds the columns that are compared with the outer query to the grouping keys, which can split groups.
+    // DataFusion adds the columns that are compared with the outer query to the grouping keys. With `=` that is
+    // harmless, since each outer row matches one value. With `s.time < outer.time`, a group is split into one for each
+    // time.
     let splits_groups = |rows: &LogicalPlan, keys: &[Expr]| !reads_only_keys(rows, keys, is_other_correlation);
     let columns = |rows: &LogicalPlan| Vec::from_iter(rows.schema().iter().map(Expr::from));
     refuse_over_correlation(subquery, &|node| match node {

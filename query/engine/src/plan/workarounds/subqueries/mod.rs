@@ -1,8 +1,12 @@
 //! Corrects or refuses the subqueries that DataFusion turns into the wrong joins.
 //!
-//! DataFusion runs a subquery as a join, and applies the conditions that refer to the outer query last. That loses the
-//! difference between null and false, and changes what a limit, a window or an aggregate within the subquery sees. For
-//! example, `x NOT IN (values)` must be null if a value is null, so it is rewritten as:
+//! A subquery is *correlated* if it refers to the outer query, as in `where s.host = outer.host`. DataFusion runs a
+//! subquery as a join, and moves such conditions to the top, into the join. A limit, a window or an aggregate within
+//! the subquery then sees the rows for all outer rows at once, instead of those for one. Where that would change the
+//! result, the query is refused.
+//!
+//! A join also loses the difference between null and false, which matters to a *test*: an `IN` or `EXISTS` with a
+//! subquery. For example, `x NOT IN (values)` must be null if a value is null, so it is rewritten as:
 //!
 //! ```text
 //! NOT (EXISTS (a value = x) OR ((EXISTS (a value IS NULL) OR (x IS NULL AND EXISTS (any value))) AND NULL))
@@ -186,9 +190,12 @@ fn without_idle_sorts(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     }
 }
 
-/// Preserves the result of an ungrouped aggregate, such as `count(*)`, for an outer row that matches nothing.
-/// DataFusion works that result out by itself, but does not look through `DISTINCT`, and gives null for any column that
-/// reads no aggregate once simplified.
+/// Preserves the result of a *total*, an aggregate without `GROUP BY`, for an outer row that matches nothing.
+///
+/// For such a row, `count(*)` must be 0, although the join finds no match. DataFusion fills that value in by itself,
+/// but fails in two cases. It does not look through `DISTINCT`, which is therefore dropped, since a total has only one
+/// row. And it gives null for a column that reads no aggregate once simplified, such as a constant. Such a column is
+/// wrapped in a `CASE` whose condition reads an aggregate and is always true.
 fn keep_total(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match &node {
         LogicalPlan::Distinct(Distinct::All(input)) if always_has_a_row(input) => {
@@ -215,7 +222,8 @@ fn may_become_constant(column: &Expr) -> bool {
     }
 }
 
-/// True if a plan reads the working table of a recursive step that is not itself part of the plan.
+/// True if a plan reads the rows of a `WITH RECURSIVE` query's previous round, but does not contain that recursive
+/// query. Such a plan cannot run by itself.
 pub(crate) fn lacks_its_recursion(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| {
         let LogicalPlan::TableScan(scan) = node else { return false };
@@ -244,7 +252,8 @@ fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
     })
 }
 
-/// True if the correlated conditions keep or drop only whole partitions of a window.
+/// True if the correlated conditions read only `PARTITION BY` keys. They then keep or drop whole partitions, so it
+/// makes no difference whether they are applied before or after the window.
 fn has_whole_partitions(window: &Window) -> bool {
     window.window_expr.iter().all(|function| {
         matches!(function.clone().unalias_nested().data, Expr::WindowFunction(call)
@@ -252,8 +261,8 @@ fn has_whole_partitions(window: &Window) -> bool {
     })
 }
 
-/// True if the conditions in a correlated plan for which `is_chosen` holds read only `keys`, which are columns of the
-/// plan's output.
+/// True if certain conditions in a correlated plan read no columns of the plan but `keys`. `is_chosen` selects the
+/// conditions to check. `keys` are columns of the plan's output, and are followed down through projections and aliases.
 fn reads_only_keys(plan: &LogicalPlan, keys: &[Expr], is_chosen: fn(&Expr) -> bool) -> bool {
     let among = |sources: Vec<Expr>| -> Vec<Expr> {
         let columns = plan.schema().iter().map(Expr::from).zip(sources);
@@ -360,7 +369,8 @@ fn by_exists(test: InSubquery, place: Place, schema: &DFSchema) -> Result<Expr> 
         other => Ok(Transformed::no(other)),
     })?;
     let mut unknown = Vec::new();
-    // In a value, the rewrite runs before type coercion, when the schemas do not yet show everything that can be null.
+    // For a test in a selected column or an aggregate, the rewrite runs before type coercion. The schemas do not yet
+    // show everything that can be null, so both checks for nulls are always added.
     if place == Place::Value || values.schema().field(0).is_nullable() {
         unknown.push(exists(ident(VALUE).is_null())?);
     }

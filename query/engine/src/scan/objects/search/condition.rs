@@ -8,8 +8,13 @@
 //! outcome      false  true         rows    false  true  true  false
 //! ```
 //!
-//! DataFusion evaluates the expression, so any operator works as long as the condition depends on a single [`Input`].
-//! Only searches in long texts have to be recognised specially, because smaller stand-ins replace the real texts.
+//! DataFusion evaluates the expression on the dictionary, so any operator works as long as the condition depends on a
+//! single [`Input`], such as one map entry.
+//!
+//! Searches in long texts are the exception, because a dictionary of whole texts would be as large as the column. The
+//! dictionary then holds short *stand-ins* that give the same outcome. For `payload like '%refused%'`, every payload
+//! that has the word can be replaced by `refused`, and every other payload by the empty text. Whether a stand-in is
+//! valid depends on the pattern, so these searches have to be recognised specially.
 use crate::scan::predicate::pattern::{Needle, Part};
 use crate::scan::predicate::{Op, Predicate, Subject, physical};
 use crate::walk::Walk;
@@ -28,7 +33,7 @@ use std::sync::Arc;
 
 pub(super) type Expression = Arc<dyn PhysicalExpr>;
 
-/// The only *label*, or column with few distinct values, whose values are lists.
+/// The name of the column that lists a message's tokens. This is the only list column that is loaded as a dictionary.
 pub(super) const TOKENS: &str = "tokens";
 
 /// A value that each row has, and that a search can load as a dictionary and codes.
@@ -36,9 +41,9 @@ pub(super) const TOKENS: &str = "tokens";
 pub(super) enum Input {
     /// `column['key']`.
     Field { column: String, key: String },
-    /// `column['key']` as a number. Only an index provides this input.
+    /// `column['key']` as a number. Only the object's search index provides this input.
     Number { column: String, key: String },
-    /// `log_pattern(column)`. Only an index provides this input.
+    /// `log_pattern(column)`. Only the object's search index provides this input.
     Pattern { column: String },
     /// `exception_text(column)`, where the column is a map.
     Exceptions { column: String },
@@ -46,17 +51,19 @@ pub(super) enum Input {
     Derived { column: String, nth: usize },
     /// Whether a map has this value under any key.
     HasValue { column: String, value: String },
-    /// A column with few distinct values, which are texts, lists of texts, or numbers.
+    /// A *label*: a column with few distinct values, such as `logger`. The values are texts, lists of texts, or
+    /// numbers.
     Label { column: String, is_text: bool },
-    /// A text column that is searched for a pattern. The real texts may be replaced by stand-ins that give the same
-    /// outcome. If `fits_shapes`, the stand-in can be the text's *shape*, which has `0` in place of each number and
-    /// hexadecimal ID. If the pattern is just a substring (`needle`), the stand-in can be the substring itself or the
-    /// empty text.
+    /// A text column that is searched for a pattern, and whose texts may be replaced by stand-ins.
+    ///
+    /// If `fits_shapes`, the stand-in can be the text's *shape*, which has `0` in place of each number and hexadecimal
+    /// ID: `took 0 ms` for `took 35 ms`. If the pattern is just a substring (`needle`), the stand-in can be the
+    /// substring itself or the empty text.
     Text { column: String, fits_shapes: bool, needle: Option<Needle> },
 }
 
-/// The inputs that have been loaded, with a code for each row in a selection's range. A field that no row has may have
-/// no codes.
+/// The inputs that have been loaded. Each has a dictionary, and a code for every row of the range that is being
+/// searched. A field that no row has may have no codes.
 pub(super) type Columns = HashMap<Input, Column>;
 
 impl Input {
@@ -176,7 +183,8 @@ pub(super) fn replace_by_columns(
 pub(super) struct Leaf {
     pub(super) input: Input,
     expr: Expression,
-    /// The same test on the field's numeric form, if the expression uses the field only in casts to a number.
+    /// The same test on [`Input::Number`], if the expression uses the field only in casts to a number. For
+    /// `cast(fields['ms'] as double) > 5`, this test compares the numbers that the index stores, and parses no text.
     pub(super) of_number: Option<Box<Leaf>>,
 }
 
@@ -216,6 +224,7 @@ impl Leaf {
         is_monotonic && self.rules_out(Arc::new(Float64Array::from(bounds.to_vec())))
     }
 
+    /// Like [`Test::select`], for one test. The test runs on the dictionary, and each row looks up its outcome.
     fn select(&self, columns: &Columns, selected: &BooleanBuffer, wanted: bool) -> Option<BooleanBuffer> {
         if let Some(leaf) = self.of_number.as_ref().filter(|leaf| columns.contains_key(&leaf.input)) {
             return leaf.select(columns, selected, wanted);
@@ -282,6 +291,8 @@ impl Test {
         if let Some(input) = Input::of_value(&predicate, schema) {
             return Some(Test::Of(Leaf::new(input, Arc::new(ColumnExpr::new("0", 0)))));
         }
+        // Rewrite the condition to read column 0, and list what it reads. If that is a single input, the whole
+        // condition is one test. Otherwise, split the condition at its `NOT`, `AND` or `OR`.
         let mut inputs = Vec::new();
         let relocated = relocate(expr, schema, |leaf| {
             inputs.push(leaf.map_or_else(|column| Input::of_label(column, schema, labels), Some));

@@ -1,9 +1,16 @@
 //! Loads each input of a search from the cheapest source: a column of the index, or the object's pages. If decoding the
 //! selected rows is cheaper than either, the input is not loaded.
 //!
-//! An *input* is a value that a condition or the output needs from each row, such as `fields['app']`. A *label* is a
-//! column with few distinct values. A text's *shape* is the text with `0` in place of each number and hexadecimal ID.
-//! The index has a *section* for each range of rows, and divides a section into *blocks* of consecutive rows.
+//! An *input* is a value that a condition or the output needs from each row, such as `fields['app']`. It is loaded as a
+//! dictionary of values, and a *code* per row that is an index into the dictionary. The *selection* is the set of rows
+//! that may still match.
+//!
+//! The object's search index has a *section* for each range of rows, and divides a section into *blocks* of consecutive
+//! rows. For some inputs, a section has a ready dictionary and codes: an *index column*. An index column is read whole,
+//! so reading the Parquet pages is cheaper if only a few blocks are selected.
+//!
+//! For a text, the index column holds *shapes*: the texts with `0` in place of each number and hexadecimal ID, such as
+//! `took 0 ms`. A *label* is a column with few distinct values, such as `logger`.
 use super::condition::{Columns, Input, Leaf, Test};
 use super::rows::{Reader, RowRange};
 use super::selection::{Selection, groups};
@@ -24,7 +31,8 @@ const COLUMN_BYTES_PER_BLOCK: usize = 32 << 10;
 const PAGE_ROWS_PER_ROW: f64 = 4.0;
 /// Searching the pages of up to this many blocks is as fast as searching the shapes of a whole section.
 const FEW_BLOCKS: usize = 4;
-/// An integer label is tested against the footer's bounds only if the bounds span at most this many values.
+/// If the footer's minimum and maximum of an integer label span at most this many values, a condition is tried on each
+/// of them, to rule out the row group without reading it.
 const LABELS_MAX: u32 = 64;
 
 /// Returns all values that a column may have in a row group, if the footer's bounds leave only a few. For example,
@@ -76,7 +84,8 @@ impl Reader {
         Ok(test.select(columns, &selection.bits, true))
     }
 
-    /// True if the index's bounds of a number, or the footer's bounds of a label, show that no selected row passes.
+    /// True if minimum and maximum values alone show that no selected row passes. The index records these for numeric
+    /// fields, and the Parquet footer records them for labels.
     async fn bounds_rule_out(&self, leaf: &Leaf, row_range: &RowRange, selection: &Selection) -> Result<bool> {
         if let Input::Label { column, .. } = &leaf.input {
             let footer = self.footer(Some((row_range, selection))).await?;
@@ -123,6 +132,7 @@ impl Reader {
         Ok(columns.contains_key(input))
     }
 
+    /// Loads an input from its index column. Returns `None` if there is no such column, or reading pages is cheaper.
     async fn read_index(&self, input: &Input, row_range: &RowRange, selection: &Selection) -> Option<Column> {
         let (index, section) = self.index.as_ref().zip(row_range.section())?;
         let bytes = match input {
@@ -149,6 +159,8 @@ impl Reader {
         column.codes.drain(..selection.first - section.rows.start);
         column.codes.truncate(selection.bits.len());
         if let Input::Pattern { .. } = input {
+            // Compute the patterns from the shapes. For some shapes that is not enough, and the real text is needed. If
+            // a selected row has such a shape, the index column cannot be used.
             let patterns = pattern::patterns(column.values.as_string());
             let needs_text = Vec::from_iter(patterns.iter().map(|pattern| pattern.is_some_and(pattern::needs_text)));
             if needs_text.contains(&true)
@@ -161,9 +173,11 @@ impl Reader {
         Some(column)
     }
 
-    /// Narrows the selection for a substring that contains numbers, which shapes do not preserve. Returns the selected
-    /// rows whose shape contains the longest fragment of the substring that has no number. For example, a payload can
-    /// contain `took 35 ms` only if its shape contains the word `took`.
+    /// Narrows the selection for a search for a substring that contains numbers.
+    ///
+    /// Shapes have lost their numbers, so they cannot decide such a search, but they can rule rows out. For example, a
+    /// payload can contain `took 35 ms` only if its shape contains the word `took`. This function returns the selected
+    /// rows whose shape contains the substring's longest fragment without a number.
     async fn with_possible_shapes(
         &self,
         input: &Input,
@@ -222,8 +236,8 @@ impl Reader {
     /// Adds a column of nulls for each needed field of the input's map that no row has. Returns true if `input` is such
     /// a field.
     ///
-    /// Queries try many keys to find a version or a service, and the dictionary of keys rules most keys out without
-    /// reading any row.
+    /// A query may try many keys to find one value, such as a version or a service, and most of these keys occur in no
+    /// row. The Parquet dictionary of the map's keys shows that without reading any row.
     async fn add_absent_fields(&self, input: &Input, selection: &Selection, columns: &mut Columns) -> Result<bool> {
         if !matches!(input, Input::Field { .. }) || selection.blocks() <= FEW_BLOCKS {
             return Ok(false);
@@ -255,6 +269,8 @@ impl Reader {
         };
         let footer = self.footer(Some((row_range, selection))).await?;
         let wanted = groups(&footer).filter(|(_, rows)| selection.has_any(rows));
+        // Until the time range has been applied, the selection includes rows outside it. If only a small share of the
+        // rows is within the range, decoding those rows is cheaper than reading the pages of all.
         let shares: Vec<f64> = wanted.map(|(group, _)| self.share_in_time(group).unwrap_or_default()).collect();
         if !row_range.is_chosen_by_time && shares.iter().sum::<f64>() * PAGE_ROWS_PER_ROW < shares.len() as f64 {
             return Ok(());

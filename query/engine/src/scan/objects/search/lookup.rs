@@ -3,8 +3,10 @@
 //! A *term* is a map entry, list item or substring that a row must contain, and a *clause* is a list of alternative
 //! terms. An index *key* is a hash, for which the index names the blocks of rows that may contain the term.
 //!
-//! Some terms ask for a value under any key of a map. The map's keys are then taken from the index or, if an earlier
-//! release wrote the index, from the object's dictionaries.
+//! Some terms ask for a value under any key of a map, as in `array_has(map_values(fields), 'x')`. The index hashes a
+//! map's key and value together, so the value is looked up once for each key that the map has. For a value that looks
+//! like an ID, the index lists the map keys that hold IDs. Otherwise the keys come from the object's Parquet
+//! dictionaries.
 use super::index::KeySets;
 use super::pages;
 use super::rows::{Reader, RowRange};
@@ -22,7 +24,8 @@ use std::collections::BTreeSet;
 const LOOKUPS_MAX: usize = 256;
 
 impl Reader {
-    /// Translates the `required` clauses into index keys. A clause that the index cannot answer is left out.
+    /// Translates the `required` clauses into index keys. `indexed` names the columns that the index covers. A clause
+    /// that the index cannot answer is left out, which only rules out fewer rows.
     pub(super) async fn key_sets(
         &self,
         required: &[Clause],
@@ -49,6 +52,8 @@ impl Reader {
         let summary = row_range.section().and_then(|section| section.map(&term.column));
         let all_rows = || Selection { first: row_range.rows.start, bits: BooleanBuffer::new_set(row_range.rows.len()) };
         let of_text = |text: &TextKeys| {
+            // An index that is embedded in the object has keys only for the IDs in a text. A separate index has all
+            // keys.
             let keys = if row_range.section().is_some_and(Section::is_embedded) { &text.of_ids } else { &text.all };
             (!keys.is_empty()).then(|| vec![keys.clone()])
         };

@@ -1,16 +1,23 @@
-//! Finds the rows that match conditions on texts, maps and labels, before any row is decoded.
+//! Finds the rows of a stored Parquet object that match conditions on texts, maps and labels, before any row is
+//! decoded.
 //!
 //! A *label* is a column with few distinct values, such as `logger`. A *field* is a map entry, such as `fields['app']`.
-//! A search has three steps:
+//! A *dictionary* lists the distinct values of a label or field, so that a condition is tested once per value instead
+//! of once per row. A *piece* is the part of an object that a scan reads as one unit.
 //!
-//! 1. The search [`index`] rules out blocks of rows. Without an index, pages that lack a wanted map value are skipped.
-//!    Messages are then chosen by [`times`].
-//! 2. Where possible, each [`condition`] is tested on a dictionary, which comes from the index's columns or from the
-//!    object's [`pages`].
-//! 3. The remaining rows are decoded, unless the [`output`] needs no further columns. DataFusion decodes the rows if
-//!    conditions are left to apply; otherwise the rows are decoded [directly](decode). Below an aggregate, the decoding
-//!    may be replaced by a [`tally`], which counts the rows that have equal values. Parts of the output may be
-//!    [`derived`] from dictionaries.
+//! Take `select payload from messages where fields['app'] = 'shop'`. The search has three steps:
+//!
+//! 1. The object's search [`index`] rules out the blocks of rows that lack `app=shop`. Without an index, the pages that
+//!    lack the value `shop` are skipped. If the query has a time range, messages outside it are then dropped by
+//!    [`times`].
+//! 2. Where possible, each [`condition`] is tested on a dictionary, here that of `fields['app']`. The dictionary comes
+//!    from the index or from the object's [`pages`].
+//! 3. The remaining rows are decoded, here only their `payload`. DataFusion decodes the rows if conditions are left to
+//!    apply; otherwise the rows are decoded [directly](decode).
+//!
+//! Step 3 has shortcuts. Nothing is decoded if the dictionaries have all that the [`output`] needs. A part of the
+//! output that depends on one field can be [`derived`] from that field's dictionary. And for an aggregate, the scan may
+//! return a [`tally`]: one row, with a count, for each combination of values.
 //!
 //! If the index has a [stored tally](stored_tally) that is detailed enough for the aggregate, all steps are skipped.
 //!
@@ -54,12 +61,12 @@ use rows::Reader;
 use std::sync::Arc;
 use tally::Totals;
 
-/// The columns of `messages` that are tested on dictionaries. Other tables are sorted by such columns, so there
-/// DataFusion skips more rows by using the bounds in the footer.
+/// The columns of `messages` that are tested on dictionaries. Other tables are sorted by their labels, so for those
+/// tables DataFusion skips more rows by using the minimum and maximum values in the Parquet footer.
 const LABELS: [&str; 5] = ["logger", "type", "severity", "hostname", TOKENS];
 
-/// Returns false for volatile expressions such as `random()`, and for the dynamic filters that sorts and joins tighten
-/// at run time.
+/// Returns false for volatile expressions such as `random()`, and for dynamic filters. A *dynamic filter* is a
+/// condition that a sort or a join tightens while the scan runs, to exclude rows that can no longer be in the result.
 pub(super) fn depends_only_on_row(expr: &Expression) -> bool {
     !is_volatile(expr) && snapshot_generation(expr) == 0
 }
@@ -87,8 +94,10 @@ pub(crate) fn takes_fields(expressions: &[Expression], schema: &Schema) -> Resul
     Ok(!fields_of(expressions, schema)?.is_empty())
 }
 
+/// One of the conditions that a scan's filter joins with `AND`.
 struct Condition {
     expr: Expression,
+    /// The condition in a form that can be tested on dictionaries, if it has such a form.
     test: Option<Test>,
     /// Whether DataFusion has pushed the condition into the Parquet reader, which can then filter while decoding.
     is_pushed_to_parquet: bool,
@@ -125,10 +134,11 @@ pub(super) struct ObjectSearch {
     projection: Vec<Expression>,
     /// The fields that the projection needs.
     fields: Vec<Input>,
+    /// The parts of the projection that can be computed once per value of a dictionary.
     derived: Vec<Derived>,
-    /// Set if one row of the output may stand for several.
+    /// Set if the scan may return tallies. Says which output columns take the count and the other totals of a group.
     totals: Option<Totals>,
-    /// Set if a stored tally may answer for a row group.
+    /// Set if a tally that is stored in the index may replace reading a row group. Says what such a tally must have.
     stored_tally: Option<stored_tally::Wanted>,
     /// Whether to read search indexes. False if reading them would cost requests and save nothing.
     uses_index: bool,
@@ -204,13 +214,15 @@ impl ObjectSearch {
         conditions.sort_by_key(|condition| condition.cost().unwrap_or(u8::MAX));
         let projection: Vec<_> = source.projection().into_iter().flat_map(|columns| columns.expr_iter()).collect();
         let fields = fields_of(&projection, &table)?;
-        // A sort for the newest rows decodes only a few of the selected rows, so deriving would not pay.
+        // `order by timestamp desc limit n` decodes only a few of the selected rows. Computing the projection for those
+        // rows is cheaper than computing it for a whole dictionary.
         let is_for_newest = scan.reading.newest_first_by.is_some();
         let derived = if is_for_newest { Vec::new() } else { Derived::find_all(&projection, &table)? };
         let is_helped =
             |condition: &Condition| condition.is_sort_by_field || condition.cost().is_some_and(|cost| cost > 0);
         let is_searched = conditions.iter().any(is_helped) || !scan.reading.required.is_empty() || !fields.is_empty();
-        // Metrics are sorted by name, so the footer's bounds on `name` rule out more than the index does.
+        // Metrics are sorted by name, so the footer's bounds on `name` rule out more than the index does. A scan that
+        // filters on `name` therefore does not search the index.
         let is_by_name = stored == Some(Table::Metrics)
             && filter.iter().flat_map(collect_columns).any(|column| column.name() == "name");
         let totals = scan.reading.totals;
@@ -244,7 +256,7 @@ impl ObjectSearch {
             || leaves.any(|leaf| leaf.input == *input || leaf.of_number.as_ref().is_some_and(|it| it.input == *input))
     }
 
-    /// Returns true if a piece may hold whole columns while waiting for the store.
+    /// Returns true if the search keeps fields in memory for a whole range of rows, even while it waits for the store.
     pub(super) fn holds_columns(&self) -> bool {
         !self.fields.is_empty()
     }

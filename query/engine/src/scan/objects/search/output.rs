@@ -16,7 +16,8 @@ use datafusion::physical_expr::projection::{ProjectionExpr, ProjectionExprs};
 use metlog_catalog::search::Column;
 use std::sync::Arc;
 
-/// Where a column that the expressions need comes from.
+/// Where a column that the expressions need comes from. Take `select payload, fields['app']`: `payload` is decoded from
+/// the object, while `fields['app']` is looked up in its dictionary, so that the map need not be decoded.
 #[derive(PartialEq)]
 enum Source {
     /// A decoded column, identified by its index in the table.
@@ -25,6 +26,7 @@ enum Source {
     Field(Input),
 }
 
+/// Turns batches of decoded columns into the scan's output, for one range of rows.
 pub(super) struct Output {
     /// The conditions that are still to be applied. Column indices here and in `projection` refer to `sources`.
     conditions: Vec<Expression>,
@@ -105,8 +107,9 @@ impl Output {
 
     /// Builds the output for the next `count` selected rows, given the [`Output::decoded`] columns of these rows.
     ///
-    /// `selected` is a cursor that at first covers all rows of the loaded inputs. If any input has codes, this call
-    /// advances the cursor past the rows used.
+    /// `selected` has a bit for each row that has not been passed yet, and at first covers all rows of the loaded
+    /// inputs. Its next `count` set bits say which codes to look up. If any input has codes, this call drops the bits
+    /// up to the last row used, so that the next call continues from there.
     pub(super) fn of_next(
         &self,
         decoded: &[ArrayRef],

@@ -1,8 +1,15 @@
 //! Runs the steps of a search on one piece of an object, one range of rows at a time.
 //!
-//! The steps are listed in the [parent module](super). A *piece* is the part of an object that a scan reads as one
-//! unit. A *dynamic filter* is a condition that a sort with a limit tightens while the scan runs, to exclude rows that
-//! can no longer be in the result.
+//! For each range, [`Reader::read`] keeps a *selection* of the rows that may still match. The object's search index,
+//! the time range and each condition narrow the selection in turn, and only the rows that are left are decoded. The
+//! [parent module](super) has an example.
+//!
+//! A *piece* is the part of an object that a scan reads as one unit. A search index has a *section* for each range of
+//! rows. The index is either *embedded* in the object, with a section per row group, or is a separate object *beside*
+//! it. An *input* is a value that a condition or the output needs from each row, such as `fields['app']`.
+//!
+//! A *dynamic filter* is a condition that a sort with a limit tightens while the scan runs, to exclude rows that can no
+//! longer be in the result.
 use super::condition::{Columns, Expression, TOKENS, Test};
 use super::index::Index;
 use super::output::Output;
@@ -65,6 +72,7 @@ impl RowRange {
     }
 }
 
+/// Searches one piece. The sibling modules add the methods for the individual steps.
 pub(super) struct Reader {
     pub(super) search: Arc<ObjectSearch>,
     partition: Arc<Partition>,
@@ -91,8 +99,8 @@ impl Reader {
         self.partition.batch_rows
     }
 
-    /// Returns the footer. `wanted` names the rows that are about to be read, if any. The page index is loaded only if
-    /// pages can be skipped.
+    /// Returns the object's Parquet footer. `wanted` names the rows that are about to be read, if any. Parquet's page
+    /// index, which says where each page is, is loaded only if pages can be skipped.
     pub(super) async fn footer(&self, wanted: Option<(&RowRange, &Selection)>) -> Result<Arc<ParquetMetaData>> {
         let beside = wanted.and_then(|(row_range, _)| row_range.section.as_ref().filter(|_| row_range.place.is_none()));
         let directory = beside.map(|section| &section.directory);
@@ -119,6 +127,8 @@ impl Reader {
         let mut row_ranges: Vec<RowRange> = Vec::new();
         if let Some(directory) = directory {
             for (at, section) in directory.sections.iter().enumerate() {
+                // A piece is a range of bytes, but a section is a range of rows. Spread the sections evenly over the
+                // object's bytes, so that each section belongs to exactly one piece.
                 if bytes.contains(&(at as u64 * object.meta.size / directory.sections.len() as u64)) {
                     row_ranges.push(RowRange {
                         section: Some(IndexSection { directory: Arc::clone(directory), at }),
@@ -134,8 +144,9 @@ impl Reader {
                 if !bytes.contains(&first.byte_range().0.min(object.meta.size - 1)) {
                     continue;
                 }
-                // Each range costs a decoder, so adjacent row groups without an index are joined. Large groups stay
-                // separate if pages are read, to limit the memory of the loaded inputs.
+                // Each range needs its own Parquet decoder, so adjacent row groups without an index are joined into one
+                // range. But inputs that are loaded from pages stay in memory for a whole range, so large groups then
+                // stay separate.
                 let is_apart = place.is_some() || (reads_pages && rows.len() >= BLOCK_ROWS);
                 match row_ranges
                     .last_mut()
@@ -152,9 +163,12 @@ impl Reader {
         Ok(row_ranges)
     }
 
-    /// Returns false if DataFusion has conditions that may let it skip most pages, which is cheaper than reading the
-    /// pages here. A condition on `tokens` rarely skips pages, because tokens have no bounds and rows are not sorted by
-    /// tokens.
+    /// Returns true if it is worthwhile to load inputs straight from the Parquet pages.
+    ///
+    /// That is not so if a condition that is left to DataFusion may let it skip most pages by their minimum and maximum
+    /// values, since the search would read all of those pages. Fixed conditions on the time and on the list column
+    /// `tokens` do not count. A condition on `tokens` rarely skips pages, because tokens have no such bounds and rows
+    /// are not sorted by tokens.
     pub(super) fn may_read_pages(&self, is_chosen_by_time: bool) -> bool {
         let time = self.partition.scan.reading.times.map(|times| times.column);
         let left = self.search.conditions.iter().filter(|it| !(is_chosen_by_time && it.is_settled_by_time));
@@ -240,6 +254,8 @@ impl Reader {
         if count == 0 {
             return Ok(stream::empty().boxed());
         }
+        // Test each condition on the loaded inputs. One that cannot be tested that way is kept for later:
+        // `parquet_filters` are applied by DataFusion while it decodes, and `others` are applied to the decoded rows.
         let mut parquet_filters = Vec::new();
         let mut others = Vec::new();
         for (at, condition) in self.search.conditions.iter().enumerate() {
@@ -289,6 +305,8 @@ impl Reader {
         let Some(timed) = self.timed_for_sort(&row_range, &selection).await? else {
             return self.decode(&row_range, selection, parquet_filters, output).await;
         };
+        // The query wants the newest rows, so decode in rounds, newest rows first. Each round reads the sort's filter
+        // again, and is skipped if that filter has come to exclude all of the round's rows.
         let rounds = stream::iter(timed.rounds(self.partition.scan.reading.newest_rows));
         let row_range = Arc::new(row_range);
         let decode = move |round| {
@@ -360,6 +378,7 @@ fn passes_all(condition: &Expression) -> bool {
     snapshot_physical_expr(Arc::clone(condition)).is_ok_and(|current| current.downcast_ref().is_some_and(is_true))
 }
 
+/// Converts a selection into the form in which DataFusion's reader is told which row groups and rows to decode.
 fn access_plan(footer: &ParquetMetaData, selection: &Selection) -> ParquetAccessPlan {
     let access = |(_, rows): (_, Range<usize>)| match selection.slice(&rows).count_set_bits() {
         0 => RowGroupAccess::Skip,

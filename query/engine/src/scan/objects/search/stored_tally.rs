@@ -3,8 +3,10 @@
 //! A *tally* divides the rows into groups with equal *keys*, such as the service and the minute, and has a count for
 //! each group.
 //!
-//! The tally must have every key that the query depends on, and no time bucket or end of the query's time range may
-//! split one of the tally's groups. Otherwise the rows are read, with the same result.
+//! The tally must have every key that the query depends on. Also, no time bucket or end of the query's time range may
+//! split one of the tally's groups. For example, a group with rows from 10:00:05 to 10:00:50 can be used for a chart by
+//! minute, but not for a range that begins at 10:00:30. If the tally is not enough, the rows are read, with the same
+//! result.
 use super::condition::{Columns, Expression, Input, TOKENS};
 use super::keys::{Key, Keys};
 use super::rows::{Reader, RowRange};
@@ -49,8 +51,8 @@ impl Wanted {
 fn find<'t>(tally: &'t Tally, key: &Key) -> Option<&'t TallyColumn> {
     let map_key = if let Input::Field { key, .. } = &key.input { Some(key) } else { None };
     let mut columns = tally.columns.iter().filter(|it| it.name == key.input.column() && it.key.as_ref() == map_key);
-    // A tally may have a column twice, the second time in more detail. Always take the last, because all keys of one
-    // input must use the same column.
+    // A tally may have a column twice, the second time in more detail. Only one column can be loaded for each label or
+    // field, so all keys on it must agree on the choice. Always take the last, which is the most detailed.
     let column = columns.next_back()?;
     [Detail::Whole, key.detail].contains(&column.detail).then_some(column)
 }
@@ -74,6 +76,7 @@ fn decode(column: &TallyColumn, groups: usize, table: &Schema) -> Option<Column>
 /// A stored tally, converted to inputs for the scan's expressions.
 struct Decoded {
     columns: Columns,
+    /// The groups for which the tally has every needed value.
     known: Vec<Group>,
     /// The groups for which the tally lacks a value that the projection needs. The conditions can still be evaluated
     /// for these groups.

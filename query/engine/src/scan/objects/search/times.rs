@@ -1,7 +1,12 @@
 //! Chooses messages by time, before the pages of other columns are read.
 //!
-//! The messages in a row group are not sorted by time, so page bounds rule out little. The time column is therefore
-//! decoded first, and narrows the selection.
+//! The messages in a Parquet row group are not sorted by time. Each page therefore spans nearly the same times, and its
+//! minimum and maximum rule out little. So the time column is decoded first, and the rows outside the query's time
+//! range are removed from the *selection*, the set of rows that may still match.
+//!
+//! The same times speed up `order by timestamp desc limit n`. Such a sort gives the scan a filter on the time, and
+//! tightens that filter as it finds newer rows. The selected rows are decoded in up to three *rounds*, newest first, so
+//! that the filter can exclude the later rounds before they are decoded.
 use super::condition::Expression;
 use super::decode;
 use super::rows::{Reader, RowRange};
@@ -20,8 +25,7 @@ use parquet::basic::ConvertedType;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::sync::Arc;
 
-/// A sort for the newest rows has the rows decoded in up to three *rounds*, newest first. The first round takes at
-/// least this many rows, which is enough for a page of the web UI.
+/// The first round takes at least this many rows, which is enough for a page of the web UI.
 const NEWEST_ROWS: usize = 256;
 
 /// The inclusive range of times, in µs, that a condition allows.
@@ -143,8 +147,8 @@ impl Timed {
     }
 }
 
-/// Returns true for a large, unsorted row group. For other groups DataFusion does as well, because the rows are few or
-/// the page bounds are narrow.
+/// Returns true for a large, unsorted row group, for which decoding the times first pays off. Other groups are left to
+/// DataFusion: either the rows are few, or they are sorted and DataFusion can skip pages by their bounds.
 fn is_out_of_order(group: &RowGroupMetaData) -> bool {
     group.sorting_columns().is_none() && group.num_rows() >= ROWS_MIN as i64
 }
@@ -168,6 +172,7 @@ impl Reader {
         of_time.map(|condition| Window::from_condition(&condition.expr, time)).fold(Window::ALL, Window::and)
     }
 
+    /// Compares `window` with the footer's earliest and latest time for the row groups of a range.
     pub(super) async fn overlap(&self, row_range: &RowRange, window: Window) -> Result<Overlap> {
         let Some(time) = self.search.time.filter(|_| !window.is_unbounded()) else { return Ok(Overlap::Whole) };
         let footer = self.footer(None).await?;

@@ -1,6 +1,10 @@
 //! Extracts chosen fields from the pages of a map column, without building the maps.
 //!
-//! The key pages are read first, to find the wanted entries. Only these entries are then taken from the value pages.
+//! Parquet stores a map as a column of keys and a column of values. For `fields['app']`, the key pages are read first,
+//! to find where `app` is in each row's map. Only these entries are then taken from the value pages.
+//!
+//! Each field is returned as a dictionary of values, and a *code* per row that is an index into the dictionary. Code 0
+//! is null. Only the *selected* rows, which may still match the search, are read.
 use super::Fetched;
 use super::chunks::{Values, map_texts, next_text, read};
 use crate::scan::objects::search::selection::Selection;
@@ -31,6 +35,7 @@ struct Pick {
     row: u32,
     /// The entry's position in the row's map.
     entry: u32,
+    /// The index of the output column that the entry's value goes to.
     key: u32,
 }
 
@@ -55,8 +60,8 @@ pub(super) fn find(
     columns.into_iter().map(Builder::finish).collect()
 }
 
-/// Finds the entries of the selected rows for whose key `column` returns an output column. If `distinct`, the number of
-/// wanted keys, is given, only a row's first entry with each key is picked.
+/// Finds the wanted entries of the selected rows. `column` maps a key to its output column, or to `None` if the key is
+/// not wanted. If `distinct`, the number of wanted keys, is given, only a row's first entry with each key is picked.
 fn pick(
     parts: Fetched<'_>,
     column: impl Fn(&[u8]) -> Option<usize>,
@@ -140,6 +145,7 @@ fn take(parts: Fetched<'_>, mut picks: &[Pick], first_row: usize, columns: &mut 
     picks.is_empty().then_some(())
 }
 
+/// A slot of the hash table with which a [`Builder`] recognises a value that it has already added.
 #[derive(Clone, Copy, Default)]
 struct Recent {
     /// The high bits of the value's hash, which avoid a text comparison for most new values.

@@ -1,8 +1,12 @@
 //! Loads the inputs of a search straight from the Parquet pages that hold the selected rows.
 //!
-//! The pages can tell which texts contain a substring and which maps contain a value, and can provide fields of a map
-//! or a column's dictionary and codes. A row's *code* is the index of its value in the dictionary. Reading pages in
-//! this way costs little more than decompressing the pages.
+//! An *input* is a value that a search needs from each row, such as `fields['app']`. The *selected* rows are those that
+//! may still match. An input is returned as a dictionary of values, and a *code* per row that is an index into the
+//! dictionary.
+//!
+//! For example, to test `payload like '%refused%'`, each decompressed page is searched for `refused` as one buffer, and
+//! no array of texts is built. Reading pages in this way costs little more than decompressing them. [`Request`] lists
+//! what else can be read like this.
 //!
 //! Only the encodings that metlog writes are understood. Another encoding, or a damaged page, gives `None`. DataFusion
 //! then decodes the rows, or reports the error.
@@ -33,7 +37,8 @@ use std::sync::Arc;
 /// The dictionary code that `find_substring` gives to a text that lacks the substring.
 pub(super) const WITHOUT_SUBSTRING: u32 = 1;
 
-/// The maximum definition level of a non-nullable list with nullable items.
+/// The maximum Parquet definition level of a non-nullable list with nullable items. Level 0 is an empty list, 1 a null
+/// item, and 2 an item with a value.
 const LIST_DEFINITIONS: i16 = 2;
 
 /// Runs of pages of one leaf column, each with the fetched bytes. Parquet stores a map as two *leaf* columns, the keys
@@ -160,7 +165,8 @@ fn set_codes<D>(codes: &mut [u32], selection: &Selection, page: &Page<'_, D>, co
     }
 }
 
-/// Returns a stand-in for each row's text: the substring if the text contains it, and otherwise the empty text.
+/// Searches each row's text for a substring. In the result, a text is replaced by the substring if it contains it, and
+/// otherwise by the empty text. A condition that searches for the substring gives the same outcome on these.
 fn find_substring(parts: Fetched<'_>, needle: &Needle, selection: &Selection) -> Option<Column> {
     let finder = Finder::new(&needle.text);
     let regex = if needle.ignores_case { Some(needle.regex(false)?) } else { None };
@@ -191,8 +197,10 @@ fn find_substring(parts: Fetched<'_>, needle: &Needle, selection: &Selection) ->
     Some(Column { values: Arc::new(StringArray::from(vec![None, Some(""), Some(needle.text.as_str())])), codes })
 }
 
-/// Returns, for each text of a plain page, whether `find` matches and `passes` is true. The page is searched as one
-/// buffer, so the result ends at the last text with a possible match.
+/// Returns, for each text of a plain-encoded page, whether `find` matches and `passes` is true.
+///
+/// Such a page is a sequence of texts, each after a 4-byte length. `find` searches the page as one buffer, and each
+/// match is then traced to its text. The texts after the last match get no entry, and count as not matching.
 fn matches(
     page: &[u8],
     find: impl Fn(&[u8]) -> Option<Range<usize>>,
