@@ -24,12 +24,14 @@ pub use metlog_model::object_path::{COPIES, GUARDS, MERGED};
 pub const EMPTY: &str = "metlog.empty";
 /// The prefix of the file name of a *daily object*, which repeats the rows of a day's small merged objects.
 ///
-/// The number is `u64::MAX`, a version that no manifest reaches, so earlier releases take a daily object for a copy
-/// that was never committed. An earlier release therefore deletes the object, as an erasure needs, but only after a
-/// commit of its own has dropped the object from the manifest.
+/// The name is chosen for earlier releases, which know nothing of daily objects but must still delete them when rows
+/// are erased. Such a release parses the name as that of a merged object with the ID `u64::MAX`, which no manifest
+/// names. So it deletes the object as garbage, but only after a commit of its own, which drops the daily object from
+/// the manifest.
 pub(crate) const DAILY: &str = "metlog.merged-18446744073709551615.daily-";
 
-/// Takes the place of the date in the name of the unknown partition's manifest.
+/// Takes the place of the date in the name of the manifest of the *unknown partition*, the directory for rows that have
+/// no hour's directory yet.
 const UNPARTITIONED: &str = "unknown";
 
 /// Days since 1970-01-01 UTC. Each table has a manifest per day.
@@ -154,8 +156,9 @@ pub fn directory(root: &str, partition: impl Into<Partition>) -> String {
 /// Identifies a merged object, side objects that were added to one later, or a *move*, which takes rows from the
 /// unknown partition to their hours.
 ///
-/// The ID contains the only manifest version that may introduce the object. Once that version exists without the
-/// object, the object can safely be deleted, however long its writer has been stalled.
+/// The ID contains the only manifest version that may introduce the object. For example, a compactor that has read
+/// version 6 names its objects for version 7. If version 7 then exists without these objects, that compactor can never
+/// commit them, however long it has been stalled, so they can safely be deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MergedId(u64);
 
@@ -264,6 +267,7 @@ pub struct SplitName {
     pub version: u64,
     /// The version of that manifest's file, which changes if the file is damaged or restored.
     pub(crate) stored_as: u32,
+    /// The size of the split's first part, which says where each hour is. A reader fetches that part first.
     pub(crate) root_bytes: u64,
 }
 

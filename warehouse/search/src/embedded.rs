@@ -25,7 +25,8 @@ pub const KEY: &str = "metlog.index";
 pub const BLOCK_ROWS: usize = 2_048;
 /// The column of spans whose values are indexed whole, like the items of a list.
 pub const TRACE_ID: &str = "trace_id";
-/// Names the format, which includes the hash functions of `keys` and the rules of `shape` and `fields`.
+/// The last bytes of a section, which name its format. A change to the hash functions of `keys`, or to the rules of
+/// `shape` or `fields`, needs a new name.
 const MAGIC: &[u8; 4] = b"MLS3";
 
 /// Where a section is in its object.
@@ -141,8 +142,8 @@ impl Builder {
         Ok(())
     }
 
-    /// Adds a [`MapSummary`]. If the map has columns by stream, `streams` has the number of streams and each row's
-    /// stream.
+    /// Adds the [`MapSummary`] of the column of maps `name`. If any of the map's keys was added with
+    /// [`CodesOf::Streams`], `streams` must have the number of streams and each row's stream.
     pub fn map(
         &mut self,
         name: &str,
@@ -150,6 +151,7 @@ impl Builder {
         id_keys: Option<BTreeSet<String>>,
         streams: Option<(usize, &[u32])>,
     ) -> Result<()> {
+        // The streams are stored as a column whose codes are the streams' numbers, and whose values are all empty.
         let encode = |(count, of_rows): (usize, &[u32])| compress(&column::encode(&vec![&[][..]; count - 1], of_rows));
         let streams = streams.map(encode).transpose()?.map(|content| append_part(&mut self.bytes, &content));
         self.section.maps.push(MapSummary { name: name.to_owned(), has_exceptions, id_keys, streams });

@@ -9,7 +9,8 @@
 //! candidates   3b67191e, b67191e8, 67191e8e, … 8eac21e4
 //! ```
 //!
-//! The choice depends on nothing outside the window, so a text has all the keys of each of its substrings.
+//! The choice depends on nothing outside the window, so a text has all the keys of each of its substrings. A search for
+//! a substring can therefore skip every block that lacks one of the substring's keys.
 //!
 //! An index that is embedded in its Parquet object has only the minimizers within *IDs*: runs of at least 16 ASCII
 //! letters, digits, `-` and `_` that have a digit. An ID in a substring is part of an ID in the whole text, so the same
@@ -68,6 +69,8 @@ impl Keys {
     #[inline]
     pub fn ids(&mut self, text: &str, shape: &mut Vec<u8>, mut add: impl FnMut(u64)) {
         let mut scanner = std::mem::take(&mut self.scanner);
+        // A text with a letter that `ilike` treats as ASCII is scanned twice: with that letter replaced, and then
+        // unchanged, so that `shape` ends up as the shape of the real text.
         for text in with_ascii_letters(text).as_deref().into_iter().chain([text]) {
             scanner.scan(text.as_bytes(), shape, |id| self.minimizers(id, &mut add));
         }

@@ -85,7 +85,9 @@ pub struct Section {
     fingerprints: u64,
     /// Where each bucket of fingerprints starts, and where the last one ends.
     buckets: Vec<u64>,
+    /// The columns of texts.
     columns: Vec<StoredColumn>,
+    /// The columns of numbers.
     numbers: Vec<StoredColumn>,
     #[serde(default)]
     maps: Vec<MapSummary>,
@@ -121,7 +123,7 @@ struct StoredColumn {
     /// The least and the greatest value, if all values are numbers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     bounds: Option<numbers::Bounds>,
-    /// True if the column has a code for each stream instead of each row.
+    /// True if the column has one *code*, an index into its distinct values, for each stream instead of each row.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_by_stream: bool,
 }
@@ -178,6 +180,7 @@ impl Section {
         self.start.is_some()
     }
 
+    /// Converts a stored range to offsets in the file.
     fn placed(&self, stored: &Range<u64>) -> Range<u64> {
         let start = self.start.unwrap_or(0);
         start + stored.start..start + stored.end
@@ -199,14 +202,14 @@ impl Section {
         postings::find(bucket, postings::fingerprint(key, self.fingerprints), self.blocks())
     }
 
-    /// The byte range of the column with a map's values for a key. Without a key, the result is the [`shape`]s of a
-    /// text column, or the exception texts of a map.
+    /// The byte range of the index's column for the field `key` of the map `name`, such as `pod` in `fields`. Without a
+    /// key, the result is the [`shape`]s of a text column, or the exception texts of a map.
     pub fn column(&self, name: &str, key: Option<&str>) -> Option<Range<u64>> {
         find(&self.columns, name, key).map(|it| self.placed(&it.bytes))
     }
 
-    /// If a column has a code for each stream, returns the byte range of the rows' streams, which
-    /// [`Section::decode_by_stream`] needs too.
+    /// If a field is stored once for each stream instead of each row, returns the byte range of the column with each
+    /// row's stream. [`Section::decode_by_stream`] needs both columns.
     #[doc(hidden)]
     pub fn streams(&self, name: &str, key: &str) -> Option<Range<u64>> {
         find(&self.columns, name, Some(key)).filter(|column| column.is_by_stream)?;

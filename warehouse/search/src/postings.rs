@@ -15,13 +15,14 @@ use std::num::NonZeroU64;
 
 /// The size of the range of fingerprints for each key. One in this many lookups of an absent key finds a false match.
 const FINGERPRINTS_PER_KEY: u64 = 32;
-/// The low bits of the Rice code for the number of fingerprints that are skipped.
+/// How many low bits the Rice code has for the number of fingerprints that are skipped. A Rice code stores the low bits
+/// of a number as they are, and the rest in unary (see [`BitWriter`]).
 const GAP_BITS: u32 = 4;
 /// The size of the range of fingerprints that one bucket covers.
 const BUCKET_FINGERPRINTS: u64 = 32 * 1_024;
 /// The low bits of the Rice code for the number of fingerprints in a bucket.
 const COUNT_BITS: u32 = 10;
-/// The bits of a posting that hold the block. The other bits are the key's.
+/// A *posting* is a key and a block in one `u64`. These bits hold the block, and the others are the key's high bits.
 const BLOCK_MASK: u64 = 0xffff;
 const RECENT_POSTINGS: usize = 16 * 1_024;
 /// The bits that a pass of the radix sort takes.

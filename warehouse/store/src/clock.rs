@@ -1,8 +1,10 @@
 //! Detects leaps of the clock for a warehouse in a local directory, which has no clock but its machine's.
 //!
-//! A record of the time advances with the machine's uptime, which nobody can set. If the clock is further ahead than
-//! the uptime explains, the difference is a *leap*: either the clock is wrong, or the machine was off. The two cannot
-//! be told apart at once, so a leap counts as real time only after [`WAIT_MICROS`], a week.
+//! Retention deletes rows by their age, so a clock that is wrongly ahead would delete them early. A stored [`Record`]
+//! therefore keeps the time that has provably been *reached*, and advances only with the machine's uptime, which nobody
+//! can set. If the clock is further ahead than the uptime explains, the difference is a *leap*: either the clock is
+//! wrong, or the machine was off. The two cannot be told apart at once, so a leap counts as real time only after
+//! [`WAIT_MICROS`], a week.
 //!
 //! # Example
 //!
@@ -22,8 +24,9 @@ pub const KEY: &str = "catalog/clock.json";
 pub const SLACK_MICROS: i64 = 10 * 60 * SECOND;
 /// How long a clock must keep a leap before the new time counts, in µs.
 const WAIT_MICROS: i64 = 7 * 24 * HOUR;
-/// The most time, in µs, that counts towards a leap's week of waiting when a machine has restarted. Some time must
-/// count, or a leap would never count on machines that each run only one pass of the compactor.
+/// After a reboot, the time since the last check counts towards a leap's week of waiting, but at most this many µs. No
+/// uptime proves that time. But without it, the week would never end where each pass of the compactor runs on a new
+/// machine.
 const START_MICROS_MAX: i64 = 24 * HOUR;
 /// The number of boots that are remembered. Several machines may share the directory.
 const STARTS_MAX: usize = 16;
@@ -65,6 +68,7 @@ pub struct Record {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct Leap {
     micros: i64,
+    /// How much of the week of waiting has passed.
     waited: i64,
 }
 
@@ -85,10 +89,12 @@ impl Record {
         if now < self.reached {
             return 0;
         }
+        // If this boot is known, its uptime proves how much time has passed. A new boot proves nothing yet.
         let started = self.starts.extract_if(.., |(start, _)| *start == uptime.start).last();
         let proven = started.as_ref().map_or(self.reached, |(_, at)| self.reached.max(at + uptime.micros));
         let waited =
             if started.is_some() { proven - self.reached } else { (now - self.shown).clamp(0, START_MICROS_MAX) };
+        // A leap that has lasted a week is added to the proven time.
         let mut leap = self.leap.map(|leap| Leap { waited: leap.waited + waited, ..leap });
         let counted = leap.take_if(|leap| leap.waited >= WAIT_MICROS).map_or(0, |leap| leap.micros);
         self.reached = now.min(proven + counted);

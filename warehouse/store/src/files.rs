@@ -1,8 +1,8 @@
 //! Durable writes to a warehouse that is a directory.
 //!
 //! A file is synced before it gets its final name. `object_store` does not sync, so a power cut could leave an empty
-//! object in place of the rows. Unlike `atomic_file`, this module also creates files that must not exist yet, by hard
-//! links, and syncs each new parent directory.
+//! object in place of the rows. `metlog_runtime::atomic_file` is not enough here: this module must also create a file
+//! only if its name is free, which a hard link does, and must sync each new parent directory.
 use bytes::Bytes;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};

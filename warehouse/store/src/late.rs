@@ -1,5 +1,6 @@
-//! Markers that announce *late* objects, which are stored well after the end of their hour. Readers do not list an hour
-//! that is fully merged, unless a marker names the hour.
+//! *Markers*: empty objects that announce *late* objects, which are stored well after the end of their hour.
+//!
+//! Readers do not list an hour that is fully merged, and so would miss a late object, unless a marker names the hour.
 //!
 //! A listener writes the marker after the object, so a compactor that sees the marker also sees the object. The
 //! listener records the segment as delivered only after both writes.
@@ -7,7 +8,8 @@ use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};
 
-/// The object that a compactor creates before listing anything. Until this object exists, no markers are needed.
+/// The object that a compactor creates before listing anything. Until this object exists, no hour has been merged and
+/// readers list every hour, so listeners write no markers.
 pub const COMPACTOR_KEY: &str = "catalog/conditional-write-check";
 /// An object is late if it is stored more than this many µs after the end of its hour.
 pub const LATE_AFTER_MICROS: i64 = 5 * 60 * SECOND;

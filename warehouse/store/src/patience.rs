@@ -17,7 +17,8 @@ use tokio::time::{Instant, sleep};
 
 /// The body is handed to the connection in pieces of this size.
 const PIECE_BYTES: usize = 16 << 10;
-/// The limit grows by no more than the time that a whole body takes at this rate.
+/// The slowest link that is allowed for. The limit exceeds the configured one by at most the time that a whole body
+/// takes at this rate.
 const BYTES_PER_SECOND_MIN: usize = 100;
 /// The buffers between a sender and its peer are taken to hold no more than this.
 const BUFFERED_BYTES_MAX: usize = 8 << 20;
@@ -81,7 +82,8 @@ impl Patience {
             };
             longest = longest.max(started.elapsed());
             if let Some(outcome) = outcome {
-                // After a success the limit shrinks by at most half, since the next segment may be larger again.
+                // After a success, shrink the limit towards twice the longest pause of this upload. Shrink it by at
+                // most half, since the next body may be larger again, and never below the configured limit.
                 if outcome.is_ok() {
                     self.current.send_replace(self.configured.max(limit / 2).max(limit.min(2 * longest)));
                 }

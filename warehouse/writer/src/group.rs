@@ -1,4 +1,9 @@
 //! Writes one row group: the rows of several batches in a given order, a column at a time.
+//!
+//! The order is a list of *runs*, ranges of rows that lie together in a batch. Parquet stores each column as one or
+//! more *leaves*: a map has one leaf for its keys and one for its values. Columns of strings and constant integers are
+//! encoded by `encode`, straight from the batches. All other columns are handed to the `parquet` crate in the right
+//! order, either as slices or, where the runs are short, as *gathered* copies.
 use crate::encode::{self, Compressor, Leaf};
 use crate::index::{self, Index};
 use crate::maps::Maps;
@@ -31,7 +36,7 @@ pub enum Arrangement {
     Plain,
     /// The rows keep their order, and get an index.
     Indexed,
-    /// The rows are sorted by [`Index::sort`], and get an index.
+    /// The rows are sorted by [`Index::sort`], so that similar messages lie together, and get an index.
     ByShape,
 }
 
@@ -54,8 +59,8 @@ impl<'b> Input<'b> {
         Input { columns, batches: sources.len(), runs }
     }
 
-    /// Adds the row group to a file, and returns the group's section of the index. `writers` has one writer for each
-    /// leaf.
+    /// Adds the row group to a file, and returns the group's *section*, its part of the search index. `writers` has one
+    /// writer for each leaf. `is_detailed` is explained by [`crate::Writer::with_details`].
     pub fn write(
         mut self,
         arrangement: Arrangement,
@@ -103,12 +108,12 @@ impl<'b> Input<'b> {
         Ok(section)
     }
 
-    /// Gives each distinct field of the maps a number where needed, puts the rows in their final order, and returns the
-    /// section of the index.
+    /// Puts the rows in their final order, and returns the section of the index. Where needed, columns of maps are
+    /// first converted to [`Maps`], which gives each distinct pair of a key and a value a number.
     fn arrange(&mut self, arrangement: Arrangement) -> Result<Option<Vec<u8>>, ParquetError> {
         let is_indexed = arrangement != Arrangement::Plain;
-        // A batch in compact form holds the fields that many rows share only once. Only `Maps` can read that form, so
-        // such a column is numbered even without an index.
+        // A column of maps may arrive as a struct array, which holds the fields that many rows share only once. Only
+        // `Maps` can read that form, so such a column is converted even without an index.
         let is_numbered = |column: &index::Column<'_>| {
             *column.field.data_type() == map_type()
                 && (is_indexed || column.arrays.iter().any(|array| array.as_struct_opt().is_some()))
@@ -150,7 +155,7 @@ fn used(batches: usize, runs: &[Run]) -> (Vec<usize>, Vec<Run>) {
     (used, runs)
 }
 
-/// Rows that are handed to the `parquet` crate together.
+/// Rows that are handed to the `parquet` crate together: a few long runs as slices, or many short ones as one copy.
 enum Piece {
     Sliced(Vec<Run>),
     /// Each of `rows` is an index into `sources`, which lists batches, and a row number in that batch.
@@ -188,8 +193,8 @@ struct Column<'b> {
     /// The longest array, if all rows are equal, as in most columns of spans. Any rows of that array can then be
     /// written without gathering.
     constant: Option<&'b dyn Array>,
-    /// The texts by batch, if the rows of any batch share their texts. The `parquet` crate is given copies of such
-    /// texts.
+    /// The texts by batch, if any batch holds them as a dictionary array. The `parquet` crate is then given plain
+    /// copies of the texts.
     shared_texts: Option<Vec<TextColumn<'b>>>,
 }
 

@@ -1,6 +1,9 @@
 //! Numbers the distinct sort keys of some batches, so that rows can be sorted as integers.
 //!
-//! In a *compact* batch of samples, the texts of each series are held once, and the rows refer to them. So a key is
+//! A *key* is a row's values in the sort columns. For example, the keys `up`, `load`, `up` get the numbers 0, 1, 0, and
+//! then the *ranks* 1, 0, 1, their places in sorted order.
+//!
+//! In a *compact* batch of samples, the text columns are dictionary arrays with one entry for each series. So a key is
 //! looked up once for each series instead of once for each row.
 use arrow::array::{ArrayRef, AsArray, RecordBatch, UInt32Array};
 use arrow::compute::take;

@@ -170,13 +170,16 @@ impl<'a> Numbering<'a> {
 }
 
 impl<'a> Maps<'a> {
-    /// Numbers the fields of a column, given its array in each batch. The result's rows are in the order of their
-    /// numbers. Returns `None` unless the column has maps of texts without nulls.
+    /// Numbers the fields of a column, given its array in each batch. The result has the rows in the order in which
+    /// they lie in memory, until [`Maps::reorder`] is called. Returns `None` unless the column has maps of texts
+    /// without nulls.
     pub fn new(columns: &[&'a dyn Array], rows: &Rows) -> Option<Maps<'a>> {
         let mut numbering = Numbering::default();
         let mut lists = Lists::with_capacity(rows.len(), 0);
         let mut previous = 0..0;
         for (batch, rows) in rows.by_batch() {
+            // A row has its `own` fields, and may also belong to a *stream*, whose fields the batch holds once for all
+            // its rows. A stream's fields are numbered when its first row is met.
             let FieldsColumn { own, shared } = FieldsColumn::of(columns[batch])?;
             let own = Source::new(own)?;
             let is_sorted = shared.is_some_and(|shared| shared.is_sorted());
@@ -187,6 +190,7 @@ impl<'a> Maps<'a> {
             for row in rows {
                 let start = lists.items.len();
                 for (name, value) in own.entries(row) {
+                    // The field at the same position in the previous row probably has the same key.
                     let guess = previous.next().map(|at: usize| lists.items[at]);
                     lists.push(numbering.number(name, value, guess));
                 }

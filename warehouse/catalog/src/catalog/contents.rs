@@ -85,8 +85,9 @@ impl HourState {
     ) -> Option<Contents> {
         let checked = self.checked.get(key).filter(|checked| checked.size == size && checked.tag.is_none())?;
         let contents = Contents { rows: checked.rows, times: checked.times };
-        // A record without times comes from a release that could overwrite objects. Trust such a record only for a
-        // merged object that still has the size with which it was written.
+        // A record without times was written by an earlier release, which could erase rows by overwriting the object.
+        // The count may then be outdated. So trust it only for a merged object that still has the size with which it
+        // was written.
         (contents.is_complete() || entry().is_some_and(|merged| merged.size == size)).then_some(contents)
     }
 
@@ -130,7 +131,8 @@ impl HourState {
                 Some(size) => self.contents_with_entry(&key, size, || Some(merged)),
                 None => self.contents_with_entry(&merged.id.copy_key(table, hour), merged.size, || Some(merged)),
             });
-            // The ETag is left out, so that the digest stays the same when a merged object is copied into the table.
+            // A merged object is first stored outside the table, and gets a new ETag when it is copied into the table.
+            // Leave the ETag out, so that the digest stays the same.
             digest = digest.wrapping_add(hash(&key, size_in_table.unwrap_or(merged.size), ""));
         }
         let rows = all.iter().map(|contents| contents.map(|it| it.rows)).sum();

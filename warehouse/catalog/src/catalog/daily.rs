@@ -3,9 +3,10 @@
 //! A quiet day has many small merged objects, and opening each would take most of a query's time. A daily object
 //! repeats the rows of these objects, its *parts*, in a single file.
 //!
-//! The manifest must notice when a part changes, even if a release without daily objects makes the change. So each part
-//! gets a *mark*: an entry of size 0, with the daily object's ID, in the part's list of [side objects](Side) (summaries
-//! and rollups). Every release clears that list when a merged object changes, and so drops the mark too:
+//! A daily object is outdated as soon as a part changes, even if the change is made by an earlier release that knows
+//! nothing of daily objects. Every release does clear a merged object's list of [side objects](Side) (summaries and
+//! rollups) when the object changes. So each part gets a *mark* in that list: an entry of size 0 with the daily
+//! object's ID. A missing mark then shows that a part has changed:
 //!
 //! ```text
 //! the daily object D is built from A, B and C    3 parts, 3 marks    queries read D

@@ -3,7 +3,7 @@
 //!
 //! Listeners write and merge the index without the catalog, so a missing index object would otherwise look just like
 //! segments without spans. The compactor's passes therefore record the segments that they have seen in the index. The
-//! record is in the manifest of the unknown partition of `spans`.
+//! record belongs to no day, so it is kept in the manifest for the rows of `spans` that have no hour's directory.
 //!
 //! For example, if segments 1 to 9 of `web` are expected, and the index objects cover only 1 to 4 and 7 to 9, then
 //! segments 5 and 6 are a gap. Each object of a [`Shard`], into which a compactor merges the listeners' objects, is
@@ -18,9 +18,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct IndexedSegments {
+    /// The segments for which the index must have an object.
     expected: Cover,
-    /// The segments whose entries a pass has found missing. A listener may later merge the neighbouring segments into
-    /// an object whose name spans the gap, so only a repair removes segments from this set.
+    /// The segments whose entries a pass has found missing. A listing cannot be relied on to show the gap again: if 5
+    /// is lost and the listener merges 4 and 6, the result is named 4 to 6. So only a repair removes segments from this
+    /// set.
     lost: Cover,
     /// The segments whose index objects were deleted on purpose, or whose entries are now under other names.
     retired: Cover,
@@ -44,8 +46,8 @@ impl IndexedSegments {
         self.expected = self.expected.union(&segments.without(&self.retired));
     }
 
-    /// Returns the segments whose entries may be gone. `covered` must come from a listing of the index that began after
-    /// this record was read.
+    /// Returns the segments whose entries may be gone. `covered` has the segments in the names of the index's objects,
+    /// and must come from a listing that began after this record was read.
     pub fn gaps(&self, covered: &Cover) -> Cover {
         self.expected.without(covered).union(&self.lost)
     }

@@ -50,8 +50,8 @@ pub struct Manifest {
     /// The [version](super::version_of) of the manifest's file, which changes if the file is damaged or restored.
     #[serde(skip)]
     pub stored_as: Option<u32>,
-    /// Background passes leave the day alone until this time, because rows are being erased. The hold only saves work,
-    /// and correctness does not depend on it.
+    /// The compactor's background passes leave the day alone until this time, in µs, because rows are being erased.
+    /// That only saves conflicts between commits, and correctness does not depend on it.
     pub held_until: i64,
     /// A time that the store's clock had reached before the hours were listed, in µs. Earlier releases drop this field.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -68,8 +68,8 @@ pub struct Manifest {
     /// The files of message counts for the hours that have many objects. Earlier releases drop this field too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tallies: Vec<StoredTally>,
-    /// The progress of moving rows from the unknown partition to their hours. Set only in the manifest of the unknown
-    /// partition.
+    /// The progress of moving rows to their hours from the *unknown partition*, the directory for rows that have no
+    /// hour's directory yet. Set only in that partition's own manifest.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moves: Moves,
     /// What the trace index must cover. Set only in the manifest of the unknown partition of `spans`.
@@ -95,8 +95,8 @@ impl Manifest {
 
     /// Converts a manifest that an earlier release stored to the current form.
     pub(super) fn upgraded(mut self) -> Manifest {
-        // When earlier releases merged objects that were merged already, they added an entry for each input. Such an
-        // entry replaces itself and has no copy.
+        // When earlier releases merged objects that were merged already, they also added an entry for each input, whose
+        // cover names the input itself. No copy belongs to such an entry, so drop it.
         for hour in self.hours.iter_mut() {
             hour.merged.retain(|merged| merged.joined().all(|id| id != merged.id));
             hour.doubt_overwritten();
@@ -121,8 +121,8 @@ impl Manifest {
     /// Corrects the listing times of a compactor whose clock was fast. `stored_at` is the store's time of the
     /// manifest's file, in µs.
     ///
-    /// Such a compactor may have sealed an hour that was still open, and writers do not announce what they add to an
-    /// open hour. So a doubtful seal is removed.
+    /// Such a compactor may have sealed an hour before it was really closed. Writers were then still adding objects
+    /// without markers, and readers who trust the seal would miss these objects. So a doubtful seal is removed.
     pub(super) fn correct_times(&mut self, day: Day, stored_at: i64) {
         // Copying the warehouse may have given the file an earlier time than the one at which it was written.
         let stored_at = stored_at.max(self.store_reached);
@@ -178,10 +178,13 @@ pub struct HourState {
     /// of both the originals and the replacements.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealed_objects: Vec<SealedObject>,
-    /// When the oldest original that waits to be merged was stored.
+    /// Set while the hour has unfinished work, so that the next pass lists it. The time, in µs, is when the oldest
+    /// original that waits to be merged was stored, or else when the work was found.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pending_since: Option<i64>,
-    /// Counts the replacements that were started. A reader whose listing overlaps a change of the epoch lists again.
+    /// A counter that goes up whenever a replacement starts. A listing that is made while inputs are being deleted can
+    /// miss both the inputs and their replacement. So a reader lists the hour again if the counter has changed
+    /// meanwhile.
     #[serde(default, skip_serializing_if = "is_default")]
     pub epoch: u64,
     /// A hash of the retention rules that were found to match no row of the listed objects.
@@ -231,14 +234,14 @@ pub struct Checked {
     pub size: u64,
     /// The number of rows that the footer gives.
     pub rows: u64,
-    /// True for an original that is searched as fast as a merged object.
+    /// True for a large original that has a search index, and so may stay unmerged.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_indexed: bool,
     /// The earliest and the latest timestamp of the rows, in µs. Earlier releases drop this field.
     #[serde(default, skip_serializing_if = "is_default")]
     pub times: Option<(i64, i64)>,
-    /// The version whose footer was read, as recorded by releases that overwrote objects. The tag is kept only if the
-    /// object may have changed since, and then `rows` is not trusted.
+    /// A checksum of the object's ETag, recorded by earlier releases, which could overwrite objects. Loading the
+    /// manifest clears the tag if the object is known to be unchanged. While a tag is left, `rows` is not trusted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tag: Option<u32>,
 }
@@ -277,6 +280,7 @@ impl HourState {
     /// The hour must have been closed when `listing` was made, and must have no losses. Each listed object must be a
     /// copy's input, a replacement, or one of the originals that are `staying` unmerged.
     pub fn seal(&mut self, hour: Hour, listing: &[Listed], staying: &[&Listed]) {
+        // Count the listed objects that the manifest accounts for. The hour is sealed only if that is all of them.
         let mut covered = staying.len() as u64;
         let mut replacements = Vec::new();
         for merged in &self.merged {
@@ -371,7 +375,8 @@ pub struct Merged {
     /// The size of the summary, in manifests that were written before `sides` existed.
     #[serde(default, skip_serializing)]
     pub summary_size: Option<u64>,
-    /// True if the object must not replace its inputs yet, because a listener may store an input again.
+    /// True if the object must not replace its inputs yet, because a listener may store an input again, or the store
+    /// refuses to deliver the copy.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_held: bool,
     /// True if some rows of the inputs were left out, because they have expired or were erased.
@@ -414,8 +419,10 @@ impl Merged {
         self.state == State::Copy && !self.is_held
     }
 
-    /// True if readers already use the copy because the inputs have expired rows, but the inputs must stay until their
-    /// listener can no longer store them again. No compactor deletes the inputs before a commit has ended the hold.
+    /// True for a copy that lacks the expired rows of its inputs, and cannot replace the inputs yet.
+    ///
+    /// Readers already use the copy, so that they see no expired rows. But the inputs stay until their listener can no
+    /// longer store them again. No compactor deletes the inputs before a commit has cleared `is_held`.
     pub fn is_held_back(&self) -> bool {
         self.state == State::Replacing && self.is_held
     }

@@ -160,8 +160,8 @@ pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result
         for state in manifest.hours.iter_mut() {
             state.unseal();
             state.listed_at = 0;
-            // A changed epoch tells readers to list the hour again. So the new epoch must exceed any epoch in the
-            // damaged versions.
+            // A reader lists an hour again if the hour's `epoch`, a counter of replacements, has changed. The damaged
+            // versions may have had higher counts than this manifest, so jump beyond any count that they can have had.
             state.epoch += newest << 16;
         }
     }
@@ -192,7 +192,8 @@ pub async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Ma
     if !storage.create(&key, add_to_json(content)).await? {
         return Err(Error::Conflict);
     }
-    // After a long stall, the create may have succeeded only because this version had been written and pruned already.
+    // A successful create is not enough. During a long stall, others may have committed this version and later ones,
+    // and deleted this one as garbage. So check that the version is the newest.
     let versions = Versions::list(storage, table).await?;
     let (_, stored) = versions.newest(day).filter(|(newest, _)| *newest == manifest.version).ok_or(Error::Conflict)?;
     manifest.stored_as = Some(version_of(stored));

@@ -57,7 +57,8 @@ pub struct HourOutline {
     pub copied_originals: u64,
     /// The total size of the `copied_originals`.
     pub copied_bytes: u64,
-    /// The size of the inputs of the copies that [are ready](Merged::is_ready); `None` if no copy is.
+    /// The size of the inputs of the copies that [only need to wait](Merged::is_ready) before replacing them; `None` if
+    /// there is no such copy.
     pub ready_bytes: Option<u64>,
     /// The size of the inputs that are being replaced, and wait only for running queries.
     pub replacing_bytes: u64,
@@ -65,8 +66,8 @@ pub struct HourOutline {
     pub has_lost_merged: bool,
     /// True if nothing is merged, and no listed object has a row.
     pub is_rowless: bool,
-    /// The keys and sizes of the [checked](HourState::checked) objects in the table; `None` if there are more than
-    /// `FILES_MAX`.
+    /// The keys and sizes of the objects in the table [whose footers were read](HourState::checked); `None` if there
+    /// are more than `FILES_MAX`.
     pub files: Option<Vec<(String, u64)>>,
     /// The hour's share of each kind of daily object, in the order in which [`DailyKind`] lists a table's kinds.
     daily: Vec<DailyShare>,
@@ -131,11 +132,12 @@ impl Outline {
         }
         let state = self.head.hour(hour);
         let Some(modified_at) = storage.modified_at(table, hour) else { return state.listed.objects > 0 };
-        // A restore, or a clock that was set back, gives a changed directory an old time.
+        // The directory has changed if its time is not clearly before the listing. A restore, or a clock that was set
+        // back, can give a changed directory an old time, so any time other than the recorded one counts too.
         if modified_at + FILE_TIME_MICROS >= state.listed_at || state.modified_at.is_some_and(|it| it != modified_at) {
             return true;
         }
-        // Cutting a file short does not change its directory.
+        // Cutting a file short does not change its directory's time, so compare the sizes as well.
         match &self.hour(hour).files {
             Some(files) => files.iter().any(|(key, size)| storage.file_size(key) != Some(*size)),
             None => storage.directory_size(table, hour) != Some(state.listed.bytes),

@@ -10,9 +10,9 @@
 //! The root and each part are JSON in a zstd frame. The [`Outline`] has the totals of each hour, and a [`Cover`] is the
 //! set of a merged object's inputs.
 //!
-//! **Invariant.** A split is made from one stored manifest alone, and the split's name has the version of that file. So
-//! a split cannot disagree with the manifest that a listing shows. If the split is missing or damaged, readers use the
-//! manifest instead.
+//! **Invariant.** A split is made from one stored manifest alone, and the split's name has a checksum of that file's
+//! size and ETag. So a split cannot disagree with the manifest that a listing shows. If the split is missing or
+//! damaged, readers use the manifest instead.
 use super::cover::Cover;
 use super::manifest::{HourState, Manifest, Merged};
 use super::outline::Outline;

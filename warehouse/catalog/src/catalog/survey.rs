@@ -1,9 +1,9 @@
 //! Reconciles an hour's manifest with a listing of the hour, for readers and compactors alike.
 //!
-//! After a restore, either the manifest or the table may be the newer one, and the table may hold objects from both
-//! before and after a replacement. So each *replacement* (a merged object that takes the place of its inputs) records
-//! its *cover* (the set of those inputs) in its own footer, from which a missing entry can be rebuilt. For a merged
-//! object M whose inputs are `web-7` and `web-8`:
+//! The manifest has an *entry* for each merged object. After a restore, either the manifest or the table may be the
+//! newer one, and the table may hold objects from both before and after a replacement. So each *replacement* (a merged
+//! object that takes the place of its inputs) records its *cover* (the set of those inputs) in its own footer, from
+//! which a missing entry can be rebuilt. For a merged object M whose inputs are `web-7` and `web-8`:
 //!
 //! | the manifest has | the listing has | outcome |
 //! |---|---|---|
@@ -12,7 +12,7 @@
 //! | M as replaced | nothing | M is a loss |
 //!
 //! **Invariant.** An object leaves the manifest only if another object holds its rows, it has no rows, or its hour has
-//! expired. Any other object that is not listed is a loss.
+//! expired. Any other object that is not listed is a *loss*, which queries report.
 use super::{Cover, HourState, Losses, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Kind, MergedId};
@@ -111,6 +111,9 @@ impl HourState {
         let mut damaged: Vec<Listed> =
             listing.extract_if(.., |object| object.meta.size == 0 || self.losses.is_damaged(object)).collect();
 
+        // Sort all entries, including those recorded as lost, into four groups: entries that stay as they are,
+        // `arrivals` that are newly found in the table, `lost` ones, and entries that are dropped in favour of their
+        // inputs. `expected` collects the objects that should be listed.
         let mut arrivals = unknown;
         let mut lost = Vec::new();
         let current = take(&mut self.merged).into_iter().map(|merged| (merged, false));
@@ -151,11 +154,12 @@ impl HourState {
         if !arrivals.is_empty() {
             self.admit_all(arrivals, name, &listed);
         }
+        // A vanished replacement is no loss if another replacement has all its rows.
         lost.retain(|lost| lost.state == State::Copy || !self.hide(lost, &name(lost)));
 
         let replaced = Merged::joint_cover(self.replacements());
-        // Damage is no loss if the object has expired, has been replaced, or is a guard, which has no rows. Such
-        // objects go back into the listing, to be deleted as usual.
+        // Damage is no loss if the object has expired, has been replaced, or is a *guard*, a file without rows that
+        // marks an unfinished replacement. Such objects go back into the listing, to be deleted as usual.
         let is_void = |object: &mut Listed| {
             self.is_expired || replaced.contains(&object.path) || matches!(Kind::from(&object.path), Kind::Guard(_))
         };
@@ -170,12 +174,14 @@ impl HourState {
             object.meta.size == 0 && self.merged.iter().any(|it| it.state == State::Replacing && is_target(it))
         };
         damaged.retain(|object| !is_arriving(object));
+        // An expected object is missing unless it is listed, has been replaced, or is known to have had no rows.
         let absent = expected.without(&listed).without(&replaced);
         let rowless = absent.intersection(&self.rowless());
         lost.retain(|it| it.state == State::Copy || !rowless.includes(&name(it)));
         self.unmerged = self.unmerged.without(&rowless);
         let missing = absent.without(&rowless);
         let unreadable = missing.union(&damaged.iter().map(|object| &object.path).collect());
+        // Keep the entry of an unusable copy only if a repair can take the rows of a missing or damaged input from it.
         lost.retain(|it| it.state != State::Copy || (has_copy(it) && it.cover.overlaps(&unreadable)));
         let gone = self.losses.doubled.without(&listed);
         let doubled = self.losses.doubled.without(&gone);
@@ -196,7 +202,8 @@ impl HourState {
         // If one arrival has replaced another, the later one has the larger cover and must be admitted first.
         arrivals.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
         for new in arrivals {
-            // The objects that `new` replaces are about to be deleted, which invalidates the listings in progress.
+            // The objects that `new` replaces are about to be deleted. Raise the epoch, so that readers who are listing
+            // the hour meanwhile list it again.
             self.epoch += 1;
             self.losses.doubled = self.losses.doubled.without(&name(&new));
             let claimed = new.cover.union(&name(&new));
@@ -224,12 +231,13 @@ impl HourState {
         let is_superseded = |new: &Merged, old: &Merged| old.state != State::Copy && new.supersedes(old, &name(old));
         let is_rival =
             |old: &&mut Merged| old.state != State::Copy && !is_superseded(&new, old) && old.cover.overlaps(&new.cover);
-        // If `new` is doubled, the compactor will store the rows that only `new` has under another name. So the inputs
-        // that these rows came from must stay hidden if a restore brings them back.
+        // A *rival* is a replacement that shares only some inputs with `new`. In that case the compactor stores the
+        // rows that only `new` has under another name, and deletes `new`. `own` has the deleted inputs that these rows
+        // came from. They join the rival's cover, so that they stay hidden if a restore brings them back.
         let own = self.merged.iter().fold(new.cover.without(listed), |own, old| own.without(&old.cover));
         if let Some(rival) = self.merged.iter_mut().find(is_rival) {
-            // Only extend the cover of a finished replacement. While the overlapping object is still replacing its
-            // inputs, everything in its cover is deleted without being read.
+            // Only extend the cover of a finished replacement. A rival that is still replacing its inputs deletes
+            // everything in its cover without reading it, so the rows that only `new` has would be lost.
             if rival.state == State::Replaced {
                 rival.cover = rival.cover.union(&name(&new)).union(&own);
             }

@@ -38,7 +38,8 @@ impl HourState {
         losses
     }
 
-    /// Stops expecting these objects. The caller must commit this change before deleting the objects.
+    /// *Releases* these objects: stops expecting them, so that their absence is no loss. The caller must commit this
+    /// change before deleting the objects.
     pub fn release(&mut self, objects: &Cover) {
         self.unmerged = self.unmerged.without(objects);
         // Also release all lower segments that are not expected, such as segments without an object here. That keeps

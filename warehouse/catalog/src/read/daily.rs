@@ -75,6 +75,8 @@ pub fn substitute_daily<'p, O: Borrow<Object>>(
     let mut substitutes = Vec::new();
     let mut is_kept = vec![true; objects.len()];
     for (Daily { object, hours: all }, parts) in wanted.into_values() {
+        // A daily object's rows can be selected only by time. So an hour qualifies only if the query wants all its
+        // parts, and each run of such hours is one candidate.
         let lacks_part = |hour: &Hour| {
             parts.iter().filter(|it| it.0 == *hour).count() != all.iter().filter(|it| *it == hour).count()
         };
@@ -169,14 +171,17 @@ impl TableView {
 
     /// True if the day has daily objects, and all their files exist in the local directory.
     ///
-    /// The caller then skips checking that each *copy*, a merged object outside the table, exists. The query probably
-    /// reads the daily objects instead, and these prove that the directory of copies has not been deleted as a whole.
-    /// The check would take longer than the query, which starts again if a copy is missing after all.
+    /// The caller then skips checking that each *copy*, a merged object outside the table, exists. That check would
+    /// take longer than the query, which probably reads the daily objects instead of the copies. The daily objects lie
+    /// in the same directory tree, so at least that tree has not been deleted as a whole. If a single copy is missing
+    /// after all, the query starts again.
     pub(super) fn has_daily_objects(&self, manifest: &Manifest, day: Day) -> bool {
         !manifest.daily.is_empty()
             && manifest.daily_files(self.table, day).all(|(key, size)| self.storage.file_size(&key) == Some(size))
     }
 
+    /// True if a daily object exists with this size. A remote store is asked only if some object has recently been
+    /// found missing.
     async fn is_stored(&self, key: &str, size: u64) -> bool {
         if self.storage.directory.is_some() {
             return self.storage.file_size(key) == Some(size);

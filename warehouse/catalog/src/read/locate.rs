@@ -52,7 +52,8 @@ impl Catalog {
         let storage = &self.storage(store);
         let resolver = Resolver { storage, table, hot };
         paths.retain(|path| !resolver.is_hot(path));
-        // Rows of the unknown partition may have been moved, and only a `TableView` takes moves into account.
+        // `unexplained` collects the partitions that must be listed. That always includes the *unknown partition*, the
+        // directory for rows without an hour's directory, because its rows may have been moved to their hours since.
         let mut unexplained = Vec::new();
         if paths.iter().any(|path| path.partition == Partition::Unknown) {
             paths.retain(|path| path.partition != Partition::Unknown);

@@ -22,7 +22,7 @@ use metlog_model::time::Hour;
 use object_store::ObjectMeta;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A reader names at most this many of an hour's losses.
+/// A reader names at most this many of an hour's *losses*: objects that are missing or damaged, or repeat rows.
 pub(super) const LOSSES_MAX: usize = 16;
 
 /// The rows that a query takes from running listeners rather than from the store. For each listener, these are the rows
@@ -127,7 +127,7 @@ impl Resolver<'_> {
         self.stored_at(hour, merged, self.meta(merged.created_at, &merged.id.copy_key(self.table, hour), merged.size))
     }
 
-    /// The objects of a sealed hour, which the manifest names so that no listing is needed.
+    /// Returns the objects of a *sealed* hour: one whose manifest names all its objects, so that no listing is needed.
     pub(super) fn sealed(&self, hour: Hour, state: &HourState) -> FoundObjects {
         let mut objects = Vec::new();
         let replacements = state.sealed_versions();
@@ -176,8 +176,11 @@ impl Resolver<'_> {
     }
 
     /// Returns the objects and losses of an hour, given its `state` in the manifest `version`, and a listing that
-    /// includes empty objects. The hour's epoch, which counts its replacements, must not have changed between reading
-    /// the manifest and the end of the listing.
+    /// includes empty objects. No replacement may have started between reading the manifest and the end of the listing,
+    /// which the caller checks by the hour's `epoch`.
+    ///
+    /// `unknown` has the merged objects that are listed but not in the manifest, and `is_usable` tells whether a merged
+    /// object's copy can be read.
     pub(super) fn find(
         &self,
         (hour, version): (Hour, u64),
@@ -190,7 +193,7 @@ impl Resolver<'_> {
         // A query still reads what it can of damaged objects.
         let damaged: Vec<Listed> = listing.iter().filter(|it| state.losses.is_damaged(it)).cloned().collect();
         // A replacement from an earlier release has no cover in its footer, so it may repeat the listed originals. Only
-        // a comparison of rows can tell, which is left to the compactor.
+        // a comparison of rows can tell, which is left to the compactor. Until then, report the replacement as a loss.
         let has_originals = listing.iter().any(is_original);
         let doubtful = unknown.iter().filter(|merged| has_originals && !merged.knows_originals());
         let doubtful = doubtful.map(|merged| Loss { path: merged.id.path(self.table, hour), defect: Defect::Doubled });

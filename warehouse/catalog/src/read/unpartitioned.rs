@@ -1,8 +1,9 @@
 //! Reads a table's *unknown partition*, the directory for rows that have no hour's directory yet. Keeps a reader's
 //! result exact while the compactor moves rows from there to their hours.
 //!
-//! A table's *epoch* grows whenever such a move begins or finishes, and a view belongs to one epoch. After each listing
-//! of objects, the view reads the catalog again, and fails if the epoch has changed. The query then starts afresh.
+//! A table's *epoch* grows whenever such a move begins or finishes, and a [`TableView`], through which a query finds
+//! objects, belongs to one epoch. After each listing of objects, the view reads the catalog again, and fails if the
+//! epoch has changed. The query then starts afresh.
 //!
 //! ```text
 //! epoch 4    the reader lists an hour, which does not have the row yet
@@ -59,9 +60,10 @@ impl Catalog {
     }
 }
 
-/// Loads the manifest of the unknown partition. A damaged manifest counts as empty until the next pass rebuilds it.
-/// That is safe because results depend on the manifest only during a move, and the move's guard files then make readers
-/// fail.
+/// Loads the manifest of the unknown partition. A damaged manifest counts as empty until the compactor rebuilds it.
+///
+/// That is safe because results depend on the manifest only during a move. A move keeps *guard* files in the partition,
+/// and a reader fails if it finds a guard that its manifest does not know.
 pub(super) async fn load(manifests: &ManifestCache, storage: &Storage, versions: &Versions) -> Result<Arc<Manifest>> {
     match manifests.load(storage, versions.newest(Day::UNPARTITIONED)).await {
         Err(Error::DamagedManifest(_)) => Ok(Arc::default()),
@@ -143,7 +145,8 @@ impl TableView {
             if let Some(guard) = guard {
                 return Err(Error::UnknownGuard(guard));
             }
-            // A catalog that knows of no move may have been lost, and a restore may have brought back a source.
+            // A catalog that knows of no move may be new because the old one was lost. A restore may also have brought
+            // back an object whose rows were moved. So leave out the objects that `history/` records as moved.
             if manifest.moves.epoch == 0 && !listing.is_empty() {
                 let moved = self.recorded_sources().await?;
                 listing.retain(|object| !moved.contains(&object.path));

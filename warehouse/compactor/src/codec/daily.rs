@@ -71,6 +71,7 @@ fn first_rows(batches: &[&RecordBatch]) -> (Vec<usize>, Vec<(usize, usize)>) {
         let count = batches[0].num_rows();
         return (vec![count], (0..count).map(|row| (0, row)).collect());
     };
+    // Each batch's later rows sort after its greatest key. So all rows up to the least of these keys can be written.
     let bound = keys.iter().map(|keys| keys.iter().max()).min().flatten().flatten();
     let counts: Vec<usize> = keys.iter().map(|keys| keys.iter().take_while(|key| *key <= bound).count()).collect();
     let mut rows: Vec<_> =

@@ -74,8 +74,8 @@ pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32)
         let without_filter =
             |it: WriterPropertiesBuilder, name: &&str| it.set_column_bloom_filter_enabled((*name).into(), false);
         let mut properties = order.iter().fold(properties, without_filter);
-        // In pages of `SERIES_PAGE_ROWS` values, zstd's level 2 also finds matches of five bytes. Many values have just
-        // five bytes in common, so this column gains from level 2.
+        // Many sample values have just five of their eight bytes in common. On pages of this size, zstd finds such
+        // short matches at level 2 but not at level 1, so the column `value` gets level 2.
         if compression_level == 1 {
             properties = properties.set_column_compression("value".into(), config(2).compression()?);
         }
@@ -92,6 +92,8 @@ pub(super) struct Encoder {
     sides: Sides,
 }
 
+/// The output: written by the `parquet` crate's own writer, or by metlog's `Writer`, which can add a search index and
+/// copy row groups.
 enum File {
     Plain(Box<ArrowWriter<Vec<u8>>>),
     Grouped(Box<Groups>),
@@ -150,7 +152,8 @@ impl Encoder {
         Ok(Encoder { file, sides })
     }
 
-    /// Like [`Encoder::merged`], for a table with series whose batches have dictionary arrays for their texts.
+    /// Like [`Encoder::merged`], for a table of samples. The text columns of the batches may be dictionary arrays,
+    /// which hold each series' labels only once.
     pub(super) fn merged_series(table: Table, rows: u64, sides: &[Side], compression_level: i32) -> Result<Encoder> {
         let properties = merged_properties(table, rows, compression_level)?.build();
         let sides = Sides::new(table, sides, &properties, compression_level)?;
@@ -165,8 +168,8 @@ impl Encoder {
         let is_indexed = is_joined(path.table) && path.partition != Partition::Unknown;
         match Kind::from(path) {
             Kind::Original if !is_indexed => Encoder::original(path.table, path.partition, compression_level),
-            // The caller ends a row group wherever the existing object does, so the row count is capped at one full
-            // group.
+            // Given more rows than fit in one row group, `merged` would choose shorter groups of equal length. Here the
+            // caller ends a row group wherever the existing object does, so cap the count to get the full length.
             _ if is_indexed => {
                 let rows_max = Config::default().row_group_rows as u64;
                 Encoder::merged(path.table, rows.min(rows_max), &[], compression_level)
@@ -181,7 +184,7 @@ impl Encoder {
                 self.sides.add(&batch)?;
                 writer.write(&batch)?;
                 // Repeated values take almost no room in a finished page, but do take memory until the page ends. So
-                // the limit on encoded bytes does not bound the memory.
+                // the limit on encoded bytes does not bound the memory, and the row group is also ended here.
                 if writer.memory_size() > 2 * GROUP_BYTES_MAX {
                     writer.flush()?;
                 }

@@ -6,8 +6,9 @@
 //! 60 seconds, the first and the third are kept. The kept rows are enough to list Graphite's names. The summary
 //! consists of real rows, so the table's columns and permissions apply unchanged.
 //!
-//! A row that comes from an OTLP point keeps further data in its `percentiles`. Of that data, only the point's
-//! description tells series apart, because PromQL's names are derived from the description.
+//! A row from OpenTelemetry also uses `percentiles` for further entries, whose keys start with `sent::PREFIX`. Only the
+//! first such key, which describes the point, counts towards the series, because PromQL's names are derived from the
+//! description.
 use super::side::SideWriter;
 use crate::error::Result;
 use arrow::array::{AsArray, BooleanArray, MapArray, RecordBatch, StringArray};

@@ -129,10 +129,12 @@ impl Packing {
         };
         let times = items(runs.column(self.time));
         let times = times.as_primitive::<TimestampMicrosecondType>().values();
+        // `order` lists the samples as they are written: the series stay in place, and each is sorted by time.
         let mut order = Vec::from_iter(0..times.len() as u32);
         for series in equal_ranges(runs, &self.series)? {
             order[rows(&series)].sort_by_key(|row| times[*row as usize]);
         }
+        // Adjacent runs with equal texts share one dictionary entry. `indexes` gives each sample's entry.
         let alike = equal_ranges(runs, &self.texts)?;
         let mut indexes = Vec::with_capacity(order.len());
         for (index, runs) in (0_u32..).zip(&alike) {

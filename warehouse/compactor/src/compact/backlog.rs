@@ -53,6 +53,7 @@ pub(super) struct Pace {
     pub(super) described: usize,
     /// The number of objects that were listed in sealed hours.
     pub(super) relisted: u64,
+    /// True if this pass has published a backlog for the table, which must be removed once the table is finished.
     is_published: bool,
 }
 
@@ -61,8 +62,9 @@ impl Pace {
         Pace { started_at, ..Pace::default() }
     }
 
-    /// Returns the age, in µs, at which an hour is listed again to renew its seal. The seals of a large history may all
-    /// fall due at once, and renewing all of them in one pass would hold up merging.
+    /// Returns the age, in µs, at which an hour is listed again to renew its seal: 12 hours, or 18 once this pass has
+    /// listed `RELISTED_MAX` objects. The seals of a large history may all fall due at once, and renewing all of them
+    /// in one pass would hold up merging.
     pub(super) fn listing_age_max(&self) -> i64 {
         if self.relisted < RELISTED_MAX { TRUST_MICROS / 2 } else { TRUST_MICROS * 3 / 4 }
     }
@@ -76,11 +78,13 @@ pub(super) struct BacklogPublisher<'a> {
 }
 
 impl BacklogPublisher<'_> {
-    /// Publishes how far a table is behind, after a round that has left jobs undone.
+    /// Publishes how far a table is behind, after a round that has left jobs undone. `is_waiting` is true for the hours
+    /// that the pass has not finished.
     pub(super) async fn publish_backlog(&mut self, table: Table, is_waiting: impl Fn(Hour) -> bool) -> Result<()> {
         let now = self.context.now();
         let mut arrived = 0;
-        // The pass has moved on to older hours, so its listings of the newest hours are out of date.
+        // Measure how fast originals arrive. The newest hours are listed again for that, because the pass has moved on
+        // to older hours since it listed them.
         for hour in (Hour::of(now - WINDOW_MICROS).0..=Hour::of(now).0).map(Hour) {
             let listing = self.context.storage.list_objects(&layout::directory(table.name(), hour)).await?;
             let originals = listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original).map(|it| &it.meta);
@@ -163,7 +167,7 @@ impl BacklogPublisher<'_> {
         }
     }
 
-    /// Returns a table's hours, each with the outline of its day.
+    /// Returns a table's hours, each with its day's *outline*, the summary of the manifest that the compactor keeps.
     fn hours(&self, table: Table) -> impl Iterator<Item = (Hour, &Outline)> {
         let days = self.outlines.days.iter().filter(move |((of, _), _)| *of == table);
         days.flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)))

@@ -27,12 +27,14 @@ use metlog_store::late::COMPACTOR_KEY;
 const LOGGED_MICROS: i64 = HOUR;
 /// A leap appears in the warehouse's status if it is at least this many µs.
 const REPORTED_MICROS: i64 = 24 * HOUR;
-/// The interval between writes of the clock's [`Record`], in µs.
+/// The interval, in µs, between writes of the [`Record`]: a stored file with the time and uptime of the last check.
 const RECORD_MICROS: i64 = 60 * SECOND;
 /// The name prefix of an empty object in `catalog`, which is written when the volume has no room for the record.
 ///
-/// The rest of the name carries the data: the checksum of the stored record, the ID of the machine's start, and the
-/// machine's uptime and time when writing the record first failed.
+/// Uptime counts as elapsed time only from the moment when the record first saw the machine's current boot. If the
+/// record cannot be written, that moment is kept in this object's name instead, since an empty object needs no room.
+/// After the prefix come the checksum of the stored record, the ID of the boot, and the uptime and time at the first
+/// failed write.
 const UNRECORDED: &str = "clock_";
 
 /// A source of time, with what is known about its errors. Times are in µs.
@@ -116,15 +118,17 @@ impl Clock {
     pub(super) async fn check(&mut self, storage: &Storage, settings: &Settings, mode: Mode) -> Result<()> {
         self.compare_with_store(storage, mode).await?;
         if storage.directory.is_some() && !self.is_skipped {
-            // In a directory, readers notice new files even in an hour that the manifest declares complete, so
-            // finishing an hour early is harmless. A command such as `metlog compact` may therefore merge by a clock
-            // that is ahead.
+            // Merging by a clock that is ahead may declare an hour complete too early. In a directory that is harmless,
+            // because readers notice new files in such an hour anyway. So a command such as `metlog compact` merges by
+            // the uncorrected time.
             self.merges_ahead = mode != Mode::Background;
             self.advance_record(storage, settings, mode).await?;
         }
         Ok(())
     }
 
+    /// Updates `lead`. The store's time is taken from the cheapest source that shows no lead: the last known time, then
+    /// the modification time of the status, and finally that of a newly written object.
     async fn compare_with_store(&mut self, storage: &Storage, mode: Mode) -> Result<()> {
         if self.possible_lead() > 0 {
             self.reached = stored_at(storage, STATUS_KEY).await?.unwrap_or(self.reached);
@@ -161,8 +165,8 @@ impl Clock {
             // Earlier releases write no record, so start from the time of their last pass.
             None => Record::since(read_status(storage).await?.map_or(now, |status| status.updated_at.min(now))),
         };
-        // Uptime counts only from the moment when the record first saw this start of the machine. On a full volume the
-        // record cannot be written, so that moment is kept in the name of an empty object.
+        // If an earlier check could not store the record, first replay that check from the name of its `UNRECORDED`
+        // object. The uptime since that check then counts as elapsed time.
         let mut notes = storage.store.list_with_delimiter(Some(&storage.path("catalog"))).await?.objects;
         notes.retain(|meta| meta.location.filename().is_some_and(|name| name.starts_with(UNRECORDED)));
         let prefix = format!("{UNRECORDED}{checksum:08x}_{}_", uptime.start);
@@ -201,7 +205,8 @@ async fn probe_clock(storage: &Storage, mode: Mode) -> Result<Option<i64>> {
     if mode == Mode::DryRun {
         return Ok(None);
     }
-    // Overwriting this object is harmless, since only its existence matters. An empty file also fits on a full disk.
+    // Listeners only check that the object at `COMPACTOR_KEY` exists, so overwriting it is harmless. An empty file also
+    // fits on a full disk.
     match storage.put(COMPACTOR_KEY, Bytes::new()).await {
         Ok(()) => stored_at(storage, COMPACTOR_KEY).await,
         // The disk may be full, and retention must still be able to make room.

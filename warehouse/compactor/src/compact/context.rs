@@ -150,7 +150,8 @@ impl Context {
         self.clock.check(&self.storage, &self.settings, mode).await
     }
 
-    /// Returns the current cutoffs of a table's retention. All rows before `floor`, in µs, expire as well.
+    /// Returns the current *cutoffs* of a table's retention: the times before which its rows have expired. All rows
+    /// before `floor`, in µs, expire as well.
     pub(super) fn cutoffs(&self, table: Table, floor: i64) -> Cutoffs {
         Cutoffs::new(table, self.settings.retention.get(table.name()), self.clock.retention_time(), floor)
     }
@@ -164,13 +165,14 @@ impl Context {
         self.storage.free_bytes().is_some_and(|free| free < self.limits.free_bytes_min)
     }
 
-    /// True if the disk is so full that deleting cannot wait for running queries: nothing could be stored meanwhile.
+    /// True if the disk is so full that objects must be deleted at once. Keeping the objects for running queries, as is
+    /// usual, would leave no room to store anything meanwhile.
     pub(super) fn is_disk_full(&self) -> bool {
         self.has_run_full || self.storage.free_bytes().is_some_and(|free| free < FULL_BYTES)
     }
 
-    /// True for an hour that was taken out of the export while a size cap is set. The hour stays out until the cap has
-    /// either deleted the hour or no longer needs the space.
+    /// True for an hour that was taken out of the export in preparation for deleting it, while the *size cap*
+    /// `max_bytes` is set. The hour stays out until the cap has either deleted the hour or no longer needs the space.
     pub(super) fn is_withheld(&self, state: &HourState) -> bool {
         self.settings.max_bytes.is_some() && state.released_at.is_some()
     }
@@ -228,8 +230,9 @@ impl Context {
 
     /// Fails unless the store refuses to create an object twice, which every commit relies on.
     ///
-    /// The test object has a second purpose. It exists before any hour is listed, and tells listeners that from now on
-    /// they must announce each object that they store long after its hour.
+    /// The test object has a second purpose. Readers stop listing an hour once a compactor has finished it, so a
+    /// listener must announce each object that it stores long after the object's hour. Listeners begin to do so when
+    /// the test object exists, which is before any compactor has listed an hour.
     pub(super) async fn check_conditional_writes(&self) -> Result<()> {
         for _ in 0..2 {
             // Each attempt has its own content. Otherwise a retry of the second create could find the first object, and
@@ -248,8 +251,11 @@ impl Context {
         self.storage.delete(vec![self.storage.path(PROBE_KEY)]).await
     }
 
-    /// Lists the *unknown partition*, the directory for rows that have no hour's directory yet. The guard files of an
-    /// unfinished move (see `moves`) are left out. Objects that readers ignore because of a move are included.
+    /// Lists the *unknown partition*, the directory for rows that have no hour's directory yet.
+    ///
+    /// While rows are being moved from there to their hours (see `moves`), the directory also has guard files, which
+    /// make other engines fail. The guards are left out. All objects with rows are included, even those that readers
+    /// ignore because of a move.
     pub(super) async fn list_unpartitioned(&self, table: Table) -> Result<Vec<Listed>> {
         let mut objects = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
         objects.retain(|object| !is_guard(object));
@@ -343,8 +349,8 @@ impl Context {
 
     /// Decodes the inputs of a copy, and returns the first that cannot be read.
     ///
-    /// An input can be damaged without a change in size, and the copy is then the only source of its rows. So callers
-    /// make this check before they discard a good copy.
+    /// Callers make this check before they discard a good copy, because the copy is the only source of a damaged
+    /// input's rows. A listing is not enough, since an input can be damaged without a change in size.
     pub(super) async fn unreadable_input<'l>(
         &self,
         table: Table,

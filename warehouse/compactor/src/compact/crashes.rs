@@ -64,6 +64,7 @@ pub(super) struct Crashes {
     hours: BTreeMap<(Table, Hour), CrashedHour>,
     /// The crashed hour that is being retried at the end of a pass.
     pub(super) retried: Option<Hour>,
+    /// True if an object is skipped because it has caused two crashes.
     has_skipped: bool,
     on_step: RefCell<OnStep>,
 }
@@ -71,6 +72,8 @@ pub(super) struct Crashes {
 #[derive(Default)]
 struct CrashedHour {
     crashes: usize,
+    /// The limit on the input bytes of one merge: half the size of the smallest merge that has crashed, but at least
+    /// `PIECE_BYTES_MIN`.
     piece_bytes: Option<u64>,
 }
 
@@ -131,7 +134,8 @@ impl Crashes {
         let crashes = self.hours.get(&(table, hour)).map_or(0, |hour| hour.crashes);
         match self.retried {
             Some(retried) => retried == hour,
-            // A complete pass has no retry at its end and no later pass, so it tolerates more crashes.
+            // A background pass skips an hour after one crash, and retries the hour at its end. A pass that a command
+            // runs has no such retry, so it keeps trying the hour until `CRASHES_MAX` crashes.
             None => has_expired || crashes < if mode == Mode::Background { 1 } else { CRASHES_MAX },
         }
     }

@@ -10,10 +10,12 @@
 //! 2. [Release](Exporter::release) the object's partition: export a snapshot without the object.
 //! 3. Delete the object.
 //!
-//! There are two exceptions. While one compactor is deleting an hour, another with a longer retention may decide to
-//! keep the hour and export it again. A stalled compactor cannot be told from a dead one, and keeping the rows matters
-//! more than the invariant. On a full volume, `room` deletes objects in another order, which can also break the
-//! invariant for a while.
+//! There are two exceptions:
+//!
+//! - While one compactor is deleting an hour, another with a longer retention may decide to keep the hour, and export
+//!   it again. The second compactor cannot tell whether the first is dead or only stalled. It keeps the rows, at the
+//!   risk that the first resumes and deletes exported objects.
+//! - On a full volume, `room` deletes objects before the commit, which can break the invariant for a while.
 use super::context::Context;
 use super::garbage::GRACE_MICROS;
 use super::lease::Lease;
@@ -39,11 +41,14 @@ const ATTEMPTS_MAX: usize = 4;
 #[derive(Debug, Default)]
 pub(super) struct Release {
     pub(super) partitions: BTreeSet<Partition>,
-    /// The objects of the unknown partition whose rows have all just been moved to `partitions`.
+    /// The objects whose rows have all just been moved to `partitions` from the *unknown partition*, the directory for
+    /// rows that have no hour's directory yet.
     pub(super) moved: Cover,
-    /// True if objects are deleted without a replacement, as when an hour expires. The newest snapshot then cannot show
-    /// whether another compactor is about to export these objects. So a version is committed even if nothing has
-    /// changed, which makes the other compactor's commit fail and start again.
+    /// True if objects are deleted without a replacement, as when an hour expires.
+    ///
+    /// Even if the newest snapshot lacks these objects, another compactor may have listed them and be about to export
+    /// them. So a new version is committed even if nothing has changed. The other compactor's commit then fails, and it
+    /// looks the objects up again.
     pub(super) is_final: bool,
 }
 
@@ -62,7 +67,8 @@ struct Attempt<'a> {
     /// True for the hours that are about to be deleted.
     is_leaving: &'a dyn Fn(Hour) -> bool,
     transaction: Transaction,
-    /// The table as a query sees it. The view is created on first use, and so is newer than the transaction.
+    /// The table as a query sees it. The view is created on first use, after the transaction has read the previous
+    /// version. So the next version never shows an older state than the previous one.
     view: Option<TableView>,
 }
 
@@ -86,8 +92,8 @@ impl Exporter<'_> {
         }
     }
 
-    /// Deletes the links (see `iceberg::links`) to objects that have left the unknown partition, without waiting for
-    /// running queries. If the export is turned off, all links are deleted.
+    /// Deletes the unused *links*, without waiting for running queries. A link is a second name under which an object
+    /// of the unknown partition is exported (see `iceberg::links`). If the export is turned off, all links are deleted.
     pub(super) async fn delete_unused_links(&self, table: Table) -> Result<()> {
         let storage = &self.context.storage;
         let links = storage.list(&link_directory(table)).await?;
@@ -97,6 +103,7 @@ impl Exporter<'_> {
         }
     }
 
+    /// Exports the partitions in `release`, or else all days that have changed. Starts again after a conflict.
     async fn run(&mut self, table: Table, cutoffs: &Cutoffs, release: Option<&Release>) -> Result<()> {
         let context = self.context;
         let Some(url) = &context.export_url else { return Ok(()) };
@@ -110,8 +117,8 @@ impl Exporter<'_> {
                 return Ok(());
             }
             transaction.announce_if_first().await?;
-            // If the newest version cannot be built on, for example because it has other paths, export the whole table.
-            // Other engines may still be reading that version.
+            // The newest version may have no manifests to reuse, for example because the warehouse has moved. Other
+            // engines may still be reading that version, so it must be superseded: export the whole table.
             let release = release.filter(|_| transaction.has_snapshot());
             let attempt = Attempt { context, catalog: &catalog, table, is_leaving, transaction, view: None };
             match self.try_export(attempt, release).await {
@@ -123,6 +130,8 @@ impl Exporter<'_> {
     }
 
     async fn try_export(&mut self, mut attempt: Attempt<'_>, release: Option<&Release>) -> Result<()> {
+        // The day `None` stands for the unknown partition. Skip looking that partition up if only hours are released
+        // and the last version had no file there.
         let old = attempt.transaction.files(None).await?;
         let is_released = release.is_none_or(|release| release.partitions.contains(&Partition::Unknown));
         let is_needed = is_released || old.as_ref().is_none_or(|old| !old.is_empty());
@@ -182,8 +191,9 @@ impl Exporter<'_> {
         Ok(manifests)
     }
 
-    /// Returns a checksum of a day's objects as last listed, without the hours that are about to be deleted. An equal
-    /// digest means that the day needs no new export. Returns `None` while the day has unfinished work.
+    /// Returns a day's *digest*: a checksum of the day's objects as last listed, without the hours that are about to be
+    /// deleted. An equal digest means that the day needs no new export. Returns `None` while the day has unfinished
+    /// work.
     fn digest(&self, table: Table, day: Day, is_leaving: &dyn Fn(Hour) -> bool) -> Option<u32> {
         let outline = self.outlines.days.get(&(table, day))?;
         let mut text = String::new();

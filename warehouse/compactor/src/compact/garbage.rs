@@ -58,8 +58,8 @@ impl Garbage {
         self.copies.iter().filter_map(|path| in_table(path)?.partition.hour()).collect()
     }
 
-    /// Deletes the garbage. The manifests go last, because an old manifest is what makes the next pass try again after
-    /// a failure.
+    /// Deletes the garbage. The manifests go last, because a background pass looks for garbage only if it finds an old
+    /// manifest. So if deleting the copies fails, the next pass tries again.
     pub(super) async fn delete(self, storage: &Storage) -> Result<()> {
         storage.delete(self.copies).await?;
         storage.delete(self.manifests).await
@@ -87,8 +87,11 @@ impl GarbageCollector<'_> {
         }
         let mut garbage = storage.list_copies(self.table, self.day).await?;
         // A copy's name has the version of the manifest that will introduce the copy. If that version does not exist
-        // yet, the copy may still be committed, and is not garbage. The exception is a copy that was already listed in
-        // `self.copies`: such a copy is left from a deleted catalog, after which version numbers start again.
+        // yet, a compactor may still commit the copy, so it is not garbage.
+        //
+        // The exception is a copy in `self.copies`, which existed before the latest commit. No compactor could have
+        // named that copy after a still later version, so it is left from a deleted catalog with higher version
+        // numbers.
         let is_decided = |path: &Path, id: MergedId| id.version() <= *newest || self.copies.contains_key(path);
         garbage.retain(|path, _| path.filename().and_then(MergedId::parse).is_some_and(|id| is_decided(path, id)));
         let first_used = if collect == Collect::WithoutGrace { all.len() - 1 } else { first_kept };
@@ -144,8 +147,9 @@ impl GarbageCollector<'_> {
     }
 
     /// Returns the copies that were written since `started_at` and have already replaced their inputs in the table.
-    /// These copies need no grace period, just as the inputs got none: only a query that began in the few seconds since
-    /// `started_at` can be reading such a copy.
+    /// These copies need no grace period. They are so new that only a query which began in the few seconds since
+    /// `started_at` can be reading one, and the command that runs the pass has not waited before deleting their inputs
+    /// either.
     pub(super) fn replaced_copies(&self, manifest: &Manifest, started_at: i64) -> Vec<Path> {
         let is_new = |merged: &Merged| merged.state == State::Replaced && merged.created_at >= started_at;
         let new = manifest.merged_by_hour(self.day).filter(|(_, merged)| is_new(merged));

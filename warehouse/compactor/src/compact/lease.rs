@@ -13,7 +13,8 @@
 //! A *server* is a compactor on a dedicated machine, and a *host* is one on an application's machine (see [`Role`]).
 //! With a lease for each table, a server that is held up by a busy table leaves the remaining tables to other servers.
 //! A host normally takes no lease while a server is alive. The exception is a host with settings that delete data, such
-//! as retention, if the server's settings differ.
+//! as retention, which differ from the server's. That host goes on working, because nobody else would apply its
+//! settings.
 use super::settings::micros;
 use crate::error::Result;
 use crate::storage::Storage;
@@ -58,10 +59,10 @@ pub(super) struct Lease {
     /// A checksum of the settings that make this compactor delete data (retention, `max_bytes` and `replace_after`), or
     /// 0 if there are none.
     pub(super) removal_digest: u32,
-    /// True from a crash or a failed pass until the next commit. A failing server does not announce itself, so that the
-    /// hosts take over merging.
+    /// True from a crash or a failed pass until the next commit or successful pass. A failing server does not announce
+    /// itself, so that the hosts take over merging.
     pub(super) is_failing: bool,
-    /// The time between passes, in µs; 0 if this compactor does not take turns.
+    /// The time between passes, in µs. 0 while this compactor works without leases, as for `metlog compact`.
     interval: i64,
     /// For the pass (`None`) and for each table: the start of the last interval that this compactor tried to claim, and
     /// who got the lease.
@@ -103,6 +104,7 @@ impl Lease {
         let holder = self.claim(storage, None, now).await?;
         self.is_guest = holder != Holder::This;
         if self.is_guest {
+            // Only a server leaves tables to others. A host that runs the pass works on all tables itself.
             for table in if self.role == Role::Server && holder == Holder::Server { tables } else { &[] } {
                 if self.claim(storage, Some(*table), now).await? == Holder::This {
                     return Ok(true);
@@ -117,6 +119,7 @@ impl Lease {
         Ok(true)
     }
 
+    /// True if a server is alive, and this host either deletes no data or has the same settings for that as the server.
     async fn leaves_all_to_server(&mut self, storage: &Storage, now: i64) -> Result<bool> {
         let (until, digest) = announcement(storage, now).await?;
         let is_covered = [0, digest].contains(&self.removal_digest);
@@ -128,7 +131,7 @@ impl Lease {
         Ok(until > now && is_covered)
     }
 
-    /// Ends the turn that [`Lease::acquire`] began, so that a later pass outside any turn works on all tables.
+    /// Stops using the leases that [`Lease::acquire`] has got, so that a later pass without leases works on all tables.
     pub(super) fn end_turn(&mut self, has_succeeded: bool) {
         self.interval = 0;
         self.is_guest = false;
@@ -193,8 +196,8 @@ impl Lease {
     async fn announce(&mut self, storage: &Storage, now: i64) -> Result<()> {
         let life = self.interval.saturating_mul(3).clamp(ALIVE_MICROS_MIN, ALIVE_MICROS_MAX);
         if self.role == Role::Server && !self.is_failing && now >= self.announced_at + life / 6 {
-            // Stores limit how often one object may be rewritten. Reading first keeps a large number of servers within
-            // that limit.
+            // All servers share one announcement, and stores limit how often an object may be rewritten. So write only
+            // if no other server has renewed the announcement recently.
             if announcement(storage, now).await?.0 < now + life * 3 / 4 {
                 storage.put(SERVER_KEY, encode_json(&(now + life, self.removal_digest))).await?;
             }
@@ -212,6 +215,7 @@ impl Lease {
         }
         let directory = table.map_or(DIRECTORY.to_owned(), |table| format!("{DIRECTORY}/{}", table.name()));
         let key = format!("{directory}/{}", start.saturating_add(self.interval));
+        // Only a server's lease has content, so that its size tells a server's lease from a host's.
         let content = Bytes::from_static(if self.role == Role::Server { b"server" } else { b"" });
         // The lease is looked up first, which costs a twelfth of what a rejected write does.
         let holder = match storage.head(&key).await? {

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// for the last time, unless rows come late.
 pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(30 * 60);
 
-/// The source of the decision whether originals are replaced.
+/// What decides whether originals are replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Replacement {
     /// Only [`super::Settings::replace_after`] decides.
@@ -59,8 +59,8 @@ impl Replacement {
     }
 
     /// Returns a checksum of the settings that make this compactor delete data, or 0 if there are none. A compactor on
-    /// an application's host compares its digest with a dedicated server's, to find out whether all work can be left to
-    /// that server (see `lease`).
+    /// an application's host leaves all work to a dedicated server only if its own checksum is 0 or equals the server's
+    /// (see `lease`). Otherwise nobody would apply the host's settings.
     pub(super) fn removal_digest(self, settings: &Settings) -> u32 {
         let replace_after = settings.replace_after.filter(|_| self == Replacement::AsSet);
         if settings.retention.is_empty() && settings.max_bytes.is_none() && replace_after.is_none() {

@@ -20,11 +20,12 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct Outlines {
     pub(super) days: BTreeMap<(Table, Day), Outline>,
-    /// The missing and damaged objects of each table's unknown partition.
+    /// The missing and damaged objects of each table's *unknown partition*, the directory for rows that have no hour's
+    /// directory yet.
     pub(super) unpartitioned: BTreeMap<Table, Losses>,
     /// The tables on which this compactor's last work ended without an error.
     pub(super) finished_tables: BTreeSet<Table>,
-    /// Each listener's highest segment seen so far.
+    /// Each listener's highest segment seen so far. A listener may store that segment again, but no lower one.
     pub(super) last_segments: HashMap<String, u64>,
     /// The inputs of each *held-back copy* in the manifests that this compactor has committed. Such a copy is a merged
     /// object that lacks the expired rows of an input, but cannot replace that input while a listener could store it
@@ -61,7 +62,8 @@ impl Outlines {
         days.any(|((_, day), outline)| day.hours().any(|hour| outline.hour(hour).replacing_bytes > 0))
     }
 
-    /// Returns the size of the hours that have left the Iceberg export, and are only kept for running queries.
+    /// Returns the size of the hours that are about to be deleted. These hours have left the Iceberg export, and are
+    /// only kept for running queries.
     pub(super) fn released_bytes(&self) -> u64 {
         let hours = self.days.iter().flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)));
         let released = hours.filter(|(hour, outline)| outline.head.hour(*hour).released_at.is_some());
@@ -161,6 +163,7 @@ impl Outlines {
         Ok(())
     }
 
+    /// Replaces a day's outline with that of `manifest`, which the caller has just committed or read.
     pub(super) fn remember(&mut self, table: Table, day: Day, manifest: &Manifest) {
         self.keep(table, day, Outline::new(table, day, manifest));
         for (hour, merged) in manifest.merged_by_hour(day).filter(|(_, merged)| merged.is_held_back()) {

@@ -11,9 +11,12 @@
 //! 1. checks that the objects which listeners have reported exist, and merges the trace index;
 //! 2. applies the *size cap*: deletes the oldest hours if the warehouse exceeds `max_bytes`;
 //! 3. *sweeps*: expires the data that belongs to no hour, in the unknown partition and the trace index;
-//! 4. stores message counts, repeats each quiet day's small objects in one (see `daily`), and writes the status.
+//! 4. stores message counts, combines each quiet day's small objects into one (see `daily`), and writes the status.
 //!
 //! If one table fails, the error is reported and the pass goes on with the other tables.
+//!
+//! Several servers can share a pass through *leases* (see `lease`). One server holds the lease of the pass, and does
+//! the work on the whole warehouse. The others are *guests*, and only work on the tables whose leases they get.
 use super::Compactor;
 use super::backlog::Pace;
 use super::context::{Context, is_store_failing};
@@ -57,6 +60,7 @@ enum Visit {
 }
 
 impl Compactor {
+    /// Runs a background pass if this compactor gets a lease for the current `interval`. Returns `None` otherwise.
     pub(crate) async fn run_tables_in_turn(&mut self, interval: Duration, tables: &[Table]) -> Result<Option<Report>> {
         self.lease.removal_digest = self.replacement.removal_digest(&self.context.settings);
         if !self.lease.acquire(&self.context.storage, tables, interval, self.context.clock.unchecked()).await? {
@@ -76,10 +80,13 @@ impl Compactor {
         self.forget_refusals(mode).await?;
         let mut report = Report::default();
         let mut status = read_status(&self.context.storage).await?.unwrap_or_default();
+        // Sweeping reads many objects, so background passes sweep only twice a day.
         let sweeps = mode != Mode::Background
             || (self.context.store_time() - status.swept_at).abs() >= catalog::TRUST_MICROS / 2;
         self.replacement.decide(&mut self.context, mode).await?;
         report.is_low_on_memory = mode != Mode::Background && self.crashes.has_given_up();
+        // Listeners write a *note* about each object that they store. List the notes before the tables, so that the
+        // listings of the tables include every noted object that still exists.
         let has_notes = mode != Mode::DryRun && !self.lease.is_guest();
         let notes = if has_notes { read_notes(&self.context.storage).await? } else { Notes::default() };
         let mut finished = Vec::new();
@@ -111,14 +118,16 @@ impl Compactor {
         status.tables = self.outlines.measure(&self.context, tables, &empty, &mut report).await;
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
         let cap = match self.context.settings.max_bytes.filter(|max_bytes| total > *max_bytes) {
-            // The store refuses to delete, so objects that are already merged still take up space. The size cap waits:
-            // otherwise it would delete history to make room for objects that the next pass may replace.
+            // The store refused to delete at the start of this pass, so merged objects have not replaced their inputs,
+            // and the rows take up space twice. The size cap waits. Otherwise it would delete history to make room for
+            // duplicates that the next pass may remove.
             Some(_) if self.replacement == Replacement::ByDefault(Some(false)) => {
                 CapPlan::blocked_by(CapObstacle::CannotDelete)
             }
             Some(max_bytes) => self.cap_planner().plan(tables, max_bytes, &mut report).await?,
             None => CapPlan::default(),
         };
+        // The cap deletes the hours before `floor`, by treating them as expired.
         let is_news = self.cap_outcome.deleted_before != cap.outcome.deleted_before;
         self.cap_outcome = cap.outcome;
         let floor = self.cap_outcome.deleted_before.map_or(0, Hour::start);
@@ -129,6 +138,8 @@ impl Compactor {
         }
         for table in tables {
             let task = Task::new(mode, self.context.cutoffs(*table, floor));
+            // Go through the table again if the cap deletes hours. Also do so if an earlier pass has taken an hour out
+            // of the export for the cap, and the hour is now spared and must be exported again.
             let withheld = self.outlines.withheld_hours(&self.context, *table);
             let is_spared = withheld.into_iter().any(|hour| !task.cutoffs.expires_all(hour));
             if (floor > 0 || is_spared) && mode != Mode::DryRun {
@@ -263,8 +274,9 @@ impl Compactor {
 
     /// Checks that the store has conditional writes.
     ///
-    /// The check leaves an object behind, on which listeners rely. After one successful check, a background pass only
-    /// makes sure that this object still exists, since a lookup costs a twelfth of a write.
+    /// The check leaves an object behind, which tells listeners that a compactor runs, so that they must announce late
+    /// objects. After one successful check, a background pass only makes sure that this object still exists, since a
+    /// lookup costs a twelfth of a write.
     async fn check_store(&mut self, mode: Mode) -> Result<()> {
         let is_known = mode == Mode::Background && self.has_checked_store;
         if !is_known || self.context.storage.head(COMPACTOR_KEY).await?.is_none() {
@@ -282,10 +294,10 @@ impl Compactor {
             report.errors.push((table, Hour::of(self.context.now()).into(), error));
         }
         self.run_table(task, table, report).await?;
-        // A merged object without expired rows must wait to replace its inputs while a listener could store an input
-        // again (see `replace::filter`). Listing the older hours may have revealed later segments of that listener,
-        // which ends the wait. A pass in `Mode::Complete` is run by a command and has no next pass, so go through the
-        // table once more.
+        // Retention removes rows by writing a merged object without them. That object cannot replace an input while the
+        // input is its listener's last segment (see `replace::filter`). The hours that were listed later may have shown
+        // a higher segment, which ends the wait. A command such as `metlog compact` has no next pass to notice that, so
+        // go through the table once more.
         if task.mode == Mode::Complete && self.outlines.ended_holds(table).next().is_some() {
             let again = Task { mode: Mode::Background, cutoffs: task.cutoffs.clone(), ..*task };
             Box::pin(self.run_table(&again, table, report)).await?;
@@ -298,9 +310,11 @@ impl Compactor {
 
     /// Works through a table's days, newest first, because recent data is queried most.
     pub(super) async fn run_table(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
+        // A *marker* announces a late object. Each hour with an entry here is listed, even if it was finished.
         let mut markers = catalog::late_markers(&self.context.storage, table).await?;
         let versions = Versions::list(&self.context.storage, table).await?;
         let mut existing = self.context.storage.days(table.name()).await?;
+        // Even the newest day is expiring, so add an empty object from which other engines can take the columns.
         if task.mode != Mode::DryRun && existing.last().is_some_and(|day| task.cutoffs.expires_all(Hour(day.0 * 24))) {
             existing.push(self.context.keep_columns(table).await?);
         }
@@ -309,6 +323,7 @@ impl Compactor {
             let remembered = self.context.storage.days(&layout::history(table)).await?;
             existing.extend(remembered.into_iter().filter(|day| versions.newest(*day).is_none()));
         }
+        // Also list the old hours from which a bucket's lifecycle rule has deleted objects.
         if task.mode == Mode::Background && self.context.storage.directory.is_none() {
             for hour in changed_hours(&self.context, &mut self.outlines, table, &versions, &existing).await? {
                 markers.entry(hour).or_default();

@@ -28,8 +28,10 @@ use metlog_model::time::SECOND;
 pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
 /// A copy of at least this size is not merged again.
 const COPY_BYTES_MAX: u64 = 16 << 20;
-/// `STAYING_BYTES_MIN` divided by this number is the least size at which an original with a search index may stay
-/// unmerged. Below `STAYING_BYTES_MIN`, such an original stays only in two cases:
+/// Sets the least size at which an original with a search index may stay unmerged, which is `STAYING_BYTES_MIN` (8 MiB)
+/// divided by this number.
+///
+/// From 8 MiB on, such an original always stays. Between 1 and 8 MiB, it stays only in two cases:
 ///
 /// - There is nothing to merge the original with.
 /// - The listener might store the original again, so that no copy could replace it yet.
@@ -121,6 +123,8 @@ pub(super) fn plan(hour: &Situation) -> Plan {
         || oldest.is_some_and(|since| since + PENDING_MICROS_MAX <= hour.now)
         || small.len() >= PENDING_OBJECTS_MAX
         || bytes >= COPY_BYTES_MAX;
+    // True if the hour has no merged object and is not about to get one. A single small original is then copied only
+    // for the sake of a search index.
     let is_alone = !hour.is_worth_sealing && large.is_empty();
     let (work, waiting_since) = match small.as_slice() {
         [] if copies.len() < 2 => (Vec::new(), None),
@@ -191,6 +195,9 @@ pub(super) fn job_bytes_after(original_bytes: u64, copy_bytes: u64) -> Option<u6
 }
 
 /// Returns the copies that are worth merging with `original_bytes` of originals, oldest first.
+///
+/// The copies are taken from the smallest up. The largest one taken must be no larger than all smaller inputs together,
+/// so that it at least doubles, unless the total is tiny.
 fn small_copies(copies: &[Candidate], original_bytes: u64) -> Vec<usize> {
     let mut chosen: Vec<usize> = (0..copies.len()).filter(|at| copies[*at].size < COPY_BYTES_MAX).collect();
     chosen.sort_by_key(|at| copies[*at].size);

@@ -117,6 +117,7 @@ impl ShardMerger<'_> {
         let context = self.index.context;
         let started = context.now();
         let mut listed = self.index.index_health.take_listing();
+        // Skip the objects that are too large for the memory, are too new to be merged, or cannot be downloaded.
         listed.retain(|it| it.meta.size <= context.limits.memory_bytes / 4 && !is_newly_added(context, &it.path));
         listed.retain(|it| !context.refusals.contains(&it.path.key()));
         let mut candidates = Candidates::new(listed);
@@ -141,11 +142,12 @@ impl ShardMerger<'_> {
             tracing::warn!("warehouse: cannot merge the trace index, so lookups by trace ID will be slow: {error}");
             return Ok(false);
         }
-        // The catalog records which segments the index must cover, and a merge *retires* its inputs' segments from that
-        // record. Retiring a segment also retires the lower segments that the catalog does not expect, which would hide
-        // the loss of their objects. So first make the catalog expect every stored segment. Listeners write a note
-        // about each segment that they store. The notes are read after the index was listed, and so name all of these
-        // segments.
+        // The catalog expects an index object for each segment that a listener has stored, so that a lost object is
+        // noticed. A merge *retires* the segments of its inputs, and with them all lower segments that the catalog does
+        // not expect yet. For example, retiring 7 also retires an unexpected 5, whose loss would then go unnoticed.
+        //
+        // So first make the catalog expect every stored segment. Listeners write a note about each segment that they
+        // store. The notes are read after the index was listed, and so name all segments that are new to the catalog.
         let noted = read_notes(storage).await?.of_table(Table::Spans);
         let noted = noted.values().fold(Cover::default(), |all, some| all.union(some));
         self.index.survey(&noted, true).await?;
@@ -157,6 +159,7 @@ impl ShardMerger<'_> {
     async fn merge(&mut self, shard: Shard, inputs: Vec<IndexObject>, report: &mut Report) -> Result<Vec<IndexObject>> {
         let context = self.index.context;
         let indexed = load_unpartitioned(&context.storage, Table::Spans).await?.indexed;
+        // Until the catalog's record has been compared with the stored spans, retiring segments could hide a loss.
         if !indexed.is_compared {
             return Err(Error::Conflict);
         }
@@ -170,8 +173,8 @@ impl ShardMerger<'_> {
                 Ok(outputs)
             }
             Err(error) => {
-                // Retire the outputs before deleting them: another compactor may have listed the outputs, and recorded
-                // them as expected.
+                // Another compactor may have listed the outputs, and made the catalog expect them. So retire the
+                // outputs before deleting them, or they would count as lost.
                 Box::pin(self.index.retire(&segments(&outputs))).await?;
                 delete(context, outputs).await?;
                 Err(error)

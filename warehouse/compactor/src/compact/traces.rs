@@ -68,9 +68,11 @@ pub(super) async fn last_pruning(context: &Context) -> Result<Option<Bytes>> {
     context.storage.get(&context.storage.path(PRUNING_KEY)).await
 }
 
-/// True for an object with entries that were added in the last minute. Such an object must not be merged yet: a merge
-/// *retires* the numbers of its inputs, so that the catalog no longer expects them. That could also retire the lower
-/// number of an object that is about to be added.
+/// True for an object that a compactor has added to the index in the last minute, and that must not be merged yet.
+///
+/// The catalog expects each object of the index by its number, so that a loss is noticed. A merge *retires* the numbers
+/// of its inputs, and all lower numbers that are not expected. A slower compactor may be about to add an object with a
+/// slightly lower number, which the catalog would then never expect.
 pub(super) fn is_newly_added(context: &Context, path: &IndexPath) -> bool {
     path.listener == REBUILT && (path.first >> RANDOM_BITS) + 60 > (context.now() / SECOND).unsigned_abs()
 }
@@ -154,8 +156,7 @@ pub(super) async fn store_traces(context: &Context, mut entries: Vec<(String, i6
     }
     entries.sort_unstable();
     entries.dedup();
-    // These numbers must increase over time like segment numbers, because retiring a number also retires the unused
-    // numbers below it.
+    // The number starts with the time, so that it is above all numbers that merges have retired (see `is_newly_added`).
     let random = context.generator.borrow_mut().random_range(0..1_u64 << RANDOM_BITS);
     let number = ((context.now() / SECOND).unsigned_abs() << RANDOM_BITS) | random;
     let path = IndexPath { listener: REBUILT.to_owned(), level: 0, first: number, last: number };
@@ -204,15 +205,17 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
             gone.entry(hour).or_default().extend(String::from_utf8_lossy(&ids).lines().map(str::to_owned));
         }
     }
-    // Spans that were moved to their hours still have their entries for the unknown partition.
+    // Spans may first have been stored in the *unknown partition*, the directory for rows without an hour's directory,
+    // and moved to their hour later. Their old entries remain, so check all noted traces in that partition too.
     let all: BTreeSet<String> = gone.values().flatten().cloned().collect();
     gone.insert(UNKNOWN_HOUR, all);
     let view = context.verified_view(Table::Spans).await?;
-    // While spans are being moved out of the unknown partition, the index may already have entries for the objects that
-    // the move is adding, which this view leaves out.
+    // During a move, the index may already have entries for spans that this view does not show yet. These entries would
+    // be dropped wrongly, so start again.
     if view.is_moving() {
         return Err(Error::Moved(Table::Spans));
     }
+    // Remove from `gone` the traces that still have spans in their hour.
     let mut is_complete = true;
     for (hour, traces) in &mut gone {
         let partition = if *hour == UNKNOWN_HOUR { Partition::Unknown } else { Hour(*hour).into() };
@@ -244,8 +247,9 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
             context.storage.update(meta, rest).await?;
         }
     }
-    // A concurrent merge may have read the old entries. Either that merge sees this write and discards its outputs, or
-    // the outputs are already stored and appear in the listing below.
+    // A concurrent merge of the index may have read the erased entries, and would write them to its outputs. That merge
+    // checks `PRUNING_KEY` after storing its outputs. So either it sees the following write and discards its outputs,
+    // or the outputs appear in the listing below, and pruning starts again.
     context.storage.put(PRUNING_KEY, encode_json(&[context.random::<u64>()])).await?;
     let pruned: BTreeSet<&IndexPath> = index.iter().map(|object| &object.path).collect();
     let is_output = |path: &IndexPath| Shard::from_name(&path.listener).is_some() && !pruned.contains(path);

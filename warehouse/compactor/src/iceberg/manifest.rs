@@ -23,8 +23,9 @@ const UNKNOWN_COUNT: i64 = -1;
 pub(crate) struct ManifestFile {
     /// The first and the last hour of the manifest's files, or `None` for the unknown partition.
     pub(crate) hours: Option<(i64, i64)>,
-    /// A checksum of the day's state in the catalog. The manifest is at least as new as that state, so a day with the
-    /// same digest needs no new export. `None` if the catalog's state did not determine the manifest's content.
+    /// A checksum of the day's state in metlog's catalog, taken before the day's objects were looked up. As long as the
+    /// catalog gives the same checksum, the day needs no new export. `None` if that state did not determine the
+    /// manifest's content, as when the day had unfinished work.
     pub(crate) digest: Option<u32>,
     pub(super) name: String,
     pub(super) size: usize,

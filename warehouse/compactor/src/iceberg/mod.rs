@@ -11,8 +11,9 @@
 //! A commit creates `v<N+1>.metadata.json`, and fails if that file exists. The objects in the commit were listed after
 //! version N was read, so a later version never shows an older state.
 //!
-//! A commit reuses manifests only from version N, and the name of an Avro file starts with the number of the only
-//! version that can introduce the file. So once a version does not use an older file, no later version needs that file.
+//! Old files can be deleted without reading every version. A commit reuses files only from version N, and a new Avro
+//! file's name starts with the number of the only version that can introduce it. So if version 7 does not use a file
+//! whose name starts with 3, no later version does either.
 mod avro;
 mod data_file;
 mod links;
@@ -54,7 +55,8 @@ const VERSIONS_MAX: usize = 100;
 const UNWRITTEN_BYTES_MAX: usize = 8 << 20;
 
 impl ManifestFile {
-    /// Returns the day of this manifest, or `None` for the unknown partition.
+    /// Returns the day of this manifest, or `None` for the *unknown partition*, the directory for rows that have no
+    /// hour's directory yet.
     pub(crate) fn day(&self) -> Option<Day> {
         self.hours.map(|(first, _)| Hour(first).into())
     }
@@ -87,8 +89,9 @@ pub(crate) struct Transaction {
     /// The table's location, relative to the warehouse.
     root: String,
     schema: TableSchema,
-    /// The files in `metadata/` and the links, by name.
+    /// The files in `metadata/` and in `links/` (see `links`), by name.
     files: BTreeMap<String, ObjectMeta>,
+    /// The newest version when the transaction began. Its number is 0 if the table has no version.
     base: Version,
     /// The new manifests that are not stored yet, by name.
     unwritten: Vec<(String, Bytes)>,
@@ -146,8 +149,10 @@ impl Transaction {
     /// Tells other compactors that the first version is being made. Call this method before looking up any object for
     /// that version.
     ///
-    /// A compactor that is about to delete objects then either sees the announcement and exports too, or has already
-    /// hidden these objects from the lookup.
+    /// A compactor normally updates the export before deleting objects, but skips that for a table without an export.
+    /// The first version could then name objects that are being deleted. With the announcement, the deleting compactor
+    /// either sees it and exports too, or has already hidden the objects in the catalog, so that the lookup misses
+    /// them.
     pub(crate) async fn announce_if_first(&self) -> Result<()> {
         if self.is_unexported() {
             self.storage.put(&self.key(FIRST_EXPORT), "metlog is writing the first version.\n".into()).await?;
@@ -341,6 +346,8 @@ impl Transaction {
     /// Deletes the versions that were superseded before `keep_since`, and the files that only these versions use.
     pub(crate) async fn prune(&self, keep_since: i64, now: i64) -> Result<()> {
         let versions = self.versions();
+        // Keep the version that was the newest at `keep_since`, and all later ones. If more than `VERSIONS_MAX` exist,
+        // the surplus goes too, but only as far as it was superseded in the first half of the time since then.
         let in_use_at = |time: i64| versions.iter().rposition(|version| version.created_at <= time).unwrap_or(0);
         let surplus = versions.len().saturating_sub(VERSIONS_MAX).min(in_use_at(keep_since.midpoint(now)));
         let first_kept = in_use_at(keep_since).max(surplus);

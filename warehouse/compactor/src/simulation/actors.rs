@@ -1,5 +1,10 @@
 //! The simulated processes (listeners, compactors, readers and an eraser), and the model that says which rows each
 //! reader must and must not see.
+//!
+//! A listener stores each segment of its journal as objects, the *originals*. A row goes to its hour's directory, or
+//! sometimes to the *unknown partition*, from which a compactor later moves it. The eraser removes the *secret* rows,
+//! those of the logger `secret`. *Other engines* read the table's directory without the catalog. A *guard* is a file
+//! that makes these engines fail while rows are in the directory twice.
 use super::Bug;
 use super::rows::{self, DEBUG, FIRST_HOUR, Row, SECRET, Secrets, Tiny};
 use super::store::{Client, pause};
@@ -33,9 +38,11 @@ struct Journal {
     stored: usize,
 }
 
+/// What the listeners have stored and the eraser has erased, and the rules that the run has broken so far.
 #[derive(Default)]
 pub(super) struct Model {
     journals: [Journal; LISTENERS],
+    /// The number of rows that the listeners have received, which is also the ID of the newest row.
     rows: u8,
     /// Rows that were stored under the name of a segment that had been replaced already.
     returned: Vec<Row>,
@@ -46,9 +53,9 @@ pub(super) struct Model {
     pub(super) repeated_strays: BTreeSet<Row>,
     /// Rows that were sent at least once in the same object as a secret row.
     beside_secrets: BTreeSet<Row>,
-    /// Rows that were sent again in an object with a secret row. An erasure cannot wait until the listener will no
-    /// longer store an object again, so it may have replaced the first object. Other engines may then count these rows
-    /// twice until the next pass.
+    /// Rows that were sent again in an object with a secret row. An erasure replaces an object even if its listener may
+    /// still store it again. The returning object then lies beside its replacement, so other engines may count these
+    /// rows twice until the next pass.
     pub(super) repeated_secret: BTreeSet<Row>,
     has_started_erasing: bool,
     /// True once faults have stopped.
@@ -67,18 +74,20 @@ impl Model {
     }
 }
 
+/// One run of the simulation: the store, the model, and the features that the seed has turned on.
 pub(super) struct Run {
     pub(super) client: Client,
     pub(super) catalog: Arc<Catalog>,
     pub(super) settings: Settings,
     pub(super) codec: Tiny,
-    /// True if every original counts as worth an index, and one with two rows as too large to be merged with others.
+    /// True if single originals get a merged object of their own: an hour's only original, however few rows it has, and
+    /// any original with two or more rows.
     pub(super) copies_alone: bool,
     /// True if originals with three rows are never merged, and smaller originals are not merged alone.
     pub(super) leaves_originals: bool,
-    /// True if two merged objects are enough for a daily object.
+    /// True if compactors build *daily objects*, which repeat a day's small merged objects, from as few as two objects.
     pub(super) builds_daily: bool,
-    /// True if the warehouse was created to keep each row once.
+    /// True if the warehouse was created to keep each row once, so that merged objects replace originals by default.
     pub(super) is_new: bool,
     /// True if some compactors' clocks are fast or slow.
     pub(super) has_wrong_clocks: bool,
@@ -89,13 +98,14 @@ pub(super) struct Run {
     pub(super) reuses_segment: bool,
     /// True if most compactors also store every manifest as a split, from which readers can fetch single hours.
     pub(super) splits: bool,
-    /// True if most compactors tally every hour, and most queries use the tallies.
+    /// True if most compactors store a *tally*, a file of message counts, for every hour, and most queries use these.
     pub(super) tallies: bool,
-    /// True if compactors export the table.
+    /// True if compactors export the table as Iceberg metadata.
     pub(super) exports: bool,
     pub(super) model: RefCell<Model>,
 }
 
+/// Returns the path of the original that holds a row. Every 19th row goes to the unknown partition.
 fn path(listener: usize, segment: usize, row: &Row) -> ObjectPath {
     let partition = if row.id.is_multiple_of(19) { Partition::Unknown } else { row.hour().into() };
     ObjectPath { table: Table::Messages, partition, listener: format!("web{listener}"), segment: segment as u64 }
@@ -106,6 +116,7 @@ impl Run {
         self.client.world().now
     }
 
+    /// Returns a random number below `bound`.
     pub(super) fn below(&self, bound: usize) -> usize {
         self.client.world().random.random_range(0..bound)
     }
@@ -247,6 +258,7 @@ impl Run {
         Store { objects: Arc::new(self.client.clone()), prefix: Path::default(), folder: None }
     }
 
+    /// Creates a compactor with a random role and random limits, as far as the run's features allow.
     pub(super) fn compactor(&self) -> Compactor {
         let mut settings = self.settings.clone();
         for keep in settings.retention.values_mut().filter_map(|retention| retention.default.as_mut()) {
@@ -262,8 +274,9 @@ impl Run {
         compactor.context.clock.is_skipped = !self.has_wrong_clocks || self.has(Bug::TrustsClock);
         compactor.context.codec = Arc::new(self.codec.clone());
         compactor.context.reads_footers = false;
-        // A process that is killed while it makes room leaves losses behind. The operator accepts these losses, which
-        // marking all deleted objects as freed imitates.
+        // On a full volume, a compactor deletes objects before it commits. If it is killed in between, these objects
+        // count as lost until the operator accepts the loss. Imitate the operator by marking all deleted objects as
+        // freed on purpose.
         if !has_faults && self.client.world().runs_full {
             compactor.freed = self.client.world().deleted.clone();
         }
@@ -340,7 +353,7 @@ impl Run {
         compactor.run_tables(Mode::Complete, &[Table::Messages]).await.map(drop)
     }
 
-    /// Acts as a second server, which runs the jobs that a planner has offered.
+    /// Acts as a second server, which runs the merge jobs that another compactor has offered.
     pub(super) async fn help(&self) -> Result<()> {
         let taken = self.compactor().with_role(Role::Server).help().await?;
         self.count("jobs of other servers", taken as u64);
@@ -375,7 +388,8 @@ impl Run {
     }
 
     /// Runs a query and checks its rows. The query reads the whole table, or with `is_lookup` finds single objects as a
-    /// trace lookup does. With `has_hot_rows`, the query also gets a listener's unstored rows.
+    /// trace lookup does. With `has_hot_rows`, the query also gets *hot* rows: those that the first listener does not
+    /// know to be stored, straight from its journal.
     pub(super) async fn query(&self, is_lookup: bool, has_hot_rows: bool) -> Result<()> {
         let mut required = self.model.borrow().stored();
         let forbidden = self.model.borrow().erased.clone();
@@ -398,7 +412,8 @@ impl Run {
         let mut tallies = Vec::new();
         let mut objects: Vec<Object> = if is_lookup {
             required.retain(|row| wanted.contains_key(row));
-            // A move adds index entries for the hours to which it moves rows, so the lookup asks for these hours too.
+            // A compactor that moves rows out of the unknown partition adds their new hours to the trace index, under
+            // the name `metlog.rebuilt`. So the lookup asks for these hours too.
             let strays = wanted.iter().filter(|(_, path)| path.partition == Partition::Unknown);
             let moved = strays.map(|(row, path)| ObjectPath {
                 partition: row.hour().into(),
@@ -423,7 +438,8 @@ impl Run {
             self.model.borrow_mut().violations.extend(false_loss.map(|loss| format!("a query took it that {loss}")));
             if self.builds_daily {
                 parts = view.daily_parts(&objects).await;
-                // Leave out some parts, as a scan does with the hours at the ends of its time range.
+                // Read some of the combined objects directly instead of from their daily object, as a scan does with
+                // the hours at the ends of its time range.
                 parts.retain(|_| self.below(6) > 0);
             }
             objects

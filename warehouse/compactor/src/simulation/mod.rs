@@ -6,6 +6,14 @@
 //!
 //! A second test here, and the tests in `stall`, plant each [`Bug`] in turn, to prove that the simulation would notice
 //! a broken protocol.
+//!
+//! Each seed gives one *run*: `start` chooses the features, `interleave` runs the processes with faults, and `settle`
+//! checks that the warehouse recovers. `actors` has the processes, and `store` the failing store.
+//!
+//! An *original* is an object that a listener has stored, and a *copy* is a merged object outside the table. While a
+//! copy replaces its inputs, *guard* files make other engines fail. An hour is *sealed* once its manifest names all its
+//! objects, and readers then list it only if a *marker* announces a late object. A *daily object* repeats a day's small
+//! merged objects, and a *tally* has precomputed message counts. The crate's documentation has the other terms.
 mod actors;
 mod rows;
 mod stall;
@@ -33,15 +41,17 @@ use store::{Client, World};
 const SEEDS: u64 = 210;
 /// A planted bug must be detected within this many seeds.
 const SEARCHED_SEEDS: u64 = 5_000;
+/// How many times the scheduler picks a process in one run.
 const TURNS: usize = 70;
-/// The slot of the server that helps to merge. Unlike the other processes, the helper is not scheduled at random, but
-/// runs whenever another server has offered jobs.
+/// The index, among the processes, of the server that helps to merge. Unlike the other processes, the helper is not
+/// scheduled at random, but runs whenever another server has offered jobs.
 const HELPER: usize = 7;
-/// The latest time in a run. It is less than a week after the start, so a listener's last segment never becomes old
-/// enough to be replaced for its age alone.
+/// The latest time in a run, less than a week after the start. A listener's last segment may be replaced once it is a
+/// week old, and this limit keeps that rule out of the simulation.
 const END: i64 = FIRST_HOUR.start() + 100 * HOUR;
 
-/// Faults that the simulation must find. Each breaks one rule of the protocol from outside the code under test.
+/// Faults that the simulation must find. Each breaks one rule of the protocol, and is planted in the simulated store,
+/// codec or processes, so that the code under test stays unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Bug {
     /// Listeners do not announce late objects.
@@ -53,11 +63,15 @@ enum Bug {
     NoSecondLook,
     /// Two compactors can commit the same version.
     UnconditionalCommit,
+    /// A merge loses its first row.
     MergeDropsRow,
+    /// Guards are never written.
     NoGuards,
     /// Segments are replaced while their listener may still store them again.
     ReplacesUnsettled,
+    /// Compactors keep rows an hour less than the retention says.
     ExpiresEarly,
+    /// Removing rows from an object also removes a row that should stay.
     ErasesTooMuch,
     /// Superseded copies are never deleted.
     KeepsCopies,
@@ -65,15 +79,15 @@ enum Bug {
     WholeDailyObjects,
     /// Daily objects are never deleted.
     KeepsDailyObjects,
-    /// Two jobs of a round have an input in common.
+    /// Two merge jobs for the same commit have an input in common.
     OverlappingJobs,
     /// Another server reports inputs as merged that did not fit in its copy.
     OverstatedResults,
     /// The files of jobs are never deleted.
     KeepsJobs,
-    /// A warehouse of an earlier release is taken for a new one.
+    /// A warehouse of an earlier release is taken for a new one, so its originals are replaced without being asked for.
     ReplacesInOldWarehouse,
-    /// Hosts stand back for a server that is long dead.
+    /// Compactors on applications' hosts leave the work to a dedicated server that is long dead.
     ImmortalServers,
     /// The lease of a table never ends.
     EternalTableLeases,
@@ -83,9 +97,9 @@ enum Bug {
     UncheckedReplacements,
     /// A damaged copy is merged into one with good checksums.
     MergesDamage,
-    /// The cover of a joined object lacks the objects that it replaces.
+    /// An object that was made from other merged objects does not record that it replaces them.
     ForgetsJoined,
-    /// A compactor that gives up a replacement does not announce its guards.
+    /// A compactor that gives up a replacement writes no marker, so no pass finds the guards that it has left.
     UnannouncedGuards,
     /// On a full volume, an object is deleted although some of its rows are to stay.
     FreesLiveRows,
@@ -125,6 +139,7 @@ impl Bug {
     }
 }
 
+/// Creates the run for a seed. The seed's remainders turn features on, such as wrong clocks if `seed % 7 == 3`.
 fn start(seed: u64, bug: Option<Bug>) -> Run {
     let mut random = SmallRng::seed_from_u64(seed);
     let mut hours =
@@ -162,8 +177,8 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
     let builds_daily = seed.is_multiple_of(2);
     let has_wrong_clocks = seed % 7 == 3;
     let reuses_segment = seed % 7 == 4;
-    // The moduli 11, 13, 17 and 19 share no factor with the moduli above. So splits, tallies, exports and mixed
-    // retentions are each combined with every other kind of run.
+    // The moduli 11, 13, 17 and 19 below share no factor with the moduli above. So each feature that they turn on is
+    // combined with every other kind of run.
     let exports = bug.map_or(seed % 17 < 9, |bug| bug == Bug::UnexportedDeletes);
     let mixes_retentions = has_wrong_clocks && (!exports || seed % 19 < 10);
     let client = Client::new(world);
@@ -202,8 +217,8 @@ fn spawn(run: &Run, slot: usize) -> LocalBoxFuture<'_, ()> {
             4 | 5 => run.query(run.below(3) == 0, run.below(2) == 0).await,
             HELPER => run.help().await,
             _ if run.below(4) == 0 => run.erase().await,
-            // This pass runs without a stall. After a stall, the store's time could have caught up, and nothing would
-            // show that the clock was wrong.
+            // Run the compactor with the fast clock in one go. If it stalled, the store's time could catch up with its
+            // clock, and the manifests would no longer show that the clock was wrong.
             _ if run.has_wrong_clocks => finish(run.compact_ahead()),
             _ => Ok(()),
         }
@@ -212,6 +227,8 @@ fn spawn(run: &Run, slot: usize) -> LocalBoxFuture<'_, ()> {
     work.map(drop).boxed_local()
 }
 
+/// Runs the processes in random turns. In each turn, the clock may jump, and one process makes some requests and may
+/// then be killed or stalled. The table's directory is checked after every change.
 fn interleave(run: &Run) {
     let mut processes: [Option<LocalBoxFuture<'_, ()>>; HELPER + 1] = Default::default();
     let mut stalled_until = [0; HELPER];
@@ -225,6 +242,7 @@ fn interleave(run: &Run) {
             continue;
         }
         let steps = 1 + run.below([8, 30, 120][run.below(3)]);
+        // How many requests the helper makes for each request of this process.
         let pace = [0, 1, 8][run.below(3)];
         for _ in 0..steps {
             let has_offer = run.client.world().below("catalog/jobs/").next().is_some();
@@ -281,7 +299,8 @@ async fn settle(run: &Run) -> crate::Result<()> {
     let mut model = run.model.borrow_mut();
     let mut problems = BTreeSet::new();
     problems.extend((!is_complete).then(|| "a pass without faults failed".to_owned()));
-    // After 13 hours, each hour with objects is due to be listed, which ends in a commit.
+    // A pass lists each hour again after 12 hours, and then commits. So if there is no new manifest, no compactor has
+    // worked on the table.
     let has_committed =
         world.below("catalog/messages/").any(|(meta, _)| meta.last_modified.timestamp_micros() == world.now);
     let has_hours = world.below("messages/").any(|(meta, _)| meta.location.as_ref().contains("messages/dt=20"));
@@ -291,6 +310,7 @@ async fn settle(run: &Run) -> crate::Result<()> {
     let replacement = world.below("messages/").find(|(meta, _)| meta.location.as_ref().contains("metlog.merged"));
     let replaces = run.is_new || run.settings.replace_after.is_some() || run.removes_rows(&model);
     problems.extend(replacement.filter(|_| !replaces).map(|_| "originals were replaced unasked".to_owned()));
+    // No expired or erased row may be left anywhere. A first byte other than 0 means a guard or a damaged object.
     let is_dead = |row| run.is_expired(row, expired_by) || model.erased.contains(&row);
     for (meta, bytes) in world.below("messages/").chain(world.below("merged/")) {
         if bytes[0] != 0 || rows::decode(bytes).any(is_dead) {
@@ -312,8 +332,8 @@ fn finish<T>(process: impl Future<Output = T>) -> T {
 
 fn simulate(seed: u64, bug: Option<Bug>) -> actors::Model {
     let run = start(seed, bug);
-    // Some runs start with a snapshot. In the other runs that export, the first version races with the passes that
-    // delete.
+    // Some runs start with an Iceberg snapshot. In the other runs that export, one compactor may be writing the first
+    // snapshot while another deletes objects.
     if run.exports && (bug.is_some() || seed % 17 < 5) {
         run.export_empty_table();
     }

@@ -1,8 +1,8 @@
 //! Scripted races that the random simulation would rarely hit. In each, one process stalls after a varying number of
 //! requests, while other processes change the warehouse.
 //!
-//! In the first scenario, a server stalls in the middle of a replacement, while other compactors finish the
-//! replacement, join the hour's objects and erase rows.
+//! Each scenario polls the stalling process by hand, one request at a time, and the seed decides where it stops. A
+//! *guard* is a file that makes other engines fail while a merged object and its inputs are both in the table.
 use super::actors::{LISTENERS, Model, Run};
 use super::{Bug, finish, rows, start};
 use crate::{Compactor, Mode, Role, Settings};
@@ -22,6 +22,7 @@ async fn store_segments(run: &Run) {
     }
 }
 
+/// Runs a background pass on a new server, unless another server holds the leases for the current interval.
 async fn take_turn(run: &Run) {
     let mut server: Compactor = run.compactor().with_role(Role::Server).with_workers(1);
     server.context.limits.job_bytes = u64::MAX;
@@ -32,6 +33,8 @@ fn has_guard(run: &Run) -> bool {
     run.client.world().below("messages/").any(|(meta, _)| meta.location.as_ref().contains("guard"))
 }
 
+/// A server stalls while replacing objects, just after writing a guard. Meanwhile other compactors finish the
+/// replacement, merge its result with later objects, and erase rows. Then the stalled server resumes.
 fn simulate(seed: u64, bug: Option<Bug>) -> Model {
     let mut run = start(seed, bug);
     run.settings = Settings { replace_after: Some(Duration::ZERO), ..Settings::default() };
@@ -83,13 +86,14 @@ fn stall_finds_each_planted_bug() {
     }
 }
 
+/// True once an erasure has committed, which it shows by setting `held_until` in the day's manifest.
 fn is_day_held(run: &Run) -> bool {
     let is_held = |manifest: serde_json::Value| manifest["held_until"] != 0;
     run.client.world().below("catalog/messages/").any(|(_, bytes)| serde_json::from_slice(bytes).is_ok_and(is_held))
 }
 
-/// An eraser stalls after its commit, while a pass seals and tallies the hours again. Then the eraser changes one more
-/// object, and is killed.
+/// An eraser stalls after its commit, while a pass records the hours' objects and message counts again. Then the eraser
+/// changes one more object, and is killed. A query must not see the rows that have left the table.
 fn simulate_eraser(seed: u64) -> Model {
     let mut run = start(seed, None);
     run.settings = Settings { replace_after: Some(Duration::ZERO), ..Settings::default() };

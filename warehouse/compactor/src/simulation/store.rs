@@ -1,5 +1,9 @@
 //! The simulated object store, in which every request can wait for any time, fail, or take effect and lose its
 //! response.
+//!
+//! [`World`] holds the objects and the clock, and each process makes its requests through a [`Client`]. The store also
+//! plants many [`Bug`]s, by dropping or editing certain writes. A *copy* is a merged object in `merged/`, which is
+//! later copied into the table to replace its inputs.
 use super::Bug;
 use super::rows::{Damage, damaged};
 use super::watch::Watch;
@@ -28,10 +32,12 @@ use std::task::Poll;
 /// A listing that takes longer than this many µs times out.
 const LISTING_MICROS_MAX: i64 = 30 * 60 * SECOND;
 
+/// The state that all simulated processes share.
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) now: i64,
     pub(super) random: SmallRng,
+    /// The probability that a request fails before taking effect, and again that it fails afterwards.
     pub(super) failure_rate: f64,
     /// True if the store damages some uploads of copies, and some objects that are copied into the table.
     pub(super) damages_writes: bool,
@@ -45,6 +51,7 @@ pub(super) struct World {
     pub(super) table_changes: u64,
     pub(super) requests: u64,
     pub(super) writes: u64,
+    /// Counts the reads of *splits*, the files from which readers fetch single hours of a manifest.
     pub(super) split_reads: u64,
     pub(super) deleted: BTreeSet<Path>,
     pub(super) watch: Watch,
@@ -60,8 +67,8 @@ impl World {
         later.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, object)| object)
     }
 
-    /// Turns off all faults. This also deletes the damaged copies, as `metlog verify` advises, because no pass reads a
-    /// copy back before the copy is due to replace its inputs.
+    /// Turns off all faults. This also deletes the damaged copies, as `metlog verify` advises. They would otherwise
+    /// stay, because no pass reads a copy back before the copy is due to replace its inputs.
     pub(super) fn stop_faults(&mut self) {
         self.failure_rate = 0.0;
         self.damages_writes = false;
@@ -72,11 +79,15 @@ impl World {
         if self.damages_writes && self.writes.is_multiple_of(4) { damaged(&bytes, damage) } else { bytes }
     }
 
+    /// Stores an object, or deletes it if `bytes` is `None`.
     pub(super) fn write(&mut self, path: &Path, bytes: Option<Bytes>) {
         let key = path.to_string();
         let is_in_table = path.as_ref().starts_with("messages/");
         self.writes += 1;
         self.table_changes += u64::from(is_in_table);
+        // Two bugs falsify modification times. An object that seems eight days old may be replaced although its
+        // listener could store it again. A manifest that seems two hours newer hides that its compactor's clock was
+        // fast.
         let age = if is_in_table && self.bug == Some(Bug::ReplacesUnsettled) { 8 * 86_400 * SECOND } else { 0 };
         let is_late = self.bug == Some(Bug::KeepsEarlySeals) && key.starts_with("catalog/messages/");
         let age = if is_late { -7_200 * SECOND } else { age };

@@ -1,8 +1,10 @@
-//! A simulation that compares the trace index with a plain list of spans, using the real sink and real Parquet.
+//! A simulation that compares the *trace index*, which tells where each trace's spans are stored, with a plain list of
+//! spans. The listeners use the real sink and real Parquet. Each listener writes index objects of its own, which
+//! compactors merge into *shards*.
 //!
 //! Listeners, two compactors, an erasure and a reader take turns between requests, and are killed at random. A lookup
-//! may distrust the index, but a lookup that trusts the index must find every span. `METLOG_SIMULATION_SEEDS` adds
-//! seeds.
+//! may *distrust* the index, because the catalog expects an index object that is not listed. But a lookup that trusts
+//! the index must find every span. `METLOG_SIMULATION_SEEDS` adds seeds.
 use super::store::{Client, World};
 use crate::catalog::{IndexScope, Shard};
 use crate::codec::read_index;
@@ -30,6 +32,7 @@ const NOW: Hour = Hour(480_010);
 /// Each listener, with the number of segments that it stores in one [round](Fleet::run_round). The first two store
 /// enough segments to merge their own index objects.
 const LISTENERS: [(&str, u64); 5] = [("api", 20), ("old", 20), ("db", 10), ("web", 10), ("zoo", 10)];
+/// The listener name of the entries that a compactor adds for spans that the index lacks.
 const REBUILT: &str = "metlog.rebuilt";
 /// The traces with this ID or a higher one consist only of spans that are erased.
 const FIRST_SECRET: u128 = 1 << 64;
@@ -103,7 +106,8 @@ impl Fleet {
         let first = self.last_segments.borrow().get(listener).map_or(1, |stored| stored + 1);
         let mut sink = Parquet::new(Config::default(), self.store());
         for segment in first..=last {
-            // An earlier release lists the index for every segment, as a new sink does.
+            // The listener `old` imitates an earlier release, which listed the index before every segment. A sink does
+            // that only when it is new, so create one each time.
             if listener == "old" {
                 sink = Parquet::new(Config::default(), self.store());
             }
@@ -170,6 +174,8 @@ impl Fleet {
         Some(found)
     }
 
+    /// Starts a process by its number: first the listeners, then two compactors, an eraser and a reader. The eraser
+    /// acts as a second reader until round 3.
     fn start(&self, process: usize, round: u64) -> LocalBoxFuture<'_, ()> {
         let work = async move {
             match process.checked_sub(LISTENERS.len()) {
@@ -260,7 +266,7 @@ async fn simulate(seed: u64) {
     assert_eq!(fleet.settle(Settings::default()).await, stored);
 
     // First the catalog is lost. Then an older catalog is restored, along with some index objects that have been merged
-    // since. Neither case may lead to rebuilt entries.
+    // since. In both cases the index is still complete, so no compactor may add `REBUILT` entries.
     for restored in [BTreeMap::new(), backup] {
         fleet.client.world().objects.retain(|key, _| !key.starts_with("catalog/"));
         for (key, object) in restored {

@@ -22,7 +22,9 @@ pub(super) struct Watch {
     /// The number of data files that have left the snapshot and then been deleted.
     pub(super) released: u64,
     ever_exported: BTreeSet<String>,
+    /// The paths whose bytes have changed, each of which is a violation.
     pub(super) changed_paths: Vec<String>,
+    /// The files that were missing while the newest snapshot named them.
     pub(super) missing_files: Vec<String>,
 }
 

@@ -87,6 +87,7 @@ fn mask(text: &str, pattern: &mut String) {
         }
         let Word { length, is_variable: has_variable_shape } = scan(&bytes[at..]);
         let (word, rest) = bytes[at..].split_at(length);
+        // True if only separators lie between the last mask and this word, so that one mask can stand for both.
         let follows_mask =
             copied > 0 && previous.end <= copied && bytes[copied..at].iter().all(|b| SEPARATORS.contains(b));
         let is_variable = has_variable_shape

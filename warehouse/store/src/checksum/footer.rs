@@ -17,8 +17,9 @@ const BINARY: u8 = 8;
 const LIST: u8 = 9;
 const STRUCT: u8 = 12;
 
-/// The IDs and kinds of the required fields: the version, the schema, the number of rows and the row groups. IDs are
-/// stored as differences, so a footer that has lost its first field has valid IDs, and only the kinds reveal the loss.
+/// The IDs and kinds of the required fields: the version, the schema, the number of rows and the row groups. The kinds
+/// are compared too, because each ID is stored as the difference from the previous one. If damage removes the first
+/// field, the others shift down to valid IDs, and only their kinds reveal the loss.
 const REQUIRED: [(i16, u8); 4] = [(1, I32), (2, LIST), (3, I64), (4, LIST)];
 /// The ID of the field `key_value_metadata` of `FileMetaData`.
 const KEY_VALUES: i16 = 5;

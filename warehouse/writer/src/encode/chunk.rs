@@ -18,8 +18,8 @@ use parquet::schema::types::ColumnDescPtr;
 
 /// The bytes to reserve for a page header, which is enough for a header without statistics.
 const PAGE_HEADER_BYTES: usize = 32;
-/// A writer that records details stores indices as runs if the runs have at least this many rows on average. In all
-/// other cases, indices are packed into bits.
+/// With [`crate::Writer::with_details`], a page's dictionary indices are run-length encoded if an index repeats at
+/// least this many times on average. In all other cases, indices are packed into bits.
 const RUN_ROWS_MIN: usize = 4;
 
 /// The page being filled.
@@ -30,6 +30,7 @@ pub struct DataPage {
     pub rows: usize,
     /// The bytes of the strings, counted once for each row.
     pub text_bytes: usize,
+    /// The number of strings in each row, for a column of lists or maps.
     pub lengths: Lengths,
     pub indices: Vec<u32>,
     pub plain: Vec<u8>,
@@ -60,7 +61,7 @@ struct BloomFilter {
     false_positives: f64,
 }
 
-/// The finished pages of a column chunk, with the bounds and the Bloom filter that let readers skip pages.
+/// The finished pages of a column chunk, with the statistics and the Bloom filter that let readers skip pages.
 pub struct Chunk<'a, 'c> {
     column: ColumnDescPtr,
     compression: Compression,
@@ -69,7 +70,10 @@ pub struct Chunk<'a, 'c> {
     /// The least and greatest string of each page, if the column has statistics.
     bounds: Option<Vec<(&'a [u8], &'a [u8])>>,
     bloom_filter: Option<BloomFilter>,
+    /// True if the chunk also records the decoded size of its strings and whether its pages are in order, and may
+    /// run-length encode its indices.
     is_detailed: bool,
+    /// This buffer and the next are reused for each page.
     encoded: Vec<u8>,
     compressed: Vec<u8>,
 }
@@ -129,6 +133,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
     pub fn add(&mut self, page: &mut DataPage) -> Result<(), ParquetError> {
         let mut encoded = std::mem::take(&mut self.encoded);
         encoded.clear();
+        // A page of lists or maps begins with Parquet's *levels*, which say where each row starts and which rows are
+        // empty. `levels` is the number of values that the page's header states.
         let present = self.column.max_def_level() as u8;
         let levels = match self.column.max_rep_level() {
             0 => page.rows,
@@ -237,8 +243,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
 
     fn statistics(&self) -> Option<Statistics> {
         let (min, max) = self.bounds.as_ref()?.iter().copied().reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))?;
-        // The bounds were compared as bytes, which is right for integers only because this module writes just constant
-        // ones.
+        // The bounds were compared as bytes, which would order little-endian integers wrongly. That does no harm,
+        // because this module writes an integer column only if all its rows are equal.
         Some(match self.column.physical_type() {
             Type::INT32 => of_constant(i32::from_le_bytes(min.try_into().ok()?)).into(),
             Type::INT64 => of_constant(i64::from_le_bytes(min.try_into().ok()?)).into(),

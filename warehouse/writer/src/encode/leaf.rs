@@ -1,5 +1,14 @@
-//! A uniform view of the strings in one Parquet leaf column, whichever Arrow array holds them: a plain column, the
-//! items of a list, or the keys or values of a map. The rows may share their texts or lists.
+//! A uniform view of the strings in one *leaf*, a column as Parquet stores it. A leaf is a plain column, the items of a
+//! list, or the keys or values of a map. For the lists `["a", "bc"]`, `[]` and `["d"]`:
+//!
+//! ```text
+//! entries    0 2 2 3    where each row's strings start in `offsets`
+//! offsets    0 1 3 4    where each string starts in `bytes`
+//! bytes      abcd
+//! ```
+//!
+//! In a dictionary array, rows *share* their strings or lists: each distinct one is held once, and each row has an
+//! index.
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{DataType, UInt32Type};
 use metlog_model::wire::short::equal;
@@ -136,6 +145,7 @@ impl<'a> Cell<'a> {
     }
 }
 
+/// True if two lists of offsets describe the same lengths, as `0 1 3` and `5 6 8` do.
 #[inline(always)]
 fn have_equal_steps(a: &[i32], b: &[i32]) -> bool {
     let shift = a[0] - b[0];

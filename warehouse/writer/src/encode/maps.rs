@@ -1,4 +1,7 @@
-//! Encodes the keys and the values of a column of maps, from the numbers that `Maps` has given to the fields.
+//! Encodes a column of maps as Parquet's two *leaves*: one column with all keys, and one with all values.
+//!
+//! The input is a [`Maps`], in which each distinct *field*, a key with its value, has a number, and each row is a list
+//! of such numbers. So a text is looked up in the dictionary once for each field, instead of once for each row.
 use super::chunk::{Chunk, DataPage};
 use super::{Compressor, Encoded};
 use crate::dictionary::{Dictionary, push_plain};
@@ -15,7 +18,7 @@ const DICTIONARY_GAIN_MIN: usize = 4;
 /// Texts that occur this often come first in the dictionary, so that their indices differ in few bytes.
 const FREQUENT_COUNT: u32 = 16;
 
-/// Encodes the leaf of the keys and the leaf of the values. Neither may have bounds or a Bloom filter.
+/// Encodes the leaf of the keys and the leaf of the values. Neither may need a minimum, a maximum or a Bloom filter.
 pub fn maps(
     [keys, values]: [&ColumnDescPtr; 2],
     maps: &Maps<'_>,
@@ -62,6 +65,8 @@ fn leaf(
     let mut page = DataPage::new(is_indexed);
     let page_rows = properties.data_page_row_count_limit();
     let page_bytes_max = properties.data_page_size_limit();
+    // A page ends at each multiple of `page_rows`, even if the previous page ended early because of its size. The pages
+    // then line up with the blocks of rows that the search index can skip.
     let mut rows_left = page_rows;
     for row in maps.rows.iter() {
         let places = row.iter().map(|field| place_of(*field));

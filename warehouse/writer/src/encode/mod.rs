@@ -109,6 +109,7 @@ pub fn constant(
     chunk.finish(value, 1)
 }
 
+/// Fills the pages of one leaf, row by row. A [`Cell`] is the strings of one row.
 struct Encoder<'a, 'c> {
     chunk: Chunk<'a, 'c>,
     dictionary: Dictionary,
@@ -119,6 +120,7 @@ struct Encoder<'a, 'c> {
     /// A page ends at each multiple of this many rows, even if the previous page ended early, so that pages line up
     /// with the blocks of the search index.
     block_rows: usize,
+    /// The number of rows at which the current page reaches the next multiple of `block_rows`.
     page_rows_max: usize,
     page_bytes_max: usize,
     dictionary_bytes_max: usize,
@@ -137,6 +139,7 @@ impl<'a> Encoder<'a, '_> {
                     *last_times += times;
                     continue;
                 }
+                // Read one byte of the row now, so that the CPU fetches it from memory before it is encoded.
                 std::hint::black_box(cell.bytes.last().copied());
                 located.push((cell, times));
                 if located.len() == LOCATED_ROWS {
@@ -172,6 +175,8 @@ impl<'a> Encoder<'a, '_> {
     #[inline(always)]
     fn push_indexed(&mut self, cell: Cell<'a>, times: usize) -> usize {
         let start = self.page.indices.len();
+        // `above` is where the previous row's indices begin. A string that equals the one at the same position in that
+        // row reuses its index, which saves hashing.
         let above = start - self.previous.len();
         if cell.len() > 1 && cell.equals(self.previous) {
             self.page.indices.extend_from_within(above..);
@@ -219,6 +224,7 @@ impl<'a> Encoder<'a, '_> {
         rows
     }
 
+    /// Returns how many of `rows` equal rows fit in the page, given that the first has been added already.
     fn fitting(&self, rows: usize, row_bytes: usize) -> usize {
         let by_size = 1 + self.page_bytes_max.saturating_sub(self.page.bytes()) / row_bytes.max(1);
         rows.min(self.page_rows_max - self.page.rows).min(by_size)
@@ -230,6 +236,7 @@ impl<'a> Encoder<'a, '_> {
         if self.page.rows > 0 {
             self.chunk.add(&mut self.page)?;
         }
+        // Once the dictionary is full, all further pages hold plain strings.
         self.page.is_indexed &= self.dictionary.page().len() < self.dictionary_bytes_max;
         self.previous = Cell::NONE;
         Ok(())

@@ -1,9 +1,12 @@
-//! Builds the section of the search index for one row group, and sorts messages by the shapes and streams that are
-//! found on the way.
+//! Builds one row group's *section* of the search index, and sorts messages so that similar ones lie together.
+//!
+//! The work has three steps. [`Index::new`] reads the rows once, [`Index::sort`] chooses their order from what was
+//! found, and [`Index::finish`] writes the section for that order. The section has *postings*, which say in which
+//! blocks of rows each value's hash (its *key*) occurs, and copies of some fields as columns that are quick to test.
 //!
 //! [`texts`] finds IDs and *shapes*, the texts without their numbers. [`streams`] finds *streams*, the sets of rows
-//! that share some fields, and [`fields`] decides which keys get a column. [`tally`] counts the rows by minute and
-//! service.
+//! that share some fields, and [`fields`] decides which fields of a map get a column. [`tally`] counts the rows by
+//! minute and service.
 mod fields;
 mod streams;
 mod tally;
@@ -28,15 +31,16 @@ pub struct Column<'a> {
     pub field: &'a Field,
     /// The column's array in each batch.
     pub arrays: Vec<&'a dyn Array>,
+    /// For a column of maps, the rows with a number in place of each distinct field.
     pub maps: Option<Maps<'a>>,
 }
 
-/// What a first pass has found out about an indexed column.
+/// What [`Index::new`] has found out about an indexed column.
 enum Survey {
     Texts(Texts),
     Maps(InferredStreams),
-    /// The column needs no first pass, and gets only postings: trace IDs, tokens, and the attributes of events and
-    /// links.
+    /// The column need not be read before sorting, and gets only postings: trace IDs, tokens, and the attributes of
+    /// events and links.
     Items,
 }
 
@@ -72,6 +76,7 @@ impl Index {
     /// Stably sorts messages by logger, shape and stream. Similar lines then compress together, and a word or a label
     /// selects few pages.
     pub fn sort(&self, columns: &[Column<'_>], rows: &mut Rows) {
+        // Each sort is stable, so sort by the least significant criterion first.
         for survey in self.surveys.iter().flatten() {
             if let Survey::Maps(streams) = survey {
                 rows.sort(&streams.of_rows);

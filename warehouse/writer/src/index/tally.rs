@@ -1,7 +1,15 @@
-//! Makes the [`Tally`] of a row group.
+//! Makes the [`Tally`] of a row group: its rows counted by minute and by some labels, so that a chart need not read the
+//! rows.
 //!
-//! The rows are first grouped by minute. Each [`Dimension`] in turn then splits the groups, and is left out of the
-//! tally if that would make too many groups.
+//! The rows are first grouped by minute. Each [`Dimension`], a column or a map's key such as `severity`, then splits
+//! the groups in turn, and is left out of the tally if that would make too many groups. For 4,000 rows, which allow 500
+//! groups:
+//!
+//! ```text
+//! minute        2 groups
+//! severity      6 groups
+//! hostname      900 groups, so this dimension is left out
+//! ```
 use super::Column;
 use crate::maps::Maps;
 use crate::rows::Rows;
@@ -15,7 +23,8 @@ use metlog_search::tally::{CONNECTION_NAMES, Detail, Tally, TallyColumn, Value, 
 /// With fewer rows in an average group, a tally would save little time, and take more than two bytes for each row.
 const GROUP_ROWS_MIN: usize = 8;
 
-/// A row's value, with only the [`Detail`] that is kept.
+/// A row's value for a dimension, reduced to the [`Detail`] that the tally keeps. Of a URL, for example, only the host
+/// and port are kept.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Cell<'a> {
     Null,
@@ -96,8 +105,8 @@ impl Groups {
     }
 }
 
-/// Returns the value to store for a cell. The value is chosen so that reducing it to `detail` gives the same cell
-/// again.
+/// Returns the value to store for a cell. Reducing that value to `detail` must give the same cell again, so the host
+/// `db:80` is stored as the URL `//db:80`.
 fn stand_in(cell: Cell<'_>, detail: Detail) -> Value {
     match cell {
         Cell::Null => Value::Null,
@@ -118,7 +127,8 @@ fn text_cell(text: &str, detail: Detail) -> Cell<'_> {
     })
 }
 
-/// The columns of a row group. Their maps must not have been reordered yet, since rows are looked up by number.
+/// The columns of a row group. Rows are looked up by their number in [`Rows`], so the maps must not have been put into
+/// the order of writing yet.
 #[derive(Clone, Copy)]
 struct Source<'a> {
     columns: &'a [Column<'a>],
@@ -183,6 +193,8 @@ impl<'a> Source<'a> {
         if !dimension.is_of_callee {
             return Some(Cells::ByRow(Box::new(cell)));
         }
+        // This key describes what a span calls. Server spans use the same key for their callers, which would make too
+        // many groups, so their value is not recorded.
         let kind = self.values("kind", |array| array.as_string_opt::<i32>())?;
         Some(Cells::ByRow(Box::new(move |row| if kind(row) == Some("server") { Cell::Unknown } else { cell(row) })))
     }

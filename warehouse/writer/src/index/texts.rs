@@ -1,5 +1,7 @@
-//! Reads each payload once, for its *shape* (the text with 0 in place of each number) and for the index keys of its
-//! IDs.
+//! Reads each message's payload once, and finds two things for the search index:
+//!
+//! - the payload's *shape*, the text with 0 in place of each number: `took 35 ms` has the shape `took 0 ms`;
+//! - the *keys* of the IDs in the payload: hashes by which a search finds the blocks of rows that have an ID.
 use crate::dictionary::Dictionary;
 use crate::maps::Lists;
 use crate::rows::Rows;
@@ -11,8 +13,8 @@ use parquet::errors::Result;
 
 /// Shapes are worth sorting by and storing if the texts are at least this many times as large as their distinct shapes.
 const SHAPES_FRACTION: usize = 8;
-/// The first shapes are all new, so collecting shapes is abandoned early only once the shapes exceed the size that
-/// `SHAPES_FRACTION` allows by this many bytes.
+/// Collecting shapes is abandoned early once they exceed the size that `SHAPES_FRACTION` allows by this many bytes. The
+/// margin is needed because the first rows nearly all have new shapes, even where later rows repeat them.
 const EXCESS_BYTES_MAX: usize = 1 << 20;
 
 /// Texts as a dictionary and a code for each row.
@@ -84,6 +86,7 @@ impl Texts {
         Some(Texts { keys, shapes: shapes.filter(|it| it.dictionary.page().len() <= text_bytes / SHAPES_FRACTION) })
     }
 
+    /// Adds the keys to `postings`, and the column of shapes to `section`, in the order in which the rows are written.
     pub fn add(self, rows: &Rows, section: &mut Builder, postings: &mut Postings) -> Result<()> {
         for (block, numbers) in rows.order.chunks(BLOCK_ROWS).enumerate() {
             numbers.iter().flat_map(|number| self.keys.get(*number)).for_each(|key| postings.add(*key, block));

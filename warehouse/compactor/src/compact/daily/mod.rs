@@ -62,8 +62,8 @@ pub(super) struct DailyBuilder<'a> {
 }
 
 impl DailyBuilder<'_> {
-    /// Brings the daily objects of `tables` up to date, and corrects the sizes in `status`. Both `status` and the
-    /// outlines must come from a finished pass.
+    /// Brings the daily objects of `tables` up to date, and corrects the sizes in `status`. Both `status` and
+    /// `self.outlines`, the summaries of the days' manifests, must come from a finished pass.
     pub(super) async fn update(
         &mut self,
         mode: Mode,
@@ -134,6 +134,7 @@ impl DailyBuilder<'_> {
             && now >= manifest.held_until
             && day.hours().all(|hour| self.crashes.allows(table, hour, Mode::Background, false));
         let is_over = mode != Mode::Background || now >= layout::end(last) + 2 * GRACE_MICROS;
+        // An hour contributes parts once it has been listed well after its end, and has nothing left to merge.
         let is_ready = |hour: &Hour| {
             let state = manifest.hour(*hour);
             state.listed_at >= layout::end(*hour) + CLOSED_AFTER_MICROS
@@ -147,12 +148,13 @@ impl DailyBuilder<'_> {
             let shares: Vec<_> = ready.iter().map(|hour| outline.hour(*hour).daily(table, kind)).collect();
             let parts: usize = shares.iter().map(|share| share.candidates).sum();
             let new: usize = shares.iter().map(|share| share.new).sum();
+            // Build only if the result has at least as many parts as the stored object, and enough of them are new.
             let is_due = may_build
                 && parts >= self.parts_min.max(stored.map_or(0, |daily| daily.parts))
                 && new >= if is_over { 1 } else { self.parts_min }
                 && !self.skipped.contains(&attempt(key, kind, manifest));
-            // The estimate is generous on purpose. An object that turned out too large would be dropped and built again
-            // in alternate passes.
+            // Assume twice the size of the parts. With too low an estimate, one pass would build the object, the next
+            // would drop it for exceeding `room`, and so on for ever.
             let estimate = 2 * shares.iter().map(|share| share.bytes).sum::<u64>();
             let bytes = stored.map_or(0, StoredDaily::bytes);
             if is_due && estimate <= room && !self.context.is_low_on_disk() {
@@ -231,6 +233,8 @@ impl DailyBuilder<'_> {
         let size = object.len() as u64;
         let daily = StoredDaily { id, created_at: self.context.now(), parts: parts.len(), size, index_size: 0 };
         self.context.storage.put(&id.daily_key(table, day, kind.0), object).await?;
+        // Mark each part with the daily object's ID. A part that changes loses its mark, and the next commit then drops
+        // the outdated daily object.
         for (hour, part) in parts {
             for merged in manifest.hour_mut(*hour).merged.iter_mut().filter(|merged| merged.id == *part) {
                 merged.sides.insert(kind.name(), StoredSide { id, size: 0 });

@@ -38,7 +38,8 @@ const STAGE_MICROS: i64 = 30 * SECOND;
 /// An object of up to this size is downloaded whole, since the request for its footer would fetch all of the object
 /// anyway.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
-/// An hour is counted only if the size cap leaves this much room for the tally. Nearly all tallies are far smaller.
+/// An hour is counted only if the tally can take this many bytes without exceeding `warehouse.max_bytes`. Nearly all
+/// tallies are far smaller.
 const RESERVED_BYTES: u64 = 2 << 20;
 
 /// An hour whose counting ran out of time. The next pass continues the count.
@@ -87,8 +88,8 @@ impl TallyBuilder<'_> {
         *self.unfinished = None;
     }
 
-    /// Returns the bytes that the size cap leaves for new tallies. The space of daily objects counts as free, because
-    /// tallies take priority.
+    /// Returns the bytes that the *size cap*, `warehouse.max_bytes`, leaves for new tallies. The space of daily objects
+    /// counts as free, because tallies take priority.
     fn room(&self, status: &WarehouseStatus) -> u64 {
         let Some(max_bytes) = self.context.settings.max_bytes else { return u64::MAX };
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
@@ -97,6 +98,7 @@ impl TallyBuilder<'_> {
         max_bytes.saturating_sub(total.saturating_sub(daily.map(StoredDaily::bytes).sum()))
     }
 
+    /// Returns a day's manifest as the compactor remembers it, without the lists of objects.
     fn head(&self, day: Day) -> &Manifest {
         &self.outlines.days[&(TABLE, day)].head
     }
@@ -124,6 +126,8 @@ impl TallyBuilder<'_> {
         due
     }
 
+    /// Counts a day's due hours, adds a tally of the whole day once the day is over, and commits the new tallies. The
+    /// tallies may take `room` bytes.
     async fn update_day(&mut self, day: Day, mode: Mode, deadline: i64, mut room: u64) -> Result<()> {
         if self.context.now() < self.head(day).held_until {
             return Ok(());
@@ -138,8 +142,8 @@ impl TallyBuilder<'_> {
         let versions = Versions::list(&self.context.storage, TABLE).await?;
         let mut manifest = catalog::load(&self.context.storage, versions.newest(day)).await?;
         for (hour, tally) in counted {
-            // Discard the tally if the hour has changed meanwhile. Otherwise the tally could bring back data that has
-            // been erased.
+            // Discard the tally if the hour has changed since it was counted. The change may have been an erasure, and
+            // the tally would then keep the counts and labels of erased messages.
             if manifest.is_as_tallied(hour) {
                 manifest.tallies.retain(|other| other.hours != [hour]);
                 room = room.saturating_sub(tally.content.len() as u64);
@@ -205,8 +209,8 @@ impl TallyBuilder<'_> {
         tally.counter.finish().map(Some)
     }
 
-    /// Returns the objects that a query would read for an hour. Fails with a conflict if the hour has changed or has
-    /// losses.
+    /// Returns the objects that a query would read for an hour. Fails with a conflict if the hour has changed, or has
+    /// missing or damaged objects.
     async fn objects(&self, catalog: &Arc<Catalog>, hour: TalliedHour) -> Result<Vec<ObjectMeta>> {
         let store = Arc::clone(&self.context.storage.store);
         let view = catalog.table(store, TABLE, None, self.context.now()).await?;
@@ -307,7 +311,7 @@ async fn count_objects(storage: &Storage, objects: Vec<ObjectMeta>, counter: &mu
 /// Reads the tallies of an object's row groups from its search index.
 ///
 /// Returns `None` if the object must be downloaded instead: because it is small, a row group has no tally, or a message
-/// has tokens, which the tallies of row groups do not count.
+/// has values in the column `tokens`, which the tallies of row groups do not count.
 async fn tallies_of_row_groups(storage: &Storage, meta: &ObjectMeta) -> Result<Option<Vec<Tally>>> {
     if meta.size <= SMALL_BYTES_MAX {
         return Ok(None);

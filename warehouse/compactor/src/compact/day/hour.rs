@@ -1,5 +1,6 @@
-//! The order of the steps for one hour. The steps run within a *round*, the work on a day that leads to one commit. A
-//! step that needs that commit before work can go on ends the hour's turn in the round:
+//! The steps that the compactor takes for one hour, in order. The steps run within a *round*, the work on a day that
+//! leads to one commit of its manifest. If a step needs that commit before work can go on, the hour's later steps wait
+//! for the next round:
 //!
 //! 1. Compare the listing with the manifest, and heal damaged objects where possible.
 //! 2. Finish replacing the inputs of merged objects, delete objects that no reader uses, or remove rows that have
@@ -37,8 +38,8 @@ impl DayJob<'_> {
             return Ok(listing);
         }
         listing.modified_at = self.compactor.context.storage.modified_at(self.table, hour);
-        // List the trace summaries first. A listener writes a summary after its original, so a summary whose original
-        // is missing from the later listing is an orphan.
+        // List the trace summaries first. A listener writes a summary after the object that it summarises. So if the
+        // later listing lacks that object, the object has been deleted, and the summary can go too.
         if layout::has_traces(self.table) {
             listing.summaries =
                 self.compactor.context.storage.list(&layout::directory(trace_summary::NAME, hour)).await?;
@@ -66,20 +67,24 @@ impl DayJob<'_> {
         let known = state.known();
         let has_new_piece = listing.objects.iter().any(|it| it.path.listener == MOVED && !known.contains(&it.path));
         if has_new_piece && has_unfinished_piece(&self.compactor.context.storage, self.table, &listing.objects).await? {
-            // An unfinished move out of the unknown partition has added an object, a *piece*, to this hour. Keep the
-            // hour's *markers*, the empty objects that make readers list the hour, so that readers find the piece once
-            // the move is finished.
+            // Rows are being moved to this hour from the directory for rows without an hour (see `moves`). Readers
+            // ignore the new object, a *piece*, until the move is finished, so leave the hour alone. The move also
+            // writes a *marker*, an empty object that makes readers list the hour. Forget the hour's markers, so that
+            // this round does not delete them.
             self.markers.remove(&hour);
             return Ok(HourOutcome::Finished);
         }
+        // The hour has expired, but queries on the Iceberg export may still read it. For now, only record when the hour
+        // leaves the export.
         if self.planner().waits_to_expire(hour, state, &listing.objects) {
             state.released_at.get_or_insert(listing.started_at);
             self.markers.remove(&hour);
             return Ok(HourOutcome::Finished);
         }
         state.is_expired |= self.task.cutoffs.expires_all(hour);
-        // Copies from a lost catalog are normally kept in case their originals are lost too. An erasure skips that,
-        // since it must delete such copies whatever rows they hold.
+        // An hour that was never listed may still have copies, if the catalog has been lost. Enter these copies in the
+        // manifest, so that they are kept if their originals are lost too. An erasure does not enter them: such copies
+        // may hold rows to erase, and must be deleted.
         if state.listed_at == 0 && self.task.erase.is_none() {
             self.compactor.surveyor().add_unknown_copies((self.table, hour), state, copies, &listing.objects).await?;
         }
@@ -169,8 +174,9 @@ impl DayJob<'_> {
         Ok(())
     }
 
-    /// Fails if a *guard*, a file that marks an unfinished replacement, was written for a manifest later than
-    /// `version`. Either another compactor has committed since, or the catalog was lost during a replacement.
+    /// Fails if the hour has a *guard*, a file that marks an unfinished replacement, whose name refers to a later
+    /// manifest than `version`. Either another compactor has committed since, or the catalog was lost during a
+    /// replacement.
     async fn check_guards(&self, version: u64, state: &HourState, objects: &[Listed]) -> Result<()> {
         let is_unknown = |object: &&Listed| match Kind::from(&object.path) {
             Kind::Guard(id) => id.version() > version && !state.replacements().any(|merged| merged.holds(id)),
@@ -182,8 +188,9 @@ impl DayJob<'_> {
         Err(if is_outdated { Error::Conflict } else { Error::UnknownGuard(guard.path.key()) })
     }
 
-    /// True if the disk is low, and this table already has a copy whose inputs are kept only for running queries.
-    /// Further copies would take the room that the listener's journal needs.
+    /// True if the disk is nearly full, and this table already holds some rows twice: in a copy, and in inputs that are
+    /// kept only for running queries. No further rows are removed until these inputs are gone, because each removal
+    /// writes another copy, which would take the room that the listener's journal needs.
     fn lacks_room_for_waiting_copy(&self) -> bool {
         self.compactor.context.is_low_on_disk()
             && self.planner().wait() > 0
@@ -204,6 +211,7 @@ impl DayJob<'_> {
             return Ok(None);
         }
         let due = self.expirer().plan(manifest, hour, objects).await?;
+        // Originals that have appeared since the hour's first listing are left to the next pass.
         let is_newcomer = |path: &ObjectPath| self.planner().is_newcomer(hour, path);
         let mut inputs = match due {
             Due::Nothing => return Ok(None),

@@ -69,9 +69,10 @@ pub(super) struct DayJob<'j> {
     /// listed before any hour was, and are deleted once their hour is finished. An hour with an entry here is planned
     /// even if the entry is empty.
     markers: BTreeMap<Hour, Vec<Path>>,
-    /// The originals in this job's first listing of each hour.
+    /// The originals in this job's first listing of each hour. Originals that appear later are left to the next pass.
     first_listed: BTreeMap<Hour, Cover>,
-    /// The expired objects that this job has deleted, and not yet added to the manifest's totals.
+    /// The number and size of the expired objects that this job has deleted, and not yet added to the manifest's
+    /// totals.
     expired: Expired,
     /// The copies written in this round.
     uncommitted: Vec<UncommittedCopy>,
@@ -126,8 +127,9 @@ impl<'j> DayJob<'j> {
             }
             other => other?,
         }
-        // An erasure fails if the day has lost or damaged objects. Matching rows may survive in such an object, in its
-        // copy or in its daily object, and none of these can be rewritten.
+        // An erasure fails if the day has a damaged object, or has lost an object whose rows were merged. Matching rows
+        // may survive in the damaged object, or in a merged object that is kept for a repair, and the erasure cannot
+        // rewrite either.
         let outline = self.compactor.outlines.days.get(&(self.table, self.day)).filter(|_| self.task.erase.is_some());
         let mut losses = outline.into_iter().flat_map(|outline| {
             let unreachable = self.day.hours().map(|hour| (hour, &outline.head.hour(hour).losses));
@@ -177,7 +179,8 @@ impl<'j> DayJob<'j> {
             self.compactor.crashes.step(None);
             match (outcome, self.current_hour.take()) {
                 (Ok(acted), _) => {
-                    // A round that removes rows makes progress, so it does not count towards `ACTIONS_MAX`.
+                    // `ACTIONS_MAX` stops an hour that makes no progress. So count this round's actions only if the
+                    // round has removed no rows.
                     let cost = usize::from(self.report.erased_rows == counts.2);
                     acted.into_iter().for_each(|hour| *actions.entry(hour).or_default() += cost);
                 }
@@ -185,7 +188,8 @@ impl<'j> DayJob<'j> {
                     conflicts += 1;
                     Box::pin(self.hold_for_erasure()).await?;
                 }
-                // The refused object blocks only its own hour, so go on with the other hours.
+                // The store refuses to deliver an object, for example an archived one. That blocks only the object's
+                // own hour, so go on with the other hours.
                 (Err(Error::Refused { key, cause }), Some(hour)) => {
                     self.compactor.context.refusals.note(&key, &cause);
                     queue.remove(&hour);
@@ -223,11 +227,12 @@ impl<'j> DayJob<'j> {
         }
     }
 
-    /// Takes the objects that the garbage and the `actions` are about to delete out of the export, and then deletes the
-    /// garbage.
+    /// Updates the Iceberg export so that it no longer names the `garbage`, or the objects that the `actions` will
+    /// delete. Then deletes the garbage, which consists of the files that no query needs any more.
     ///
-    /// The `waiting` hours have objects that were just hidden and will be deleted after a wait. These hours are
-    /// exported now as well, since the export at the end of the table may be a long time away.
+    /// In the `waiting` hours, the commit has just hidden objects that stay a while longer for running queries. These
+    /// hours are exported now as well. Otherwise other engines would go on starting queries on these objects until the
+    /// whole table is exported, which may be a long time away.
     ///
     /// Returns false if the export has failed, in which case nothing may be deleted. Merging goes on whether the export
     /// or the deletion fails.
@@ -270,8 +275,8 @@ impl<'j> DayJob<'j> {
         Ok(())
     }
 
-    /// Adds the copies that are in `manifest` to the report. The manifest decides, because a commit can succeed
-    /// although its retry reports a conflict.
+    /// Counts in the report those of the `uncommitted` copies that `manifest` names, and forgets the rest. The outcome
+    /// of the commit is not used for that, because a commit can succeed although its retry reports a conflict.
     fn count_committed(&mut self, manifest: &Manifest) {
         let is_committed = |id| manifest.merged().any(|merged| merged.id == id);
         for copy in self.uncommitted.drain(..) {
@@ -296,8 +301,8 @@ impl<'j> DayJob<'j> {
         self.count_committed(&manifest);
         let started = self.compactor.context.now();
         self.compactor.lease.renew(&storage, started).await?;
-        // A hold that ends too far ahead is ignored, so that an eraser with a fast clock cannot block the day for
-        // longer than `HOLD_MICROS`.
+        // An erasure *holds* the day, by setting `held_until`, to keep background passes away. A hold that ends too far
+        // ahead is ignored, so that an eraser with a fast clock cannot block the day for longer than `HOLD_MICROS`.
         let is_held = (started + 1..=started + HOLD_MICROS + CLOCK_LEAD_MICROS).contains(&manifest.held_until);
         if (is_held && self.task.mode == Mode::Background) || self.compactor.lease.has_lost_table() {
             queue.clear();
@@ -308,8 +313,8 @@ impl<'j> DayJob<'j> {
             queue.clear();
             self.count_committed(&manifest);
             self.compactor.outlines.remember(self.table, self.day, &manifest);
-            // This outline was never committed. An impossible version makes the next pass read the stored manifest
-            // again.
+            // The compactor now remembers a manifest that was never committed. Give it an impossible version, so that
+            // the next pass reads the stored manifest again.
             self.compactor.outlines.days.entry((self.table, self.day)).or_default().head.version = u64::MAX;
             return Ok(Vec::new());
         }
@@ -328,6 +333,8 @@ impl<'j> DayJob<'j> {
         tidy(&storage, self.table, self.day, markers, self.report).await;
         let expiring = actions.iter().filter(|(_, action)| matches!(action, Action::Expire(_)));
         let expiring: Vec<Hour> = expiring.map(|(hour, _)| *hour).collect();
+        // Unused copies normally stay for a grace period, in case queries still read them. They go at once if they may
+        // hold removed rows and a command is running, or if the volume has run full.
         let collect = match self.task.mode {
             _ if self.task.erase.is_some() || !self.compactor.freed.is_empty() => Collect::WithoutGrace,
             Mode::Complete if has_filtered || !expiring.is_empty() => Collect::WithoutGrace,
@@ -341,6 +348,7 @@ impl<'j> DayJob<'j> {
             garbage.copies.sort();
             garbage.copies.dedup();
         }
+        // Find the hours in which this commit has hidden objects, by starting a replacement or by expiring the hour.
         let is_new = |merged: &Merged| merged.state == State::Replacing && merged.id.version() == manifest.version;
         let begins_to_wait = |state: &HourState| state.merged.iter().any(is_new) || state.released_at >= Some(started);
         let waiting = Vec::from_iter(self.day.hours().filter(|hour| begins_to_wait(manifest.hour(*hour))));
@@ -388,6 +396,7 @@ impl<'j> DayJob<'j> {
         started: i64,
     ) -> Result<(Vec<Hour>, Vec<(Hour, Action)>)> {
         let storage = self.compactor.context.storage.clone();
+        // For more than two hours, first ask which hours have a directory, which saves listing the others.
         let existing = if queue.len() > 2 { Some(storage.hours(self.table.name(), self.day).await?) } else { None };
         // Avoid listing the copies if possible. A day without merged objects has copies only if its manifests were
         // deleted, or if copies are kept for lost objects.

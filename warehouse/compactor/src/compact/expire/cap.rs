@@ -7,8 +7,8 @@
 //! in the future, would make the cap delete all history.
 //!
 //! A *copy*, a merged object that duplicates objects in the table, is deleted together with its hour and no sooner.
-//! Dropping copies first would save history only briefly: rows always grow back to the cap, so in the end no hour would
-//! have a copy.
+//! Deleting the copies first would save old hours only briefly. New rows would soon fill the freed space, and in the
+//! end no hour would have a copy to make its queries fast.
 use super::remaining::{PieceSizes, remaining_rows};
 use crate::codec::prune_index;
 use crate::compact::context::Context;
@@ -75,8 +75,8 @@ pub(in crate::compact) struct CapPlan {
     pub(in crate::compact) outcome: CapOutcome,
     /// The number of objects in the hours that the cap deletes, apart from the hours that retention deletes anyway.
     pub(in crate::compact) objects: u64,
-    /// The objects that belong to no single hour, and have something to remove: rows in the unknown partition, or
-    /// entries of the trace index.
+    /// The objects outside the hours' directories from which something must be removed. These are objects of the trace
+    /// index, and of the *unknown partition*, which holds the rows that have no hour's directory yet.
     pub(in crate::compact) to_sweep: BTreeSet<Path>,
 }
 
@@ -103,7 +103,8 @@ struct Inventory {
     index: Vec<(ObjectMeta, BTreeSet<Hour>)>,
     /// The sizes of the objects that cannot be decoded, by key.
     unreadable: BTreeMap<String, u64>,
-    /// The tables that have no object in the current hour, each with its last day.
+    /// The tables that have no object in the current hour, each with its last day. If the cap deletes that day, the
+    /// table gets an empty object, whose size counts too.
     idle: Vec<(Table, Day)>,
     with_future_rows: BTreeSet<Table>,
 }
@@ -152,6 +153,8 @@ impl CapPlanner<'_> {
         let floor = floor_after(low);
 
         let future = Vec::from_iter(inventory.with_future_rows.iter().copied());
+        // Future rows and unreadable objects are reported as an obstacle only if the warehouse exceeds the cap with
+        // them.
         let mut obstacle = match inventory.unreadable.keys().next() {
             _ if !has_room => Some(CapObstacle::CurrentHour),
             _ if !future.is_empty() => Some(CapObstacle::FutureRows(future)),
@@ -161,6 +164,7 @@ impl CapPlanner<'_> {
             let left = self.size(&inventory, floor, Hour::of(TIMESTAMP_END), report).await?;
             obstacle = obstacle.filter(|_| left + inventory.unreadable.values().sum::<u64>() > max_bytes);
         }
+        // Find the objects outside the hours that refer to a deleted hour, and so must be rewritten.
         let first = floor.unwrap_or(Hour(0));
         let is_due = |table: Table, hours: &BTreeSet<Hour>| {
             hours.first().is_some_and(|hour| self.context.cutoffs(table, first.start()).rules(*hour).is_some())
@@ -190,8 +194,8 @@ impl CapPlanner<'_> {
                         continue;
                     }
                     let sums = outline.hour(hour);
-                    // Objects that a merged object is about to replace do not count, because they are only kept for
-                    // running queries.
+                    // Inputs that a merged object is about to replace do not count. They are only kept for running
+                    // queries, and will go without the cap's help.
                     let is_due = self.context.is_replace_due(hour);
                     let leaving = sums.replacing_bytes + sums.ready_bytes.filter(|_| is_due).unwrap_or_default();
                     let totals = inventory.hours.entry(hour).or_default();
@@ -269,6 +273,7 @@ impl CapPlanner<'_> {
                 bytes += self.context.codec.empty(*table)?.len() as u64;
             }
         }
+        // Add what would be left of the unknown partitions.
         let mut unpartitioned_spans = BTreeSet::new();
         for objects in inventory.unpartitioned.chunk_by(|(a, _), (b, _)| a.path.table == b.path.table) {
             let table = objects[0].0.path.table;
@@ -300,6 +305,7 @@ impl CapPlanner<'_> {
             }
             bytes += pieces.finish()?;
         }
+        // Add what would be left of the trace index, whose entries go together with their spans.
         let expired = outside(Table::Spans);
         let is_kept =
             |hour: &Hour| kept.contains(hour) && inventory.hours.contains_key(hour) && !expired.expires_all(*hour);

@@ -78,11 +78,11 @@ impl Expirer<'_> {
         }
     }
 
-    /// In an erasure, lets each *held-back* copy replace its inputs at once if the inputs have rows to erase. Such a
-    /// copy otherwise waits until no listener can store the inputs again (see `replace::filter`).
+    /// In an erasure, lets each held-back copy replace its inputs at once if the inputs have rows to erase.
     ///
-    /// A held-back copy lacks the expired rows of its inputs, and the search for matching rows reads only the copy.
-    /// Without this step, an expired row that should be erased would survive in an input.
+    /// A *held-back* copy was written to remove expired rows, and normally waits until no listener can store its inputs
+    /// again (see `replace::filter`). Meanwhile the expired rows are still in the inputs, but the search for rows to
+    /// erase reads only the copy. So without this step, an expired row that should be erased would survive.
     async fn end_holds_for_erasure(&mut self, state: &mut HourState, objects: &[Listed]) -> Result<()> {
         let Some(filter) = self.task.erase else { return Ok(()) };
         for merged in state.merged.iter_mut().filter(|merged| merged.is_held_back()) {
@@ -101,8 +101,8 @@ impl Expirer<'_> {
         let resolver = Resolver { storage: &context.storage, table, hot: None };
         let visible = resolver.resolve(manifest, hour, objects, |_| true)?.into_iter().map(|it| it.meta).collect();
         let recording = Recording { filter, hashes: Default::default() };
-        // Only an erasure records the hashes of the rows that it removes. If a restore brings expired rows back, they
-        // simply expire again.
+        // An erasure records the hashes of the rows that it removes, so that the rows are recognised if a restore
+        // brings them back. Retention needs no such record, because restored rows simply expire again.
         let counted: &dyn RowFilter = if task.erase.is_some() { &recording } else { filter };
         let matching = context.find_matching(table, visible, counted, self.report).await?;
         let checker = CopyChecker { context, table, cutoffs, skipped: self.skipped };
@@ -110,6 +110,8 @@ impl Expirer<'_> {
         if checker.drop_unreadable_copies(state, hour, objects, self.report).await? {
             return Box::pin(self.find_rows(manifest, hour, objects)).await;
         }
+        // No row matches, and the store has delivered every object. Remember which retention rules were checked, so
+        // that later passes need not read the hour again.
         if matching.is_empty() && !context.refusals.has_any_in(table, hour) {
             state.checked_rules = cutoffs.rules(hour).or(state.checked_rules);
         }
@@ -166,8 +168,8 @@ impl Expirer<'_> {
         match self.context.unreadable_input(self.table, merged.inputs_in(listing)).await? {
             None => (),
             Some(UnreadableInput { reason: Error::Refused { .. }, .. }) => return Ok(itself),
-            // Report an error instead of dropping the copy, which may be the last source of the unreadable input's
-            // rows.
+            // Rewriting the inputs would discard the copy, which may be the last source of the unreadable input's rows.
+            // So report an error, and remove nothing.
             Some(UnreadableInput { key, reason }) => {
                 self.report.note_unreadable(&key, &reason);
                 self.report.errors.push((self.table, Day::from(hour), Error::OnlyInCopy(key)));

@@ -47,6 +47,8 @@ impl Sweeper<'_> {
         // spans of every entry that is still needed.
         let root = Table::Spans.name();
         let mut hours = BTreeSet::new();
+        // To save listings, only the oldest day and the days that have begun to expire are listed by hour. Other days
+        // are assumed to have all their hours.
         for (nth, day) in context.storage.days(root).await?.into_iter().enumerate() {
             if nth == 0 || cutoffs.expires_all(Hour(day.0 * 24)) {
                 hours.extend(context.storage.hours(root, day).await?);
@@ -56,6 +58,8 @@ impl Sweeper<'_> {
         }
         let unknown = context.list_unpartitioned(Table::Spans).await?;
         let segments: BTreeSet<_> = unknown.iter().map(|it| (it.path.listener.as_str(), it.path.segment)).collect();
+        // An entry for spans without an hour's directory is kept while its segment still has an object among such
+        // spans. An entry that the compactor has added (`REBUILT`) names no segment, so any such object keeps it.
         let pruned = prune_index(&path, bytes, |entry| match entry.hour {
             UNKNOWN_HOUR if entry.listener == REBUILT => !unknown.is_empty(),
             UNKNOWN_HOUR => segments.contains(&(entry.listener, entry.segment)),

@@ -22,13 +22,13 @@ use metlog_model::time::Hour;
 use metlog_store::checksum::{check_json, decode_json, encode_json};
 use object_store::path::Path;
 
-/// The name of a partition's inventory, which holds a [`Cover`] of its objects.
+/// The name of a partition's inventory, which holds the set of the partition's objects as a [`Cover`].
 const INVENTORY: &str = "objects.json";
 /// The name prefix of the objects that list erased rows, each row as a hash of eight bytes. The name ends with the size
 /// and checksum of the object's content.
 const ERASED: &str = "erased-";
-/// The value of [`HourState::inventory`] for a stored inventory whose checksum is unknown. This value differs from the
-/// checksum of the next inventory, so the stored inventory is rewritten or deleted.
+/// A placeholder in [`HourState::inventory`], which normally has the checksum of the stored inventory. The placeholder
+/// says that an inventory exists, but matches no content, so the inventory is later rewritten or deleted.
 const UNKNOWN_CHECKSUM: u32 = 0;
 
 pub(in crate::compact) fn directory(table: Table, partition: impl Into<Partition>) -> String {
@@ -52,8 +52,8 @@ pub(in crate::compact) fn is_damaged(name: &str, content: &[u8]) -> bool {
     }
 }
 
-/// Reads the inventory: the objects that a partition had. The inventory stands in for a manifest that has never listed
-/// the partition.
+/// Reads the inventory: the objects that a partition had. The inventory is needed when the manifest knows nothing about
+/// the partition, as after the loss of the catalog.
 pub(in crate::compact) async fn read_inventory(storage: &Storage, table: Table, partition: Partition) -> Result<Cover> {
     let content = match storage.get(&storage.path(&inventory_key(table, partition))).await {
         // An inventory in an archive tier cannot be read. Go on without it: listing the day writes a new inventory.

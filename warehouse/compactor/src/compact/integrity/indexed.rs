@@ -1,6 +1,9 @@
-//! Records in the catalog which of the listeners' journal segments the *trace index* must cover (see
-//! `catalog::IndexedSegments`), and notices when some are missing. The index tells which objects have the spans of a
-//! trace.
+//! Notices when objects of the *trace index* are missing. The index tells which objects have the spans of a trace.
+//!
+//! Each object of the index is named after the segments of a listener's journal whose spans it indexes. This module
+//! keeps a *record* in the catalog (`catalog::IndexedSegments`) of the segments that the index is *expected* to have. A
+//! segment is *retired* from the record before its index object is deleted on purpose. A *survey* compares the record
+//! with a listing of the index.
 //!
 //! For example, the catalog expects the segments 1 to 9 of the listener `web`, but the names of the index's objects
 //! cover only 1 to 6. The segments 7 to 9 are then a *gap*, and lookups search all spans until a repair has indexed the
@@ -110,8 +113,8 @@ impl IndexKeeper<'_> {
         Ok(covered_segments(self.index_health.listing.iter().map(|object| &object.path)))
     }
 
-    /// Reads the backup record in `history/`. The record is returned only if the index has shards, and if the `seen`
-    /// segments include everything that the record expects.
+    /// Reads the backup of the record from `history/`. Returns `None` if the index has no shards, and so needs no
+    /// backup, or if the backup expects a segment that is not among the `seen` ones in the listed index.
     async fn read_history(&self, seen: &Cover) -> Result<Option<IndexedSegments>> {
         if seen.listeners().all(|(name, _)| Shard::from_name(name).is_none()) {
             return Ok(None);
@@ -135,11 +138,12 @@ impl IndexKeeper<'_> {
         }
         let mut indexed = load_unpartitioned(&self.context.storage, Table::Spans).await?.indexed;
         indexed.expect(noted);
-        // A gap may be false: the listing is older than the manifest, and may have overlapped a listener's merge. So
-        // list the index again.
+        // A gap may be false. The listing is older than the record, and may also have missed an object while a listener
+        // was merging its own index objects. So list the index again.
         if !indexed.gaps(&seen).is_empty() {
             seen = seen.union(&self.list_indexed_segments().await?);
         }
+        // A record that is new or has gaps may come from a catalog that was lost or restored, so consult the backup.
         let may_be_restored = !indexed.is_compared || !indexed.gaps(&seen).is_empty();
         let history = if may_be_restored { self.read_history(&seen).await? } else { None };
         if let Some(history) = &history {
@@ -160,9 +164,10 @@ impl IndexKeeper<'_> {
         Ok(gaps)
     }
 
-    /// Indexes the segments whose index objects were lost before the catalog first recorded the index.
+    /// Compares a new record with the stored spans, and indexes the traces that the index lacks.
     ///
-    /// This runs after a survey, and only once a pass has brought the manifests of `spans` up to date.
+    /// A new record starts from a listing of the index, and so cannot reveal the objects that were lost before. The
+    /// comparison runs after a survey, and only once a pass has brought the manifests of `spans` up to date.
     pub(in crate::compact) async fn complete(&mut self, lease: &mut Lease, report: &mut Report) {
         if !self.index_health.is_comparison_due || !self.outlines.finished_tables.contains(&Table::Spans) {
             return;
@@ -176,8 +181,8 @@ impl IndexKeeper<'_> {
 
     /// Indexes all traces in the partitions that have segments unknown to the index.
     ///
-    /// An unknown segment need not be a loss: the segment may be new, or its spans may have been erased. Adding the
-    /// traces at worst repeats some entries, whereas recording a gap would slow down lookups until a repair.
+    /// An unknown segment need not be a loss: the segment may be new, or its spans may have been erased. So no gap is
+    /// recorded, which would slow down lookups until a repair. Adding the traces at worst repeats some entries.
     async fn index_unknown_segments(&mut self, lease: &mut Lease, report: &mut Report) -> Result<()> {
         let indexed = load_unpartitioned(&self.context.storage, Table::Spans).await?.indexed;
         let has_unknown =

@@ -47,8 +47,8 @@ impl RowRescuer<'_> {
     ) -> Result<()> {
         let state = manifest.hour(hour);
         match action {
-            // If all inputs are present and unchanged, they are the very objects that were merged, and have no other
-            // rows.
+            // Rows are compared only if the listed inputs differ from the recorded ones in their names or sizes.
+            // Otherwise the inputs are the very objects that were merged, and have no other rows.
             Action::Replace(listing, due) => {
                 for merged in state.merged.iter().filter(|it| due.contains(&it.id) && !it.is_intact(listing)) {
                     let originals = merged.inputs_in(listing).filter(|it| Kind::from(&it.path) == Kind::Original);
@@ -91,7 +91,8 @@ impl RowRescuer<'_> {
             merged.replacement_in(listing).map_or_else(|| resolver.copy(hour, merged).meta, |it| it.meta.clone());
         let is_doubled = |input: &Listed| manifest.hour(hour).losses.doubled.contains(&input.path);
         let rows = match rows_of(self.context, self.table, vec![holder.clone()]).await {
-            // The merged object is damaged. `replace::swap` notices that itself, and then deletes no input.
+            // The merged object is damaged. No rescue is needed, because `replace::swap` checks the object too, and
+            // then deletes no input.
             Err(Error::Parquet(_)) if merged.state == State::Replacing => return Ok(()),
             Err(error @ Error::Refused { .. }) => return Err(error),
             // If the replacement cannot be decoded, the inputs are the last good source of its rows. Report a conflict,
@@ -99,13 +100,14 @@ impl RowRescuer<'_> {
             rows => self.context.skip_unreadable(&holder, rows, self.report)?.ok_or(Error::Conflict)?,
         };
         let mut rows = with_erased(&self.context.storage, rows, self.table, hour).await?;
-        // These are the very inputs that were merged. So any rows that the replacement lacks were erased on purpose,
-        // even if `history/` has no record of the erasure.
+        // Rows have been removed from the merged object, and the listed inputs are the very ones that were merged. So
+        // any rows that only the inputs have were removed on purpose, even if `history/` has no record of that.
         if (merged.is_filtered || holder.size != merged.size) && merged.is_intact(listing) {
             return Ok(());
         }
-        // Only the listeners' objects and *doubled* objects can have unexpected rows, because the name of a replacement
-        // is never used twice. A doubled object is a replacement that shares only some of its inputs with another.
+        // Two kinds of input can have unexpected rows: a listener's object, whose name may have been used again, and a
+        // *doubled* object, a replacement that shares only some of its inputs with another. Any other input is an
+        // earlier replacement, whose name is never used twice.
         let doubtful = inputs.into_iter().filter(|it| Kind::from(&it.path) == Kind::Original || is_doubled(it));
         let doubtful: Vec<&Listed> = doubtful.collect();
         let mut downloads = std::pin::pin!(download(&storage, doubtful.iter().map(|it| it.meta.clone()).collect()));
@@ -113,6 +115,7 @@ impl RowRescuer<'_> {
         for input in doubtful {
             let (meta, bytes) = downloads.try_next().await?.ok_or(Error::Conflict)?;
             let path = ObjectPath { listener: format!("{KEPT}{:08x}", crc32c::crc32c(&bytes)), ..input.path.clone() };
+            // Remove the rows that are known already. What is left are the rows to rescue.
             let mut rest = self.context.codec.erase(&input.path, bytes.clone(), &rows.repeats());
             // Rows that the replacement lacks may have been rescued before, or belong to another replacement. So
             // compare with all objects of the hour before storing anything.

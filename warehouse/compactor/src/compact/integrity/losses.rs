@@ -60,9 +60,11 @@ impl Surveyor<'_> {
         if self.context.reads_footers && !state.is_expired {
             self.check_footers(state, &covered, listing, unreadable).await?;
         }
+        // The replacements that are in the table, but not in the manifest.
         let mut unknown = state.find_unknown(&self.context.storage, listing).await?;
         // A replacement written by an earlier release does not name its inputs. If the inputs return, as from a backup,
-        // they can be recognised only by comparing rows.
+        // they look like new originals. So when new originals appear, compare their rows with such a replacement's, and
+        // add the originals that it already holds to its cover.
         let is_new = |path| !state.unmerged.contains(path) && !covered.contains(path);
         let has_new = state.merged.iter().any(|merged| !merged.knows_originals())
             && listing.iter().any(|object| Kind::from(&object.path) == Kind::Original && is_new(&object.path));
@@ -82,13 +84,14 @@ impl Surveyor<'_> {
                 missing.filter(|path| self.freed.contains(&self.context.storage.path(&path.key()))).collect();
             state.losses.forget(&freed.iter().collect(), table, hour);
         }
+        // `checked` caches what was read from footers. Drop the entries of the objects that are gone and not lost.
         if !state.checked.is_empty() {
             let lost = state.losses.iter(table, hour).map(|loss| loss.path.key());
             let copied = state.merged.iter().filter(|merged| merged.state != State::Replaced);
             let copied = copied.map(|merged| merged.id.copy_key(table, hour));
             let keys: BTreeSet<String> = listing.iter().map(|it| it.path.key()).chain(lost).chain(copied).collect();
-            // The cover of a lost copy may still name an input without rows. Keep that input's entry, which shows that
-            // its absence loses nothing.
+            // While a merged object has a loss, also keep the entries of objects without rows. Such an object may be
+            // one of the inputs, and only its entry shows that its absence loses nothing.
             let has_losses = !state.losses.merged.is_empty();
             state.checked.retain(|key, checked| keys.contains(key) || (has_losses && checked.rows == 0));
         }
@@ -124,9 +127,10 @@ impl Surveyor<'_> {
         Ok(())
     }
 
-    /// Brings the newest manifest of the unknown partition up to date with a new listing.
+    /// Surveys the *unknown partition*, the directory for rows that have no hour's directory yet, and updates its
+    /// newest `manifest`.
     ///
-    /// Returns the listed objects whose rows count, including files of size 0. `noted` has the objects that listeners
+    /// Returns the listed objects that readers use, including files of size 0. `noted` has the objects that listeners
     /// have reported, which must have been stored before this call.
     pub(in crate::compact) async fn survey_unpartitioned(
         &self,
@@ -141,6 +145,7 @@ impl Surveyor<'_> {
         manifest.moves.staying = manifest.moves.staying.intersection(&listed);
         let is_moving = manifest.moves.current.is_some();
         let state = manifest.unpartitioned_mut();
+        // Read the footers of the new objects, or of all objects if the known ones have changed in name or size.
         let known = listing.iter().filter(|object| state.unmerged.contains(&object.path));
         let is_unchanged = catalog::fingerprint(known) == state.listed;
         let is_suspect = |object: &&Listed| {
@@ -160,14 +165,16 @@ impl Surveyor<'_> {
             }
         }
 
+        // `unmerged` becomes the set of objects that should exist. Objects that were deleted on purpose (`released`) or
+        // that had no rows are not expected back.
         let mut expected = state.unmerged.union(noted).union(&listed);
         if state.inventory.is_none() {
             expected = expected.union(&read_inventory(&self.context.storage, table, Partition::Unknown).await?);
         }
         state.unmerged = expected.without(&state.released).without(&state.rowless().without(&listed));
         state.checked.retain(|key, _| ObjectPath::parse(key).is_some_and(|path| listed.contains(&path)));
-        // A missing object may have been deleted by a move that this manifest does not know, as after a restore.
-        // `history/` records the finished moves.
+        // A missing object may have been deleted after its rows were moved to their hours (see `moves`). A restored
+        // manifest does not know of that move, so look the object up among the finished moves in `history/`.
         let missing = state.unmerged.without(&listed);
         if !missing.is_empty() && !is_moving {
             let moved =

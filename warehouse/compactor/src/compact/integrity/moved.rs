@@ -1,9 +1,12 @@
-//! Keeps the names of moved *sources* in `history/`. A source is an object of the unknown partition whose rows are
-//! moved to their hours (see `moves`). Even if the catalog is lost or restored from an old backup, no source is then
-//! moved twice or reported as missing.
+//! Keeps the names of moved objects in `history/`, which survives the loss of the catalog.
 //!
-//! Each addition writes a new object with all names, and deletes only the objects that were read for it. So compactors
-//! that add names at the same time lose none of each other's additions.
+//! Rows that have no hour's directory yet are stored in the *unknown partition*. A *move* (see `moves`) later takes the
+//! rows of such objects, its *sources*, to their hours, and deletes the sources. A catalog that is lost or restored
+//! from an old backup does not know of the move. Thanks to the names in `history/`, no source is then moved twice or
+//! reported as missing.
+//!
+//! To add names, a compactor reads the stored lists, writes their union with the new names as a new object, and deletes
+//! only the lists that it has read. So compactors that add names at the same time lose none of each other's additions.
 use super::history;
 use crate::catalog::{Cover, Moves};
 use crate::compact::context::{Context, download};

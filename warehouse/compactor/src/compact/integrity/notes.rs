@@ -51,6 +51,7 @@ impl Notes {
     }
 }
 
+/// Lists both kinds of notes: of objects that were stored, and of objects that a listener has found missing.
 pub(in crate::compact) async fn read_notes(storage: &Storage) -> Result<Notes> {
     let list = |directory| storage.store.list(Some(&storage.path(directory)));
     let objects = |note: &Path| match storage.key(note).strip_prefix(MISSING_KEY) {
@@ -108,6 +109,7 @@ impl NoteChecker<'_> {
         let thorough = thorough || !self.freed.is_empty();
         let mut unfinished = BTreeSet::new();
         let of_spans = || notes.objects().filter(|path| layout::has_traces(path.table));
+        // Each noted segment of spans must also be in the trace index, so make the catalog expect it there.
         if let Err(error) = Box::pin(self.index().survey(&of_spans().collect(), thorough)).await {
             unfinished.extend(of_spans());
             if !matches!(error, Error::Conflict) {
@@ -162,6 +164,7 @@ impl NoteChecker<'_> {
         if new.is_empty() || (!thorough && new.iter().all(|(.., exists)| *exists)) {
             return Ok(new.into_iter().map(|(_, path, _)| path).collect());
         }
+        // Record the objects that exist as unmerged, and the others as missing. Readers must list the hour again.
         for hour in new.iter().map(|(hour, ..)| *hour).collect::<BTreeSet<_>>() {
             let those = |exist: bool| -> Cover {
                 new.iter().filter(|(of, _, exists)| *of == hour && *exists == exist).map(|(_, path, _)| *path).collect()

@@ -1,7 +1,7 @@
 //! Finds the rows of one object that are also in other objects, by comparing hashes of whole rows.
 //!
-//! Equal rows are counted. If a [`RowSet`] has the rows `a, a, b`, its filter matches only the first two rows of an
-//! object with `a, a, a, c`.
+//! A row matches only as often as the other objects have it. If a [`RowSet`] has the rows `a, a, b`, its filter matches
+//! only the first two rows of an object with `a, a, a, c`.
 use crate::codec::RowFilter;
 use crate::compact::context::{Context, download};
 use crate::compact::traces::Inspect;

@@ -103,6 +103,8 @@ impl HourMerger<'_> {
         // they would delay the replacement of the settled ones.
         let is_held = |original: &Listed| is_replace_due && !self.planner.is_settled(original);
         let has_held = |merged: &Merged| merged.inputs_in(listing).any(is_held);
+        // A copy with both settled and held inputs is dropped, so that the two kinds are merged again separately. The
+        // copy stays if an input is unreadable, because only the copy then has that input's rows.
         let mut split = Vec::new();
         for copy in state.merged.iter().filter(|it| it.state == State::Copy && has_held(it)) {
             if self.planner.is_worth_splitting(copy, listing)
@@ -121,6 +123,7 @@ impl HourMerger<'_> {
         for at in pending {
             if is_held(&listing[at]) { &mut held } else { &mut settled }.originals.push(at);
         }
+        // A single settled original is not worth a copy of its own, so merge it together with the held ones.
         if settled.originals.len() == 1 && !held.originals.is_empty() && state.merged.is_empty() {
             held.originals.append(&mut settled.originals);
             held.originals.sort_unstable();
@@ -132,7 +135,8 @@ impl HourMerger<'_> {
         let is_wanted = |it: &&Merged| piece_bytes.is_none() && !has_held(it) && !is_skipped(it);
         settled.copies.extend(state.merged.iter().filter(is_stored).filter(is_wanted));
 
-        // An hour with an original that is waiting is planned again by the next pass.
+        // The *newcomers*, originals that have appeared since the hour's first listing, are not merged now. Recording
+        // that they are waiting makes the next pass plan the hour again.
         let waiting_since = newcomers.iter().map(|at| listing[*at].meta.last_modified.timestamp_micros()).min();
         let mut merges = Merges { pending_since: waiting_since, waiting_since, ..Merges::default() };
         for candidates in [settled, held] {
@@ -153,6 +157,7 @@ impl HourMerger<'_> {
                     continue;
                 }
                 let copies = copies.iter().map(|at| candidates.copies[*at]);
+                // A copy's *cover* is the set of originals that it holds, which the new copy inherits.
                 let covers = copies.clone().map(|it| it.cover.clone()).enumerate().collect();
                 let copies = copies.map(|it| (Input::Copy(it.id), (it.id.copy_key(self.table, hour), it.size)));
                 let originals = originals.iter().map(|at| candidates.originals[*at]);
@@ -164,6 +169,7 @@ impl HourMerger<'_> {
             }
         }
         state.pending_since = merges.waiting_since;
+        // Nothing is merged during an erasure or on a nearly full disk. The work stays pending for a later pass.
         if !merges.jobs.is_empty() && (self.task.erase.is_some() || self.context.is_low_on_disk()) {
             self.report.is_low_on_disk |= self.task.erase.is_none();
             state.pending_since = merges.pending_since;
@@ -202,6 +208,8 @@ impl HourMerger<'_> {
                 if !done.unreadable.contains_key(&at) {
                     continue;
                 }
+                // A damaged copy is dropped, so that its originals are merged again. Any other unreadable input is
+                // reported, and skipped from now on.
                 if let Input::Copy(id) = input
                     && self.checker().drop_if_unsound(state, Hour(job.hour), *id, listing).await?
                 {
@@ -282,8 +290,9 @@ impl HourMerger<'_> {
     /// True for an original that should be merged, and is in no merged object yet.
     fn is_pending(&self, state: &HourState, covered: &Cover, object: &Listed) -> bool {
         let skipped = &self.skipped;
-        // An original that its listener may store again cannot be replaced, so a copy would duplicate the rows for up
-        // to a week. Such an original stays unmerged if it has a search index and is not too small.
+        // An original cannot be replaced while its listener may store it again, which can last a week. A copy would
+        // duplicate the rows for all that time. So such an original stays unmerged, if it has a search index and is not
+        // too small.
         let is_held = self.context.settings.replace_after.is_some() && !self.planner.is_settled(object);
         let is_large = object.meta.size >= self.context.limits.staying_bytes_min;
         let stays = (is_large || is_held) && self.context.can_stay(state, covered, object);

@@ -1,5 +1,6 @@
-//! One attempt to carry out a *move*, which takes rows from the unknown partition to their hours. A move cuts objects
-//! of that partition, the *sources*, into *pieces*, one for each hour:
+//! One attempt to carry out a *move*, which takes rows to their hours from the *unknown partition*, the directory for
+//! rows without an hour's directory. A move cuts objects of that partition, the *sources*, into *pieces*, one for each
+//! hour:
 //!
 //! 1. *Stage* the pieces: store them outside the table.
 //! 2. Commit that the move has begun.
@@ -8,6 +9,9 @@
 //! 5. Commit that the move has finished, and delete the sources.
 //!
 //! The parent module deletes the guards afterwards, and explains why a kill at any step is safe.
+//!
+//! A move is *repeated* if its sources have been moved before, wholly or partly, as when a backup has brought them
+//! back. A repeated move leaves out the rows that the table already has, and the rows that were erased since.
 use super::{Mover, Source, staging_directory};
 use crate::catalog::{self, Cover, Defect, Manifest, Move, Moves, Versions};
 use crate::codec::Piece;
@@ -65,6 +69,8 @@ impl Mover<'_> {
         Box::pin(self.publish_pieces(table, &planned, &staged.partitions)).await?;
         let indexed = store_traces(self.context, staged.traces).await?;
         let moved: Cover = sources.iter().map(|source| &source.path).collect();
+        // The commit that finishes the move. It fails if another compactor has taken the move over meanwhile. Raising
+        // the epoch makes readers that have listed objects during the move start again.
         let finish = |manifest: &mut Manifest| {
             if manifest.moves.current.as_ref() != Some(&planned) {
                 return Err(Error::Moved(table));
@@ -80,10 +86,12 @@ impl Mover<'_> {
         self.unpartitioned().change(table, &Cover::default(), finish).await?;
         add_to_record(self.context, table, MoveRecord::Finished, &moved).await?;
 
+        // A later attempt may have kept pieces of an earlier one, and so cannot be sure that the pieces have all rows
+        // of its sources. Such an attempt leaves the sources to a repeated move, which compares the rows.
         if is_first_attempt {
-            // A *repeated* move is one whose sources have been moved before. Such a move does not stage the rows that
-            // the earlier move has put into their hours. So the staged partitions do not account for all rows of its
-            // sources, and the export must look at every day.
+            // The Iceberg export must stop naming the sources before they are deleted. Normally all their rows are in
+            // the staged partitions, so only these are exported again. After a repeated move, rows may also be in the
+            // hours that the earlier move has filled, so the export must look at every day.
             let explained = if planned.is_repeated { Cover::default() } else { moved };
             self.release(table, &staged.partitions, explained).await?;
             let mut unchanged = self.context.list_unpartitioned(table).await?;
@@ -99,8 +107,9 @@ impl Mover<'_> {
     async fn stage(&mut self, table: Table, moves: &Moves, planned: &Move, mut sources: Vec<Bytes>) -> Result<Staged> {
         let view = if planned.is_repeated { Some(self.context.verified_view(table).await?) } else { None };
         if planned.is_repeated {
-            // Rows that an earlier move left in the unknown partition may be due to move now. These rows are in another
-            // object already, so remove them from the sources, together with erased rows.
+            // The earlier move has put the rows that it did not move into a new object of the unknown partition. This
+            // move might take the same rows to an hour, where they would count twice. So remove from the sources the
+            // rows of the partition's other objects, and the rows that were erased.
             let mut others = self.context.list_unpartitioned(table).await?;
             others.retain(|object| moves.counts(&object.path) && !planned.sources.contains(&object.path));
             let rows = rows_of(self.context, table, others.into_iter().map(|object| object.meta).collect()).await?;
@@ -141,8 +150,8 @@ impl Mover<'_> {
     async fn rows_to_add(&self, view: Option<&TableView>, path: &ObjectPath, piece: Bytes) -> Result<Option<Bytes>> {
         let Some((view, hour)) = view.zip(path.partition.hour()) else { return Ok(Some(piece)) };
         let mut found = view.find(&[path.partition]).await?;
-        // Objects that were deleted to make room are not lost. The manifest does not say so yet, because the pass moves
-        // rows before it records these deletions.
+        // Ignore the objects that `room` has deleted on a full volume. The manifest still expects them, because the
+        // pass records these deletions only after it has moved rows.
         found.losses.retain(|loss| !self.freed.contains(&self.context.storage.path(&loss.path.key())));
         let rows =
             rows_of(self.context, path.table, found.objects.into_iter().map(|object| object.meta).collect()).await?;
@@ -192,8 +201,8 @@ impl Mover<'_> {
         storage.delete(own.into_iter().collect()).await
     }
 
-    /// Copies one piece into the table, unless an earlier attempt has left a good one there. Then writes the marker
-    /// that makes readers list the piece's hour.
+    /// Copies one piece into the table, unless an earlier attempt has left a good one there. Then writes a *marker*, an
+    /// empty object that makes readers list the piece's hour again.
     async fn publish_piece(&self, table: Table, planned: &Move, partition: Partition) -> Result<()> {
         let path = planned.id.piece(table, partition);
         let key = path.key();

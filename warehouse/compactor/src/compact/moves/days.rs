@@ -64,9 +64,9 @@ pub(super) async fn choose_days(context: &Context, table: Table, sources: &[Sour
 
 /// Returns the days whose rows move, in order. The rows of a day that has expired stay, to be deleted where they are.
 ///
-/// But the rows of a day that the table already has always move. That rule matters when an object is moved a second
-/// time, as after a restore. The second move looks for duplicates only in the hours to which it moves rows, so these
-/// hours must include all that the first move filled.
+/// But if the table already has a directory for a day, that day's rows always move. The rule matters when a restored
+/// object is moved a second time. The second move looks for duplicates only in the hours to which it moves rows. If it
+/// kept rows back that the first move had taken to an hour, these rows would be in the table twice.
 fn moving_days(mut days: RowsByDay, existing: &[Day], today: i64, cutoffs: &Cutoffs) -> Vec<i64> {
     days.retain(|day, rows| {
         let has_expired = Day(*day).hours().all(|hour| cutoffs.expires_all(hour));

@@ -145,8 +145,9 @@ impl Mover<'_> {
         // First test that the store allows deleting. While rows are in the table twice, a move keeps *guard* files
         // there that make other engines fail. If the sources could not be deleted, the guards would stay for good.
         self.context.try_deleting().await?;
-        // A source whose rows readers ignore has been moved before and stored again, so most of its rows are in the
-        // table already. `move_rows` must first move that source again, which leaves out the duplicates.
+        // Readers ignore a source that was moved before and has been stored again, because most of its rows are in the
+        // table already. An ordinary move would duplicate these rows. So start again: `move_rows` then moves that
+        // source without the duplicates.
         if sources.iter().any(|source| !manifest.moves.counts(&source.listed.path)) {
             return Err(Error::Moved(table));
         }
@@ -160,6 +161,7 @@ impl Mover<'_> {
                 .delete(sources.iter().map(|it| storage.path(&trace_summary::key(&it.listed.path))).collect())
                 .await?;
         }
+        // The sources may be the table's last objects, and other engines need one object to learn the columns from.
         if storage.days(table.name()).await?.is_empty() {
             self.context.keep_columns(table).await?;
         }

@@ -14,18 +14,18 @@
 //! 3. *Guards*, files that are not Parquet, go into the unknown partition. The pieces are copied into the table and
 //!    read back, and a marker tells readers to list each piece's hour again.
 //! 4. The staged pieces are deleted, and a second commit finishes the move. Readers now use the pieces, not `web-7`.
-//! 5. The pieces are exported. Then `web-7` is deleted, and finally the guards, which have made other engines fail.
-//!    Queries on an earlier Iceberg snapshot keep working, because a snapshot names a link to `web-7` (see
-//!    `iceberg::links`), and the link stays.
+//! 5. The Iceberg export is updated to name the pieces. Then `web-7` is deleted, and finally the guards, which have
+//!    made other engines fail. Queries on an earlier Iceberg snapshot keep working, because a snapshot names a hard
+//!    link to `web-7`, or a copy of it (see `iceberg::links`), and that file stays.
 //!
 //! # Invariants
 //!
 //! - After a kill, any compactor takes the move over from step 1, and keeps the pieces that are already in the table.
 //! - Pieces enter the table only as copies of staged pieces. So once the staged pieces are deleted, a stalled compactor
 //!   can add nothing.
-//! - Only the attempt that made all pieces from a source may delete that source without reading it again. Any other
-//!   source that is found after its move has begun is moved again, without the rows that the table already has. This
-//!   *repeated move* covers a kill in step 5, a segment that is stored again, a restore, and a lost catalog.
+//! - An attempt deletes its sources only if it has made all their pieces itself. A source can also turn up after its
+//!   move has begun: following a kill in step 5, a segment that is stored again, a restore, or a lost catalog. Such a
+//!   source gets a *repeated move*, which takes only the rows that the table lacks.
 //! - Other engines see the guards for as long as a row is in the table twice.
 mod attempt;
 mod days;
@@ -167,8 +167,10 @@ impl Mover<'_> {
             return Ok(true);
         }
         objects.retain(|object| {
-            // A piece in the unknown partition becomes a source only when rows are removed from it. If the catalog was
-            // lost, only `history/` tells whether that has happened, so the piece remains a candidate.
+            // Skip the pieces that hold the rows which an earlier move left here, unless a move has used the piece as a
+            // source, which happens only when rows are removed from it. The manifest may not know of that move if the
+            // catalog was lost (the epoch, which counts moves, is then 0) or if guards are left. The piece is then
+            // kept, to be looked up in `history/` below.
             let may_be_source =
                 manifest.moves.finished.contains(&object.path) || manifest.moves.epoch == 0 || !guards.is_empty();
             (object.path.listener != MOVED || may_be_source)
@@ -178,13 +180,14 @@ impl Mover<'_> {
         if objects.is_empty() && guards.is_empty() {
             return Ok(false);
         }
+        // Objects that have been moved before get a repeated move, which takes precedence over any new move.
         let begun =
             recorded_sources(&self.context.storage, table, MoveRecord::Begun).await?.union(&manifest.moves.finished);
         let (mut repeated, mut fresh): (Vec<Listed>, Vec<Listed>) =
             objects.into_iter().partition(|object| begun.contains(&object.path));
         let is_repeated = !repeated.is_empty();
-        // A piece is moved alone. The piece has the same rows as the sources that it was made from, so a move of both
-        // would keep the rows twice.
+        // A piece is moved alone. The piece repeats rows of the sources that it was made from, so moving it together
+        // with these sources would store the rows twice.
         if let Some(piece) = repeated.iter().find(|object| object.path.listener == MOVED).cloned() {
             repeated = vec![piece];
         }
@@ -213,6 +216,7 @@ impl Mover<'_> {
             self.context.storage.delete(void).await?;
         }
         let days = choose_days(self.context, table, &sources).await?;
+        // Record the sources that have no row to move, so that later passes do not read them again.
         let has_moving_rows = |source: &Source| source.days.keys().any(|day| days.binary_search(day).is_ok());
         let staying: Vec<Source> = sources.extract_if(.., |it| !is_repeated && !has_moving_rows(it)).collect();
         let staying: Cover = staying.iter().map(|source| &source.listed.path).collect();
@@ -227,6 +231,7 @@ impl Mover<'_> {
         Ok(true)
     }
 
+    /// True if a new move may take this source now: the source is old enough, and memory and disk space suffice.
     fn is_due(&self, source: &Listed, extent: Extent) -> bool {
         let Extent::Due(mode) = extent else { return false };
         let has_rested = source.meta.last_modified.timestamp_micros() + REST_MICROS <= self.context.now();

@@ -61,8 +61,9 @@ impl Planner<'_> {
         let now = self.context.now();
         let cutoffs = &self.task.cutoffs;
         let sums = outline.hour(hour);
-        // A *withheld* hour has been taken out of the export, so that it can be deleted to meet the size cap,
-        // `max_bytes`. A later stage of the pass either deletes the hour, or plans the hour and so exports it again.
+        // An earlier pass has taken this hour out of the export, in order to delete it for the size cap, `max_bytes`.
+        // Leave the hour alone until this pass has applied the cap. The hour is then either deleted, or planned as
+        // usual, which exports it again.
         let is_up_to_cap = self.context.is_withheld(state) && !cutoffs.expires_all(hour);
         if is_up_to_cap && self.task.awaits_cap {
             return false;
@@ -77,6 +78,14 @@ impl Planner<'_> {
         if !self.crashes.allows(self.table, hour, self.task.mode, cutoffs.expires_all(hour)) {
             return false;
         }
+        // The reasons to list the hour, in the order of the conditions:
+        // - a command such as `metlog compact` lists all hours, or the caller wants this one;
+        // - the size cap has spared the hour, so it must be exported again;
+        // - a copy no longer has to wait for its listeners, or other work is unfinished;
+        // - the last listing is too old or dated in the future;
+        // - objects are lost, or the hour may still get objects;
+        // - a copy can start or finish replacing its inputs;
+        // - rows have expired, or the hour's local directory has changed.
         self.task.mode != Mode::Background
             || is_wanted
             || is_up_to_cap
@@ -120,8 +129,8 @@ impl Planner<'_> {
         let is_due = |merged: &&Merged| {
             let is_own = |kind| matches!(kind, Kind::Guard(id) | Kind::Replacement(id) if id == merged.id);
             let is_earlier_attempt = |kind| matches!(kind, Kind::Guard(id) if merged.holds(id));
-            // A task that does not wait ignores `created_at` altogether. That time may come from a clock that is ahead,
-            // and an erasure must not skip the object for that reason.
+            // If the task does not wait for running queries, `created_at` is not compared at all. That time may come
+            // from a clock that is ahead, and would then make an erasure skip the swap.
             let has_waited = !self.task.waits || merged.created_at + self.wait() <= self.context.now();
             (!merged.is_held && (has_waited || self.task.cutoffs.expires_all(hour)))
                 // A swap (see `replace::swap`) that has begun is always due, because other engines fail until the swap
@@ -134,9 +143,9 @@ impl Planner<'_> {
     /// Records a listing in the hour's state, and marks the hour as one that readers must list. The listing must have
     /// been checked for missing and damaged objects already.
     ///
-    /// The merged objects are brought up to date too. Copies and side objects that no longer exist are dropped,
-    /// finished swaps become `Replaced`, and a copy stops being held back (see `replace::filter`) once no listener will
-    /// store its inputs again.
+    /// The merged objects are brought up to date too. Copies and their summaries and rollups are dropped if they no
+    /// longer exist, and finished swaps become `Replaced`. A copy without expired rows, which has been *held back* from
+    /// its swap (see `replace::filter`), is released once no listener will store its inputs again.
     pub(super) fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeMap<Path, u64>) {
         let objects = &listing.objects;
         state.merged.retain_mut(|merged| {
@@ -151,12 +160,14 @@ impl Planner<'_> {
         });
         let listed = catalog::fingerprint(objects);
         state.checked_rules = state.checked_rules.filter(|_| listed == state.listed);
-        // An hour that is unchanged and within this compactor's retention is no longer being deleted. If a stalled
-        // compactor resumes deleting, that compactor marks the hour as expired again.
+        // Another compactor, with a shorter retention, may have marked the hour as expired. If no object has gone
+        // since, and this compactor would keep the hour, remove the mark. Should the other compactor resume deleting,
+        // it sets the mark again.
         let is_spared = listed == state.listed && self.task.erase.is_none() && !self.task.cutoffs.expires_all(hour);
         state.is_expired &= !objects.is_empty() && !is_spared;
         state.listed = listed;
-        // An erasure applies no retention, so it keeps `released_at`. Clearing the time would make an expired hour wait
+        // `released_at` is when the hour left the export in order to be deleted. The hour is now either deleted or
+        // kept, so clear the time. An erasure decides neither, and keeps the time. Otherwise an expired hour would wait
         // for running queries a second time.
         state.released_at = state.released_at.filter(|_| self.task.erase.is_some() && !objects.is_empty());
         state.first_stored_at = objects.iter().map(|it| it.meta.last_modified.timestamp_micros()).min();
@@ -210,7 +221,8 @@ impl Planner<'_> {
     /// Sets the copies that are ready to replace their inputs to `Replacing`, and returns their IDs. Once committed,
     /// this change cannot be undone.
     ///
-    /// A copy that has to wait for unsettled inputs, and is not worth splitting, is marked with `is_held` instead.
+    /// A copy with unsettled inputs stays a `Copy`. If it has too few settled inputs for a separate copy, it is also
+    /// marked with `is_held`, so that passes do not list the hour again for its sake.
     pub(super) fn start_replacing(&self, state: &mut HourState, hour: Hour, objects: &[Listed]) -> Vec<MergedId> {
         let created_before = self.context.now() - self.wait();
         let is_due = self.is_replace_due(hour);

@@ -84,6 +84,8 @@ impl Replacer<'_> {
                 }
             }
             if !added.is_empty() {
+                // If the copy has no rows, an input that is stored again duplicates nothing, so there is no need to
+                // hold the copy back.
                 let may_double_rows = done.keeps_rows && self.task.erase.is_none();
                 let mut merged = Merged { is_filtered: true, ..self.read_back(&job, done, listing).await? };
                 merged.is_held = may_double_rows && !self.planner.has_settled(&merged, listing);

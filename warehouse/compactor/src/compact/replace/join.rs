@@ -46,8 +46,8 @@ impl Replacer<'_> {
         let found = replaced.filter_map(|merged| Some((merged, merged.replacement_in(listing)?)));
         let mut found: Vec<(&Merged, &Listed)> = found.filter(|(_, listed)| !is_skipped(listed)).collect();
         // A replacement from an earlier release may not record which objects were merged into it, and is then not
-        // joined with others. Every trace lookup must read such an object, so joining would make lookups read more
-        // rows.
+        // joined with others. A trace lookup cannot tell whether such a replacement has the spans that it wants, and so
+        // must always read it. Joining would make it larger, and the lookups slower.
         found.sort_by_key(|(merged, _)| !merged.knows_originals());
         let joinable =
             found.iter().take_while(|(merged, _)| merged.knows_originals() && self.planner.is_replace_due(hour));

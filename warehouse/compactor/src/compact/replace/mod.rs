@@ -7,7 +7,8 @@
 //! 3. `swap` puts the copy into the table, and deletes the inputs.
 //!
 //! The order holds whether the copy merges listeners' objects, joins merged objects (`join`), or leaves out rows
-//! (`filter`). The last two kinds are `Replacing` from the start, since readers must not fall back to their inputs.
+//! (`filter`). The first kind starts in the state `Copy`, in which readers may still use the inputs instead. The other
+//! two kinds are committed as `Replacing` at once, since readers must not fall back to their inputs.
 //!
 //! The object is checked twice. The copy is read before the commit that starts the replacement, and is merged again if
 //! damaged. The object in the table is read before the inputs are deleted; if damaged, that object is replaced together
@@ -90,8 +91,9 @@ impl Replacer<'_> {
 
     /// Reads back the copies that have just `started` replacing, and returns what the hour needs next.
     ///
-    /// A damaged copy is removed from `state`, and a copy that the store refuses goes back to the state `Copy`. Returns
-    /// `None` if the store has refused all of the copies.
+    /// A damaged copy is removed from `state`, so that its inputs are merged again. A copy that the store refuses to
+    /// deliver, such as an archived one, goes back to the state `Copy`. Returns `None` if the store has refused all of
+    /// the copies.
     pub(super) async fn confirm_replacing(
         &mut self,
         state: &mut HourState,

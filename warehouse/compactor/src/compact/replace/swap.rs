@@ -94,11 +94,11 @@ impl Replacer<'_> {
         Ok(SwapOutcome::Swapped { originals: originals.count() as u64 })
     }
 
-    /// Writes a marker that makes the next pass list an hour in which guards are left.
+    /// Writes a *marker*, an empty object that makes the next pass list an hour, after a swap has left guards there.
     ///
-    /// Without the marker, the guards could go unnoticed. While this server was stalled, another may have finished the
-    /// replacement and recorded that the hour needs no more listing. And this server may not be the one that runs the
-    /// next pass.
+    /// Without the marker, the guards could stay for good. While this server was stalled, another may have finished the
+    /// same swap, and recorded that the hour needs no more listing. Remembering the hour in memory is not enough,
+    /// because another server may run the next pass.
     async fn announce_guards(&mut self, hour: Hour, merged: &Merged) -> Result<()> {
         // The marker gets a new name, since a pass that has listed an existing marker may be about to delete that one.
         let path = ObjectPath { segment: self.context.random(), ..merged.id.path(self.table, hour) };

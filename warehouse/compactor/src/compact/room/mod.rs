@@ -45,7 +45,7 @@ const WRITE_TIME: Duration = Duration::from_secs(60);
 struct Room {
     report: Report,
     note: FreedNote,
-    /// The size cap has deleted all hours before this one.
+    /// The *size cap*, `warehouse.max_bytes`, has deleted all hours before this one.
     deleted_before: Option<Hour>,
     /// The size of the largest object that must be written in order to remove rows. `None` if no rows are to be
     /// removed.
@@ -53,6 +53,7 @@ struct Room {
 }
 
 impl Room {
+    /// Records that rows are to be removed, and that this takes a new object of `bytes`, or none if `bytes` is 0.
     fn needs(&mut self, bytes: u64) {
         self.rewritten_bytes = self.rewritten_bytes.max(Some(bytes));
     }
@@ -70,8 +71,8 @@ impl Compactor {
         let failed = match Box::pin(pass(self)).await {
             Ok(Some(report)) if report.errors.iter().any(|(_, _, error)| is_full(error)) => report,
             Err(error) if is_full(&error) => Report::default(),
-            // Only a pass over the whole warehouse has a status. Such a pass has recorded all earlier deletions, so the
-            // notes about them can go.
+            // A report has a status only if the pass went over the whole warehouse. Such a pass has recorded in the
+            // manifests all that was deleted to make room, so the notes about these deletions can go.
             Ok(Some(report)) if report.errors.is_empty() && report.status.updated_at > 0 => {
                 self.freed.clear();
                 return delete_old_notes(&self.context, notes).await.map(|()| Some(report));
@@ -111,7 +112,8 @@ impl Compactor {
     async fn delete_expired(&mut self, room: &mut Room) -> Result<()> {
         self.context.check_clock(Mode::Complete).await?;
         if self.context.settings.max_bytes.is_some() {
-            // Run the dry run without the lease, because renewing the lease would write to the full volume.
+            // A dry run finds out which hours the size cap deletes. Take the compactor's lease away meanwhile, because
+            // a pass renews its lease by writing to the volume, which is full.
             let lease = std::mem::take(&mut self.lease);
             let outcome = Box::pin(self.run_tables(Mode::DryRun, &Table::ALL)).await;
             self.lease = lease;
@@ -221,8 +223,8 @@ impl RoomMaker<'_> {
             room.needs(objects.iter().map(|object| object.meta.size).max().unwrap_or_default());
             return Ok(());
         }
-        // A merged copy is discarded once any of its inputs is deleted. But the copy may be the last source of a
-        // damaged input's rows, so leave an hour with an unreadable object alone.
+        // Leave an hour with an unreadable object alone. That object's rows may survive only in a merged object, which
+        // would be discarded if any of its other inputs were deleted here.
         if partition != Partition::Unknown && self.context.unreadable_input(table, objects.iter()).await?.is_some() {
             return Ok(());
         }
@@ -272,8 +274,8 @@ impl RoomMaker<'_> {
         Ok(())
     }
 
-    /// Deletes a day's garbage. Copies are kept if the export still names them because the next snapshot could not be
-    /// written.
+    /// Deletes a day's garbage. Merged objects that the Iceberg export still names are kept, since there may have been
+    /// no room to update the export.
     async fn delete_garbage(&self, table: Table, day: Day, versions: &Versions) -> Result<()> {
         let collector = GarbageCollector { context: self.context, table, day, copies: &BTreeMap::new() };
         let mut garbage = collector.find(versions, Collect::WithoutGrace).await?;

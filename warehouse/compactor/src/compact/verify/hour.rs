@@ -61,8 +61,8 @@ impl Inspector<'_> {
         }
     }
 
-    /// Inspects a partition. A running compactor can cause apparent problems, so the inspection is repeated until the
-    /// manifest or the findings stay the same.
+    /// Inspects a partition. A compactor that changes the hour meanwhile can make objects seem lost or doubled. So
+    /// problems count only if the manifest has not changed, or if a second inspection finds the same ones.
     pub(super) async fn look(&mut self, partition: Partition) -> Result<Inspection> {
         let mut previous = None;
         for _ in 0..ATTEMPTS_MAX {
@@ -97,6 +97,7 @@ impl Inspector<'_> {
         Ok(listing)
     }
 
+    /// Inspects the *unknown partition*, the directory for rows that have no hour's directory yet.
     async fn look_at_unpartitioned(&mut self) -> Result<Inspection> {
         let mut manifest = Manifest::clone(&*self.manifest(Day::UNPARTITIONED).await?);
         let noted = self.state.noted.get(&Partition::Unknown).cloned().unwrap_or_default();
@@ -131,6 +132,8 @@ impl Inspector<'_> {
         // List the copies first. A copy is written after its inputs, so the later listing of the hour must have these
         // inputs.
         let copies = storage.list(&layout::directory(&format!("{COPIES}/{}", table.name()), hour)).await?;
+        // Besides the objects in the manifest, expect those that listeners have reported. If the manifest has never
+        // listed the hour, also expect those in the hour's list in `history/`.
         let mut expected = self.state.noted.get(&Partition::Hour(hour)).cloned().unwrap_or_default();
         if stored.hour(hour).listed_at == 0 {
             expected = expected.union(&read_inventory(&self.context.storage, table, hour.into()).await?);
@@ -143,8 +146,8 @@ impl Inspector<'_> {
         }
         let mut problems = self.update_marks(state, &all);
         problems.extend(self.drop_wrong_counts(state, hour, &all));
-        // The upload of a copy can finish after its hour has expired. Such a copy does not show that originals are
-        // lost.
+        // A copy that the manifest does not know normally shows, by its footer, which originals should exist. But an
+        // upload can finish after its hour has expired, so ignore such copies in an expired hour.
         let has_expired = all.is_empty() && stored.expired.objects > 0;
         let sizes = copies.into_iter().map(|meta| (meta.location, meta.size)).collect();
         if !has_expired {
@@ -242,6 +245,8 @@ impl Inspector<'_> {
     async fn find_fix(&mut self, loss: &Loss, manifest: &Manifest, hour: Hour, all: &[Listed]) -> Result<Fix> {
         let table = self.table;
         let state = manifest.hour(hour);
+        // The *holders* are the merged objects that have the lost rows: the lost object's own entry, and the objects
+        // into which it was merged. Try the holder with the most inputs first.
         let is_itself = |merged: &Merged| Kind::from(&loss.path) == Kind::Replacement(merged.id);
         let entries = state.losses.merged.iter().chain(&state.merged);
         let mut holders: Vec<&Merged> = entries.filter(|it| is_itself(it) || it.cover.contains(&loss.path)).collect();
@@ -256,6 +261,7 @@ impl Inspector<'_> {
                 if self.is_whole(&key).await? {
                     return Ok(put_back(Source::Copy(key)));
                 }
+                // If the inputs are all still there, deleting the damaged object is enough: a pass merges them again.
                 let has_inputs = merged.inputs.objects > 0 && !merged.is_filtered && merged.is_intact(all);
                 if is_itself(merged) && has_inputs && !merged.inputs_in(all).any(|it| state.losses.is_damaged(it)) {
                     return Ok(Fix::Delete);
@@ -297,8 +303,9 @@ impl Inspector<'_> {
                     let fix = match entry(id) {
                         Some(merged) if merged.state == State::Replacing && age < REPLACING_MICROS_MAX => continue,
                         Some(merged) if state.merged.contains(merged) && merged.state != State::Copy => Fix::Pass,
-                        // Without a manifest or a merged object, there is no way to tell whether the interrupted
-                        // replacement had deleted originals.
+                        // The catalog and the merged object are both gone, so nothing tells whether the interrupted
+                        // replacement had deleted originals. Rows may be lost, so only accepting the loss removes this
+                        // guard.
                         None if stored.listed_at == 0 && state.merged.is_empty() => Fix::None,
                         _ => Fix::Delete,
                     };

@@ -6,8 +6,8 @@
 //!
 //! 1. An `Inspector` reads the day's objects, and lists the problems.
 //! 2. The *remedies* (see `remedy`) put lost objects back, and remove damaged ones.
-//! 3. An ordinary pass over the day, without retention, rebuilds the *derived* objects: merged copies, summaries,
-//!    rollups and the like.
+//! 3. An ordinary pass of the compactor over the day, without retention, rebuilds the *derived* objects: merged copies,
+//!    summaries, rollups and the like.
 //! 4. A second inspection shows which problems are left.
 mod content;
 mod counts;
@@ -52,8 +52,8 @@ pub struct Scope {
     pub repairs: bool,
     /// True to give up the rows of the objects that are still missing or damaged after any repair.
     pub accepts_losses: bool,
-    /// Describes the damage in a file of `saved/`, or returns `None` for a sound file. `saved/` and `_owners/` are
-    /// checked only if the scope has all tables.
+    /// Describes the damage in a file of `saved/`, where users' saved items are kept, or returns `None` for a sound
+    /// file. `saved/` and the listeners' claims in `_owners/` are checked only if the scope has all tables.
     pub damage_of_saved: fn(&[u8]) -> Option<String>,
 }
 
@@ -136,9 +136,8 @@ impl Problem {
     }
 }
 
-/// Directs the verification of one table, as `DayJob` directs the work on a day. The verifier lets an [`Inspector`]
-/// find the problems, applies the remedies, and runs a pass. The whole compactor is borrowed, because the pass may need
-/// any of its state.
+/// Directs the verification of one table. The verifier lets an [`Inspector`] find the problems, applies the remedies,
+/// and runs a pass. The whole compactor is borrowed, because the pass may need any of its state.
 struct Verifier<'v> {
     compactor: &'v mut Compactor,
     scope: &'v Scope,
@@ -195,8 +194,9 @@ impl Compactor {
         if scope.tables == Table::ALL {
             Box::pin(verify_records(&self.context, scope, on_event)).await?;
         }
-        // Listeners write a *note* about each object that they store. When accepting losses, ignore the notes that
-        // could not be deleted above, because such a note would report an accepted loss again.
+        // Listeners write a *note* about each object that they store. A noted object that does not exist is a loss.
+        // When accepting losses, the notes have been entered in the manifests above. Ignore any that could not be
+        // deleted there, because such a note would report an accepted loss again.
         let notes = if scope.accepts_losses { Default::default() } else { read_notes(&self.context.storage).await? };
         let mut totals = Totals::default();
         for table in scope.tables.iter().copied() {
@@ -247,6 +247,8 @@ impl Verifier<'_> {
         self.scope.repairs || self.scope.accepts_losses
     }
 
+    /// Verifies the table's trace index, then each day, then the rows without an hour's directory, and finally the
+    /// Iceberg export.
     async fn run(mut self) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
         let table = self.table;
@@ -400,6 +402,8 @@ impl Verifier<'_> {
 }
 
 impl Inspector<'_> {
+    /// Finds the damaged versions of a day's manifest, and its damaged *splits*, the files from which readers fetch
+    /// single hours.
     async fn look_at_manifests(&self, day: Day) -> Result<Vec<Problem>> {
         let storage = &self.context.storage;
         let versions = Versions::list(storage, self.table).await?;
@@ -421,6 +425,7 @@ impl Inspector<'_> {
         Ok(problems)
     }
 
+    /// Checks a day's files of message counts, and the *daily objects* that combine its small merged objects.
     async fn look_at_daily(&mut self, day: Day) -> Result<Vec<Problem>> {
         self.state.contents.clear();
         for _ in 0..ATTEMPTS_MAX {

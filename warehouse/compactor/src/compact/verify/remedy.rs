@@ -46,9 +46,11 @@ pub(super) enum Fix {
     Delete,
     /// The object is written again from its own rows.
     Rewrite(ObjectPath),
-    /// The object is whole again, so committing the inspected state removes its mark of damage.
+    /// The catalog marks the object as damaged, but it is whole again. Committing the corrected manifest removes the
+    /// mark.
     Unmark,
-    /// The unfinished moves of the unknown partition are carried out.
+    /// An interrupted *move* is finished. A move takes rows to their hours from the *unknown partition*, the directory
+    /// for rows that have no hour's directory yet.
     Move,
     /// The rows are taken from `source`, and stored in the table as a merged object.
     PutBack { merged: Box<Merged>, source: Source },
@@ -79,9 +81,9 @@ impl<F: RowFilter> RowFilter for OtherParts<'_, F> {
     }
 }
 
-/// True if carrying out moves may mend a problem. A move (see `moves`) cuts objects of the unknown partition into one
-/// *piece* for each hour. So a missing piece counts too: a move makes the piece again if the objects from which the
-/// piece was cut have been restored.
+/// True if carrying out moves may mend a problem. Besides `Fix::Move`, that holds for a missing *piece*, an object that
+/// a move has put into an hour. If the objects from which the piece was cut have been restored, moving them again
+/// brings its rows back.
 fn may_need_move(Problem { finding, fix }: &Problem) -> bool {
     let is_piece = || ObjectPath::parse(&finding.key).is_some_and(|path| path.listener == metlog_store::MOVED);
     matches!(fix, Fix::Move) || (matches!((fix, finding.defect), (Fix::None, Defect::Missing)) && is_piece())
@@ -196,6 +198,8 @@ impl Verifier<'_> {
         let others: RowSet = rows_of(&self.compactor.context, self.table, others.map(|it| it.meta).collect()).await?;
         let filter = OtherParts { time: self.table.definition().time, hour, repeats: others.repeats() };
         let Rewritten { object, rows } = self.compactor.context.codec.erase(&path, daily, &filter)?;
+        // Trust the result only if it has the part's recorded number of rows. Without a record, the part must be the
+        // hour's only lost merged object, or the result would include the rows of others.
         if !state.checked.get(&path.key()).map_or(state.losses.merged.len() == 1, |checked| checked.rows == rows) {
             tracing::warn!("warehouse: the rows of {} cannot be told apart in its daily object", path.key());
             return Ok(None);
@@ -234,8 +238,8 @@ impl Verifier<'_> {
             self.accepted.insert(finding.key.clone());
             given_up.extend(path);
         }
-        // Commit nothing unless a loss was accepted or an object is whole again. Recording repairable damage would only
-        // keep queries from reading the copy that has the rows.
+        // Commit nothing unless a loss was accepted or an object is whole again. A commit would also record the damage
+        // that a repair could still mend, and queries would then stop reading the copy that has these rows.
         let has_healed = look.problems.iter().any(|problem| matches!(problem.fix, Fix::Unmark));
         if self.accepted.len() == accepted_before && !has_healed {
             return Ok(());
@@ -250,8 +254,9 @@ impl Verifier<'_> {
                 .update(table, &Cover::default(), |state| state.release(&accepted))
                 .await;
         };
-        // Delete the copies of the accepted objects, because a copy's footer names its inputs, and so would reveal the
-        // loss again. Such a copy is either damaged too, or has already been used by a repair.
+        // Delete the copies of the accepted objects. A copy's footer names its inputs, so a later inspection would
+        // report the loss again. No rows are lost by that: such a copy is either damaged too, or a repair has already
+        // used it.
         let is_useless =
             |merged: &&Merged| accepted.contains(&merged.id.path(table, hour)) || merged.cover.overlaps(&accepted);
         let useless = manifest.hour(hour).losses.merged.iter().filter(is_useless);

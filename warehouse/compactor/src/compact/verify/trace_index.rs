@@ -190,8 +190,8 @@ impl Verifier<'_> {
     /// check, but a lookup finds only some of its spans.
     pub(super) async fn add_split_traces(&mut self, gaps: &Cover) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
-        // An index object that the compactor wrote is not named after listeners' segments, so a lost one may have had
-        // entries for any partition.
+        // A listener's index object is named after its segments, which tell the affected partitions. An object that the
+        // compactor wrote is not, so if one of those is lost, every partition may be affected.
         let affects_all = gaps.listeners().any(|(name, _)| name.starts_with(OWN_PREFIX));
         let is_affected = |segments: &Cover| segments.overlaps(gaps) || (affects_all && !segments.is_empty());
         for partition in span_partitions(&self.compactor.context.storage, is_affected).await? {

@@ -201,8 +201,9 @@ impl Worker {
         random: u32,
         on_step: &dyn Fn(Step),
     ) -> Result<JobResult> {
-        // Lazy reading (see `Reading`) needs less memory, but only an eager merger can tell which input caused an error
-        // or a crash. So read eagerly once this job has met an error, or this hour has caused a crash.
+        // Decoding the inputs lazily, while the copy is written, needs less memory. But only decoding them eagerly, one
+        // by one, shows which input causes an error or a crash. So read eagerly once this job has met an error, or this
+        // hour has caused a crash. So read eagerly once this job has met an error, or this hour has caused a crash.
         let mut reading = if job.piece_bytes.is_some() { Reading::Eager } else { Reading::Lazy };
         let mut taken = job.inputs.len();
         let (mut done, output, _share) = loop {
@@ -234,8 +235,8 @@ impl Worker {
         on_step: &dyn Fn(Step),
     ) -> Result<AttemptOutcome> {
         let hour = Hour(job.hour);
-        // A job with one input cannot be merged in smaller pieces. So that input is blamed for any crash until the copy
-        // is stored.
+        // `step` tells the supervisor what to blame if the process runs out of memory (see `crashes`). A job with one
+        // input cannot be made smaller, so that input is blamed for any crash until the copy is stored.
         let blamed = job.inputs.first().filter(|_| job.inputs.len() == 1);
         let step = |input: Option<&(String, u64)>, bytes| on_step(Step::new(self.table, hour).merging(input, bytes));
         step(blamed, 0);
@@ -296,6 +297,7 @@ impl Worker {
         Ok(match merger.finish_within(bytes_max)? {
             Fit::Within(output) => AttemptOutcome::Ended { done, output: Some(output), share },
             Fit::Beyond(forecast) => {
+                // Scale the number of inputs so that the next copy has about two thirds of the size limit.
                 let fitting = taken as u64 * (self.copy_bytes_max / 3 * 2) / forecast.max(1);
                 AttemptOutcome::TooLarge((fitting as usize).min(taken - 1).max(job.inputs_min()))
             }

@@ -57,7 +57,8 @@ impl JobRunner<'_> {
         jobs: &[Job],
         deadline: i64,
     ) -> Result<Vec<Option<JobResult>>> {
-        // An hour that has crashed this server is not offered, because it could crash the other servers too.
+        // Post an *offer*, a file that lets other servers claim jobs, if there are more jobs than local workers. An
+        // hour that has crashed this server is not offered, because it could crash the other servers too.
         let shares = self.lease.role == Role::Server && jobs.len() > self.workers() && !self.crashes.is_retrying();
         let name = shares.then(|| Offer::name(deadline, self.context.random()));
         let Some(name) = name else { return self.run_claimed(worker, jobs, deadline, None).await };
@@ -118,9 +119,11 @@ impl JobRunner<'_> {
         deadline: i64,
         offer: Option<&Offer>,
     ) -> Result<Vec<Option<JobResult>>> {
+        // The random part of each copy's name.
         let names: Vec<u32> = jobs.iter().map(|_| self.context.random()).collect();
         let largest = jobs.iter().map(Job::bytes).max().unwrap_or_default();
         let fitting = self.context.limits.memory_bytes / largest.saturating_mul(MEMORY_FACTOR).max(1);
+        // The number of jobs that run at once, as far as the memory allows for the largest job.
         let width = self.workers().min(fitting as usize).min(jobs.len()).max(1);
         let mut worker = worker.clone();
         if width > 1 {
