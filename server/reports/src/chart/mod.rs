@@ -9,38 +9,36 @@
 //! by = "service"
 //! ```
 //!
-//! The keys are parsed into a [`Kind`], and each kind has a file here. The generated query is never stored, so a saved
-//! chart opens in the controls that made the chart.
+//! The keys are parsed into a [`Kind`], whose settings are defined in the files here. The generated query is never
+//! stored, so a saved chart opens in the controls that made the chart.
 //!
 //! **Invariant.** Text that a user typed reaches a query only as a literal or a quoted name.
 mod events;
-mod exceptions;
 mod field;
 mod funnel;
 mod gauges;
 mod grouped;
 mod histogram;
-mod incidents;
 mod keys;
 mod list;
 mod measure;
 mod metric;
+mod overview;
 mod retention;
 mod scraped;
 mod statistic;
 mod template;
 
 pub use events::{Events, POINTS_MAX, Source, all_of, in_words};
-pub use exceptions::Exceptions;
 pub use field::Field;
 pub use funnel::{Funnel, STEPS_MAX};
 pub use grouped::{Column, Group, Grouped, Show};
 pub use histogram::{BINS_MAX, Histogram};
-pub use incidents::Incidents;
 pub use keys::{COMPARISONS, InvalidChart, Keys, MEASURE_KEYS, is_search};
 pub use list::List;
 pub use measure::{MEASURES, Measure, Measured};
 pub use metric::{Metric, ROWS_MAX};
+pub use overview::Overview;
 pub use retention::Retention;
 pub use scraped::{Scraped, scraped_among, scraped_names};
 pub use statistic::Statistic;
@@ -74,25 +72,9 @@ pub enum Kind {
     /// A metric that was scraped, or sent by remote write.
     Scraped(Box<Scraped>),
     /// The new and regressed exceptions.
-    Exceptions(Exceptions),
+    Exceptions(Overview),
     /// The incidents that have not ended.
-    Incidents(Incidents),
-}
-
-impl Kind {
-    fn keys(&self) -> &'static [&'static str] {
-        match self {
-            Kind::Grouped(_) => grouped::KEYS,
-            Kind::Histogram(_) => histogram::KEYS,
-            Kind::Funnel(_) => funnel::KEYS,
-            Kind::Retention(_) => retention::KEYS,
-            Kind::List(_) => list::KEYS,
-            Kind::Metric(_) => metric::KEYS,
-            Kind::Scraped(_) => scraped::KEYS,
-            Kind::Exceptions(_) => exceptions::KEYS,
-            Kind::Incidents(_) => incidents::KEYS,
-        }
-    }
+    Incidents(Overview),
 }
 
 /// A chart's keys, after they have been parsed and found valid.
@@ -102,6 +84,8 @@ pub struct Description {
     pub keys: Keys,
     /// The parsed form of the keys.
     pub kind: Kind,
+    /// The names of all keys that a chart of this kind can have.
+    known_keys: &'static [&'static str],
 }
 
 impl Description {
@@ -110,23 +94,23 @@ impl Description {
     /// # Errors
     /// The first key that is wrong or missing.
     pub fn from_keys(keys: &Keys) -> Result<Description, InvalidChart> {
-        let kind = match keys.kind() {
-            "measure" | "ratio" => Kind::Grouped(Grouped::from_keys(keys)?.into()),
-            "histogram" => Kind::Histogram(Histogram::from_keys(keys)?.into()),
-            "funnel" => Kind::Funnel(Funnel::from_keys(keys)?.into()),
-            "retention" => Kind::Retention(Retention::from_keys(keys)?.into()),
-            "list" => Kind::List(List::from_keys(keys)?.into()),
-            "metric" => Kind::Metric(Metric::from_keys(keys)?.into()),
-            "scraped" => Kind::Scraped(Scraped::from_keys(keys)?.into()),
-            "exceptions" => Kind::Exceptions(Exceptions::from_keys(keys)),
-            "incidents" => Kind::Incidents(Incidents::from_keys(keys)),
+        let (known_keys, kind) = match keys.kind() {
+            "measure" | "ratio" => (grouped::KEYS, Kind::Grouped(Grouped::from_keys(keys)?.into())),
+            "histogram" => (histogram::KEYS, Kind::Histogram(Histogram::from_keys(keys)?.into())),
+            "funnel" => (funnel::KEYS, Kind::Funnel(Funnel::from_keys(keys)?.into())),
+            "retention" => (retention::KEYS, Kind::Retention(Retention::from_keys(keys)?.into())),
+            "list" => (list::KEYS, Kind::List(List::from_keys(keys)?.into())),
+            "metric" => (metric::KEYS, Kind::Metric(Metric::from_keys(keys)?.into())),
+            "scraped" => (scraped::KEYS, Kind::Scraped(Scraped::from_keys(keys)?.into())),
+            "exceptions" => (&["service"][..], Kind::Exceptions(Overview::from_exception_keys(keys))),
+            "incidents" => (&["cause"][..], Kind::Incidents(Overview::from_incident_keys(keys))),
             _ => {
                 let message = "must be measure, ratio, histogram, funnel, retention, list, metric, scraped, \
                                exceptions or incidents";
                 return Err(InvalidChart::new("kind", message));
             }
         };
-        Ok(Description { keys: keys.only(kind.keys()).with("kind", keys.kind()), kind })
+        Ok(Description { keys: keys.only(known_keys).with("kind", keys.kind()), kind, known_keys })
     }
 
     /// Returns the same chart with another value for a key.
@@ -139,7 +123,7 @@ impl Description {
 
     /// Returns the key of the search that selects the chart's rows, or `None` if this kind of chart has no search.
     pub fn search_key(&self) -> Option<&'static str> {
-        ["filter", "find"].into_iter().find(|key| self.kind.keys().contains(key))
+        ["filter", "find"].into_iter().find(|key| self.known_keys.contains(key))
     }
 
     /// Returns the same chart, limited to the rows that also match `more`. Returns `None` if the chart cannot apply
@@ -213,8 +197,7 @@ impl Description {
             Kind::List(list) => list.title(),
             Kind::Metric(metric) => metric.title(),
             Kind::Scraped(scraped) => scraped.title(),
-            Kind::Exceptions(exceptions) => exceptions.title(),
-            Kind::Incidents(incidents) => incidents.title(),
+            Kind::Exceptions(overview) | Kind::Incidents(overview) => overview.title.clone(),
         }
     }
 
@@ -251,8 +234,7 @@ impl Description {
             Kind::Retention(retention) => (Language::Sql, retention.sql()),
             Kind::List(list) => (Language::Sql, list.sql(list::ROWS_SHOWN)),
             Kind::Metric(metric) => (Language::Sql, metric.sql(range, now, metric.buckets(range))),
-            Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
-            Kind::Incidents(incidents) => (Language::Sql, incidents.sql()),
+            Kind::Exceptions(overview) | Kind::Incidents(overview) => (Language::Sql, overview.sql.clone()),
             Kind::Scraped(scraped) => {
                 let window = self.buckets(range).map(|seconds| format!("{seconds}s"));
                 (Language::Promql, scraped.promql(window.as_deref().unwrap_or(scraped::WHOLE_RANGE)))
@@ -285,8 +267,7 @@ impl Description {
             }
             Kind::List(list) => (Language::Sql, list.alert_sql()),
             Kind::Metric(metric) => (Language::Sql, metric.alert_sql()),
-            Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
-            Kind::Incidents(incidents) => (Language::Sql, incidents.sql()),
+            Kind::Exceptions(overview) | Kind::Incidents(overview) => (Language::Sql, overview.sql.clone()),
             Kind::Scraped(scraped) => (Language::Promql, scraped.alert_promql(is_zero_a_breach)),
         };
         Ok(Statement { language, text })

@@ -32,6 +32,18 @@ pub enum Statistic {
     Percentile(String),
 }
 
+/// The name of each statistic that is not a percentile.
+const NAMES: [(&str, Statistic); 8] = [
+    ("rate", Statistic::Rate),
+    ("count", Statistic::Count),
+    ("sum", Statistic::Sum),
+    ("mean", Statistic::Mean),
+    ("min", Statistic::Min),
+    ("max", Statistic::Max),
+    ("std", Statistic::Deviation),
+    ("last", Statistic::Last),
+];
+
 impl Statistic {
     /// Returns the values of the key `stat` that suit a type of metric, each with its label. The first is the default.
     pub fn suited(kind: &str) -> Vec<(&'static str, &'static str)> {
@@ -63,23 +75,12 @@ impl Statistic {
 
     /// Parses a name: `mean`, `p99`, `p99.9`.
     pub fn read(name: &str) -> Option<Statistic> {
-        Some(match name {
-            "rate" => Statistic::Rate,
-            "count" => Statistic::Count,
-            "sum" => Statistic::Sum,
-            "mean" => Statistic::Mean,
-            "min" => Statistic::Min,
-            "max" => Statistic::Max,
-            "std" => Statistic::Deviation,
-            "last" => Statistic::Last,
-            _ => {
-                let digits = name.strip_prefix('p')?;
-                let is_plain =
-                    digits.len() <= DIGITS_MAX && digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-                let value: f64 = digits.parse().ok().filter(|_| is_plain)?;
-                return (0.0..=100.0).contains(&value).then(|| Statistic::Percentile(digits.to_owned()));
-            }
-        })
+        let Some(digits) = name.strip_prefix('p') else {
+            return NAMES.into_iter().find(|(known, _)| *known == name).map(|(_, statistic)| statistic);
+        };
+        let is_plain = digits.len() <= DIGITS_MAX && digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+        let value: f64 = digits.parse().ok().filter(|_| is_plain)?;
+        (0.0..=100.0).contains(&value).then(|| Statistic::Percentile(digits.to_owned()))
     }
 
     /// Parses the values of the key `stat`, and drops duplicates. The default depends on the `kind` of metric.
@@ -106,15 +107,8 @@ impl Statistic {
     /// Returns the name that [`Statistic::read`] parses.
     pub fn name(&self) -> String {
         match self {
-            Statistic::Rate => "rate".to_owned(),
-            Statistic::Count => "count".to_owned(),
-            Statistic::Sum => "sum".to_owned(),
-            Statistic::Mean => "mean".to_owned(),
-            Statistic::Min => "min".to_owned(),
-            Statistic::Max => "max".to_owned(),
-            Statistic::Deviation => "std".to_owned(),
-            Statistic::Last => "last".to_owned(),
             Statistic::Percentile(digits) => format!("p{digits}"),
+            other => NAMES.into_iter().find(|(_, known)| known == other).map_or("", |(name, _)| name).to_owned(),
         }
     }
 

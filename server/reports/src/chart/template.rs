@@ -117,7 +117,7 @@ impl Template {
     pub fn from_keys(keys: &Keys, is_declared: impl Fn(&str) -> bool) -> Result<Template, InvalidChart> {
         let unknown = Vec::from_iter(keys.variables(&is_declared).into_iter().map(|name| (name, Vec::new())));
         let example = Description::from_keys(&Keys::from_fields(&substitute(keys, &unknown), ""))?;
-        let keys = keys.only(example.kind.keys()).with("kind", keys.kind());
+        let keys = keys.only(example.known_keys).with("kind", keys.kind());
         Ok(Template { variables: keys.variables(is_declared), keys, outline: example.outline() })
     }
 
