@@ -11,15 +11,15 @@ use crate::statement::{Language, Statement};
 use metlog_document::value::{ValueError, any_text, boolean, list, scalar};
 use metlog_document::{Document, Section};
 use metlog_model::duration::millis;
+use metlog_model::time::{DAY, HOUR, MINUTE, SECOND};
 use toml::de::DeValue;
 
-const SECOND: Micros = 1_000_000;
 /// The default evaluation interval.
-const EVERY: Micros = 60 * SECOND;
+const EVERY: Micros = MINUTE;
 /// The longest duration that a rule may specify.
-const TIME_MAX: Micros = 366 * 86_400 * SECOND;
+const TIME_MAX: Micros = 366 * DAY;
 /// The default length of the time from `:from` to `:to`.
-const WINDOW: Micros = 3_600 * SECOND;
+const WINDOW: Micros = HOUR;
 
 /// Everything that a report says about its alert. Other programs build a [`Rule`] with a struct literal, so new
 /// settings go here and not into `Rule`.
@@ -112,8 +112,8 @@ impl Definition {
         // Users choose a threshold for the buckets that the report opens with, so the rule uses the same bucket length.
         if statement.language.names(&statement.text).iter().any(|name| [BUCKET, INTERVAL, RATE_INTERVAL].contains(name))
         {
-            let range = Range { from: String::new(), to: String::new(), start: 0, end: shown };
-            rule.parameters.push((BUCKET.to_owned(), Literal::Seconds(bucket_seconds(&range))));
+            let seconds = bucket_seconds(&Range::from_instants(0, shown));
+            rule.parameters.push((BUCKET.to_owned(), Literal::Seconds(seconds)));
         }
         let receivers = alert.read("receiver", |value| list(value, any_text)).unwrap_or_default();
         let details = details(report, &mut alert);

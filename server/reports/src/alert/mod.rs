@@ -56,5 +56,4 @@ pub use runner::{Alerts, Config, Seen};
 pub use saved::SavedRules;
 pub use shared::NotificationLog;
 pub use silence::{AUTHOR_MAX, REASON_MAX, SavedSilence, Silence, SilenceError};
-pub use state::{Alert, Phase};
-pub use state::{OUTAGE, RuleState, Tracked};
+pub use state::{Alert, OUTAGE, Phase, RuleState, Tracked};

@@ -56,13 +56,9 @@ impl Alerts {
         let mut errors: Vec<String> = receivers.iter().map(|receiver| receiver.status()).filter_map(named).collect();
         // A server without any receivers leaves notifying to other servers, so unknown names are no error there.
         for (rule, state) in self.state.lock().rules.iter().filter(|_| !receivers.is_empty()) {
-            errors.extend(
-                state
-                    .route
-                    .unknown_receiver
-                    .iter()
-                    .map(|name| format!("{name}, which {rule} names, is not configured")),
-            );
+            if let Some(name) = &state.route.unknown_receiver {
+                errors.push(format!("{name}, which {rule} names, is not configured"));
+            }
         }
         (!errors.is_empty()).then(|| errors.join("; "))
     }

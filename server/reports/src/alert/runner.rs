@@ -7,7 +7,7 @@ use super::saved::SavedRules;
 use super::schedule::Schedule;
 use super::shared::NotificationLog;
 use super::silence::LoadedSilences;
-use super::state::{Alert, OUTAGE, RuleState, State};
+use super::state::{Alert, OUTAGE, RuleState, State, Tracked};
 use crate::incidents::Baselines;
 use crate::range::Micros;
 use crate::saved::Library;
@@ -120,34 +120,25 @@ impl Alerts {
         receivers: &[ReceiverConfig],
     ) -> Result<Alerts, UnusableReceiver> {
         let receivers = Receivers::new(&config, receivers)?;
-        let receivers = watch::Sender::new(receivers);
-        let notifying = Mutex::default();
         let saved = state_file::read(&config.state).unwrap_or_else(State::new);
-        let baselines = Baselines::from_file(config.state.with_extension("incidents.json"));
         let rules = read_folder(&config.rules).unwrap_or_default().valid;
         let mut state = saved.clone();
         state.upgrade(&rules);
-        let state = Mutex::new(state);
-        let saved = Mutex::new(saved);
-        let rules = Mutex::new(rules);
-        let silences = Default::default();
-        let log = Default::default();
-        let schedule = Schedule::new(rules_at_once(&PoolConfig::default()));
         Ok(Alerts {
+            baselines: Baselines::from_file(config.state.with_extension("incidents.json")),
             config,
             run_query,
-            schedule,
+            schedule: Schedule::new(rules_at_once(&PoolConfig::default())),
             can_rewind: false,
-            saved,
-            receivers,
-            notifying,
+            saved: Mutex::new(saved),
+            receivers: watch::Sender::new(receivers),
+            notifying: Mutex::default(),
             saved_rules,
-            state,
-            rules,
+            state: Mutex::new(state),
+            rules: Mutex::new(rules),
             skipped: Mutex::default(),
-            silences,
-            log,
-            baselines,
+            silences: Mutex::default(),
+            log: OnceLock::new(),
         })
     }
 
@@ -209,27 +200,21 @@ impl Alerts {
 
     /// Returns the state of each rule.
     pub fn seen(&self) -> Vec<Seen> {
-        self.seen_with(true)
+        self.seen_where(|_| true)
     }
 
     /// Returns the state of each rule, without the alerts that a silence covered when silences were last read.
     pub fn unsilenced(&self) -> Vec<Seen> {
-        self.seen_with(false)
+        self.seen_where(|tracked| tracked.is_silenced != Some(true))
     }
 
-    fn seen_with(&self, silenced: bool) -> Vec<Seen> {
+    fn seen_where(&self, is_listed: fn(&Tracked) -> bool) -> Vec<Seen> {
         let seen = |(name, known): (&String, &RuleState)| Seen {
             rule: name.clone(),
             title: known.title.clone(),
             evaluated: known.evaluated,
             error: known.error.clone(),
-            alerts: (known
-                .without_copies()
-                .alerts
-                .values()
-                .filter(|tracked| silenced || tracked.is_silenced != Some(true)))
-            .map(|tracked| tracked.alert.clone())
-            .collect(),
+            alerts: known.without_copies().alerts.into_values().filter(is_listed).map(|it| it.alert).collect(),
         };
         let mut all: Vec<Seen> = self.state.lock().rules.iter().map(seen).collect();
         all.sort_by_key(|seen| seen.rule == OUTAGE);
@@ -265,7 +250,7 @@ impl Alerts {
 
     /// Returns the library that stores the saved rules and the decisions about exceptions.
     pub fn library(&self) -> &Library {
-        self.saved_rules.library()
+        &self.saved_rules.library
     }
 
     /// Writes the state file if the state has changed. A failure is only logged, since a full disk must not block the

@@ -22,7 +22,7 @@ type Users = Box<dyn Fn(&str) -> Option<Permissions> + Send + Sync>;
 
 /// The rules of a [`Library`].
 pub struct SavedRules {
-    library: Library,
+    pub(super) library: Library,
     users: Users,
     has_incident_rule: AtomicBool,
     loaded: Mutex<Loaded>,
@@ -96,10 +96,6 @@ impl SavedRules {
             Ok(rule) => rules.valid.extend(rule),
             Err(error) => rules.errors.push(error),
         }
-    }
-
-    pub(super) fn library(&self) -> &Library {
-        &self.library
     }
 
     /// Adds the saved rules to `rules`. A file with the same name takes precedence. `known` names the rules that have a

@@ -70,12 +70,11 @@ impl SavedSilence {
     /// replaces the saved rule, since a rule from a file reads all loggers.
     fn covers(&self, rule: &str, state: &RuleState, labels: &Labels, now: Micros) -> bool {
         let Silence { rule: own, until, labels: required, .. } = &self.silence;
+        let has = |name: &str, value: &str| labels.get(name).is_some_and(|it| it == value || shortened(it) == value);
         own == rule
             && now < *until
             && (state.is_of_saved_rule || self.item.origin.loggers.is_none())
-            && required
-                .iter()
-                .all(|(name, value)| labels.get(name).is_some_and(|it| it == value || shortened(it) == value))
+            && required.iter().all(|(name, value)| has(name, value))
     }
 }
 
@@ -122,7 +121,7 @@ impl Alerts {
     /// Reads the silences, and marks the alerts that are covered. A listing of a remote store is reused while it is
     /// younger than `age`.
     async fn read_silences(&self, age: Duration, now: Micros) {
-        let library = self.saved_rules.library();
+        let library = self.library();
         let changes = library.changes();
         let is_fresh = {
             let known = self.silences.lock();
@@ -199,7 +198,7 @@ impl Alerts {
             silence.author = user.chars().take(AUTHOR_MAX).collect();
         }
         check(&silence, now)?;
-        let library = self.saved_rules.library();
+        let library = self.library();
         let all = library.list(Kind::Silence).await?.into_iter().filter_map(SavedSilence::from_item);
         let expired: Vec<Item> = all.filter(|it| it.silence.until <= now).take(DELETES_MAX).map(|it| it.item).collect();
         for item in expired {
@@ -243,7 +242,7 @@ impl Alerts {
         }
         let found = self.silences_for(by, now).await.0.into_iter().find(|it| it.item.name == name);
         let SavedSilence { item, copy, .. } = found.ok_or(SilenceError::NotFound)?;
-        self.saved_rules.library().change(Kind::Silence, name, item.version, None, by).await?;
+        self.library().change(Kind::Silence, name, item.version, None, by).await?;
         Ok(self.end_copy(copy.as_ref()).await)
     }
 

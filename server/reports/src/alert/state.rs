@@ -41,10 +41,11 @@ const BROKEN: &str = "broken";
 pub const OUTAGE: &str = "metlog/outage";
 
 /// An alert's lifecycle phase.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
     /// The threshold is breached, but not yet for long enough to notify.
+    #[default]
     Pending,
     /// The breach has lasted long enough, and receivers are notified.
     Firing,
@@ -53,7 +54,7 @@ pub enum Phase {
 }
 
 /// One breach of a rule's threshold, identified by its labels.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Alert {
     /// The labels that distinguish this alert from the rule's other alerts.
     pub labels: Labels,
@@ -74,23 +75,21 @@ pub struct Alert {
 }
 
 /// An alert, together with everything needed to resolve the alert after its rule has changed or been removed.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Tracked {
     /// The labels, value and phase that users see.
     #[serde(flatten)]
     pub alert: Alert,
     /// The rule's title when the alert began.
-    #[serde(default)]
     pub title: String,
     /// The rule's severity when the alert began. `None` in files from releases that did not record the severity, until
     /// [`State::upgrade`] fills it in.
-    #[serde(default)]
     severity: Option<String>,
     /// True if the receiver may know of the alert, whether or not a response arrived.
-    #[serde(default)]
     was_posted: bool,
     /// The rule's receiver when the alert began, or `None` for the default receiver.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     receiver: Option<String>,
     /// Whether a silence covers the alert. `None` until the silences are checked, and the alert is not posted before
     /// then.
@@ -98,22 +97,21 @@ pub struct Tracked {
     pub is_silenced: Option<bool>,
     /// The details as of the last breach. `None` for a rule that cannot be evaluated, and in files from earlier
     /// releases.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub context: Option<Context>,
     /// The end of the latest window with a breach. An earlier window cannot resolve the alert.
-    #[serde(default)]
     seen_until: Micros,
     /// The end of the first window without a breach, while `keep_firing_for` keeps the alert firing.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     absent_since: Option<Micros>,
     /// When the alert fired, if the breach was found while catching up on the past, and was already over by then.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     found_late: Option<Micros>,
     /// When the alert went from pending to firing.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) fired: Option<Micros>,
     /// The history of the incident behind the alert. `None` for other rules, and in files from earlier releases.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     course: Option<incidents::Course>,
 }
 
@@ -162,25 +160,9 @@ pub struct Audience<'a> {
 
 impl Tracked {
     fn new(labels: Labels, title: &str, severity: &str, now: Micros) -> Tracked {
-        let summary = String::new();
-        let phase = Phase::Pending;
-        let alert = Alert { labels, summary, value: None, phase, since: now, until: None, told: None };
-        let title = title.to_owned();
+        let alert = Alert { labels, since: now, ..Alert::default() };
         let severity = Some(severity.to_owned());
-        Tracked {
-            alert,
-            title,
-            severity,
-            was_posted: false,
-            receiver: None,
-            is_silenced: None,
-            context: None,
-            seen_until: now,
-            absent_since: None,
-            found_late: None,
-            fired: None,
-            course: None,
-        }
+        Tracked { alert, title: title.to_owned(), severity, seen_until: now, ..Tracked::default() }
     }
 
     fn receiver(&self) -> &str {
@@ -388,11 +370,9 @@ impl State {
     pub fn silence(&mut self, covers: impl Fn(&str, &RuleState, &Labels) -> bool) {
         for (name, known) in &mut self.rules {
             let covered: Vec<bool> = known.alerts.values().map(|it| covers(name, known, &it.alert.labels)).collect();
-            known
-                .alerts
-                .values_mut()
-                .zip(covered)
-                .for_each(|(tracked, is_covered)| tracked.is_silenced = Some(is_covered));
+            for (tracked, is_covered) in known.alerts.values_mut().zip(covered) {
+                tracked.is_silenced = Some(is_covered);
+            }
         }
     }
 

@@ -65,7 +65,7 @@ impl Rule {
     }
 
     pub(super) fn prepare_between(&self, start: Micros, end: Micros) -> Prepared {
-        let range = Range { from: String::new(), to: String::new(), start, end };
+        let range = Range::from_instants(start, end);
         // A rule has no reader with a time zone, so days begin at midnight UTC.
         self.statement().with(&self.parameters).with(&[time_zone(Calendar::default())]).at_end_of(&range)
     }

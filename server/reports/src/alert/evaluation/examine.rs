@@ -213,7 +213,7 @@ impl Examination<'_> {
     /// texts.
     async fn new_exceptions(&self, start: Micros) -> Vec<Exception> {
         let query = self.rule.prepare(self.occasion.now);
-        let range = Range { from: String::new(), to: String::new(), start, end: self.occasion.now };
+        let range = Range::from_instants(start, self.occasion.now);
         let run = |sql: String| self.rows(query.with_sql(&sql), Arc::default()).boxed();
         exceptions::news(&run, self.alerts.library(), &range, self.backlogs_since()).await.unwrap_or_default()
     }

@@ -204,6 +204,7 @@ impl Alerts {
         self.claim(&mut state, &rule.name, is_new);
     }
 
+    /// If `rule` is a saved rule, lets it [claim](RuleState::claim_for_saved_rule) the state under its name.
     fn claim(&self, state: &mut State, rule: &str, is_new: bool) {
         if let Some(own) = state.rules.get_mut(rule).filter(|_| self.saved_rules.contains(rule)) {
             own.claim_for_saved_rule(is_new);

@@ -70,8 +70,7 @@ impl Alerts {
             is_partial: &|| gap.get().is_some(),
             baselines: Some(&self.baselines),
         };
-        let range = Range { from: String::new(), to: String::new(), start: now - HOUR, end: now };
-        if let Err(error) = reader.report(&range, now).await {
+        if let Err(error) = reader.report(&Range::from_instants(now - HOUR, now), now).await {
             tracing::warn!(%error, "cannot look for incidents");
         }
     }

@@ -187,12 +187,3 @@ impl Tracked {
         self.found_late.is_some() && self.alert.told.is_none() && self.seen_until <= resolved_at
     }
 }
-
-#[cfg(test)]
-impl super::State {
-    /// Records a complete result for the window that ends now.
-    pub fn evaluated(&mut self, rule: &Rule, evaluation: Evaluation, now: Micros) {
-        let finding = Finding { end: now, evaluation, ..Finding::default() };
-        self.rules.entry(rule.name.clone()).or_default().record(rule, &Details::default(), finding, now);
-    }
-}

@@ -136,6 +136,28 @@ impl Tracked {
         let is_same = self.course.as_ref().map_or(has_cause, |course| course.is_same_fault(incident));
         is_orphan && is_same && self.alert.labels.get("environment").is_none_or(includes)
     }
+
+    /// Rewrites the summary to say that the fault is over. Returns true while the alert must wait for a possible
+    /// relapse.
+    fn calm_down(&mut self, incidents: &[Incident], end: Micros) -> bool {
+        let over = named(incidents, &self.alert.labels).and_then(|incident| Some((incident, incident.until?)));
+        let Some(course) = &mut self.course else {
+            if let Some((incident, _)) = over {
+                self.alert.summary = incident.text();
+            }
+            return false;
+        };
+        if let Some((incident, until)) = over.filter(|(_, until)| *until > course.relapsed) {
+            course.ended = Some(until);
+            course.in_past_tense.clone_from(&incident.in_past_tense);
+            if let Some(context) = &mut self.context {
+                // The incidents page shows an ended incident only if the end lies in the page's time range.
+                context.range[0] = context.range[0].min(until - MINUTE);
+            }
+        }
+        self.alert.summary = course.resolution(self.seen_until);
+        end - self.seen_until < CALM
+    }
 }
 
 impl RuleState {
@@ -219,29 +241,5 @@ impl RuleState {
             }
             kept.extend(lasts.then_some(key));
         }
-    }
-}
-
-impl Tracked {
-    /// Rewrites the summary to say that the fault is over. Returns true while the alert must wait for a possible
-    /// relapse.
-    fn calm_down(&mut self, incidents: &[Incident], end: Micros) -> bool {
-        let over = named(incidents, &self.alert.labels).and_then(|incident| Some((incident, incident.until?)));
-        let Some(course) = &mut self.course else {
-            if let Some((incident, _)) = over {
-                self.alert.summary = incident.text();
-            }
-            return false;
-        };
-        if let Some((incident, until)) = over.filter(|(_, until)| *until > course.relapsed) {
-            course.ended = Some(until);
-            course.in_past_tense.clone_from(&incident.in_past_tense);
-            if let Some(context) = &mut self.context {
-                // The incidents page shows an ended incident only if the end lies in the page's time range.
-                context.range[0] = context.range[0].min(until - MINUTE);
-            }
-        }
-        self.alert.summary = course.resolution(self.seen_until);
-        end - self.seen_until < CALM
     }
 }

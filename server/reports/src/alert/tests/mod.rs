@@ -8,10 +8,11 @@ mod saved;
 mod servers;
 mod week;
 
+use super::details::Details;
 use super::instances::{Evaluation, instances};
 use super::rule::Rule;
 use super::runner::{Alerts, Config, RunQuery};
-use super::state::{Audience, Phase, State};
+use super::state::{Audience, Finding, Phase, State};
 use arrow::array::{ArrayRef, Float64Array, RecordBatch, StringArray};
 use axum::Router;
 use axum::http::StatusCode;
@@ -23,6 +24,14 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 const SECOND: i64 = 1_000_000;
 const WEBHOOK: Audience<'_> = Audience { receiver: "default", repeat: SECOND, expires: false };
+
+impl State {
+    /// Records a complete result for the window that ends now.
+    pub(super) fn evaluated(&mut self, rule: &Rule, evaluation: Evaluation, now: i64) {
+        let finding = Finding { end: now, evaluation, ..Finding::default() };
+        self.rules.entry(rule.name.clone()).or_default().record(rule, &Details::default(), finding, now);
+    }
+}
 
 /// The rules that are due for the default receiver, when nothing is silenced.
 fn due(state: &mut State) -> Vec<String> {
