@@ -29,10 +29,10 @@ pub fn short(value: f64) -> String {
     let size = value.abs();
     for (unit, suffix) in [(1e12, "T"), (1e9, "G"), (1e6, "M"), (1e3, "k")] {
         if size >= unit {
-            return format!("{}{suffix}", plain(value / unit, 3));
+            return format!("{}{suffix}", rounded(value / unit));
         }
     }
-    plain(value, 3)
+    rounded(value)
 }
 
 /// Formats a number for a table, a tooltip or a big number, with a unit that may be empty. `number.js` does the same.
@@ -84,20 +84,12 @@ fn with_commas(number: &str) -> String {
 
 /// Formats a number with three significant digits, but keeps every digit before the point: `0.0333`, `12.3`, `12346`.
 pub fn rounded(value: f64) -> String {
-    plain(value, 3)
-}
-
-/// Formats a number with `digits` significant digits and no trailing zeros.
-fn plain(value: f64, digits: usize) -> String {
-    if value == 0.0 || !value.is_finite() {
-        return if value == 0.0 { "0".to_owned() } else { value.to_string() };
+    match value.abs() {
+        0.0 => "0".to_owned(),
+        size if !size.is_finite() => value.to_string(),
+        ..1e-6 => format!("{value:.2e}"),
+        size => with_places(value, (2.0 - size.log10().floor()).max(0.0) as usize),
     }
-    if value.abs() < 1e-6 {
-        return format!("{value:.*e}", digits - 1);
-    }
-    let whole = value.abs().log10().floor() as i32 + 1;
-    let places = usize::try_from((digits as i32 - whole).max(0)).unwrap_or(0).min(9);
-    with_places(value, places)
 }
 
 /// Formats a number with up to `places` decimal places and no trailing zeros.
@@ -148,12 +140,8 @@ pub fn iso(micros: i64) -> String {
 
 /// Formats µs since 1970 as `2026-01-02 03:04:05.678` in UTC. A zero fraction is omitted.
 pub fn readable(micros: i64) -> String {
-    let Some(time) = DateTime::<Utc>::from_timestamp_micros(micros) else { return format!("{micros} µs") };
-    match micros.rem_euclid(1_000_000) {
-        0 => time.format("%Y-%m-%d %H:%M:%S").to_string(),
-        rest if rest % 1_000 == 0 => time.format("%Y-%m-%d %H:%M:%S%.3f").to_string(),
-        _ => time.format("%Y-%m-%d %H:%M:%S%.6f").to_string(),
-    }
+    DateTime::<Utc>::from_timestamp_micros(micros)
+        .map_or_else(|| format!("{micros} µs"), |time| time.format("%Y-%m-%d %H:%M:%S%.f").to_string())
 }
 
 #[cfg(test)]

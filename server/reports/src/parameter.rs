@@ -9,6 +9,8 @@
 //! | `up{job=$job}` | the text `node` | `up{job="node"}` |
 use crate::calendar::Calendar;
 use crate::range::{Range, timestamp};
+use regex::Regex;
+use std::sync::LazyLock;
 
 /// The number of chart buckets that `:bucket` aims for.
 const BUCKETS: i64 = 100;
@@ -24,6 +26,13 @@ const RANGE: &str = "__range";
 /// The longest time between samples that a rate allows for, in seconds. This is the default interval of both
 /// OpenTelemetry and Prometheus.
 const SAMPLE_SECONDS: i64 = 60;
+
+/// Matches a parameter in SQL, or a piece in which a colon begins no parameter: a string, a quoted name, a comment or
+/// the operator `::`. A quote or comment that is never closed runs to the end.
+static SQL_TOKEN: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r#"(?s)'[^']*'?|"[^"]*"?|`[^`]*`?|--[^\n]*|/\*.*?(?:\*/|\z)|::|:[A-Za-z_][A-Za-z0-9_]*"#)
+        .expect("a constant pattern is valid")
+});
 
 /// The value of a parameter.
 #[derive(Debug, Clone, PartialEq)]
@@ -224,8 +233,8 @@ pub(crate) fn promql_list(values: &[Value]) -> Value {
 fn substitute(sql: &str, places: Vec<Place>, write: impl Fn(&str, bool) -> Option<String>) -> Filled {
     let mut filled = Filled { sql: String::with_capacity(sql.len()), places: Vec::new(), written: sql.to_owned() };
     let mut copied = 0;
-    for (begin, end, is_in_string) in places {
-        let Some(written) = write(name_at(sql, (begin, end, is_in_string)), is_in_string) else { continue };
+    for place @ (begin, end, is_in_string) in places {
+        let Some(written) = write(name_at(sql, place), is_in_string) else { continue };
         filled.sql.push_str(&sql[copied..begin]);
         let start = filled.sql.len();
         filled.sql.push_str(&written);
@@ -236,36 +245,11 @@ fn substitute(sql: &str, places: Vec<Place>, write: impl Fn(&str, bool) -> Optio
     filled
 }
 
-/// Finds the parameters in SQL, skipping strings, quoted names, comments and `::type`.
+/// Finds the parameters in SQL. A colon directly after a name, a number or `]` belongs to a slice, as in `list[1:n]`.
 pub(crate) fn found(sql: &str) -> Vec<Place> {
-    let bytes = sql.as_bytes();
-    let mut found = Vec::new();
-    let mut at = 0;
-    while at < bytes.len() {
-        let rest = &bytes[at..];
-        at += match bytes[at] {
-            quote @ (b'\'' | b'"' | b'`') => {
-                rest[1..].iter().position(|byte| *byte == quote).map_or(rest.len(), |end| end + 2)
-            }
-            b'-' if rest.starts_with(b"--") => rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len()),
-            b'/' if rest.starts_with(b"/*") => {
-                rest[2..].windows(2).position(|pair| pair == b"*/").map_or(rest.len(), |end| end + 4)
-            }
-            b':' if rest.starts_with(b"::") => 2,
-            b':' => {
-                let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
-                let length = rest[1..].iter().position(|byte| !is_name(byte)).unwrap_or(rest.len() - 1);
-                let is_parameter = rest.get(1).is_some_and(|byte| byte.is_ascii_alphabetic() || *byte == b'_');
-                let is_slice = at > 0 && (is_name(&bytes[at - 1]) || bytes[at - 1] == b']');
-                if is_parameter && !is_slice {
-                    found.push((at, at + 1 + length, false));
-                }
-                1 + length
-            }
-            _ => 1,
-        };
-    }
-    found
+    let is_slice = |at: usize| sql[..at].ends_with(|c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | ']'));
+    let names = SQL_TOKEN.find_iter(sql).filter(|token| token.as_str().starts_with(':') && token.as_str() != "::");
+    names.filter(|name| !is_slice(name.start())).map(|name| (name.start(), name.end(), false)).collect()
 }
 
 /// Returns the length of the parameter name at the start of `text`, or 0 if there is none.
@@ -349,6 +333,7 @@ mod tests {
             assert_eq!(fill(sql, &values()).sql, sql);
         }
         assert_eq!(names("select :a, ':b', :a, :c::int"), ["a", "c"]);
+        assert_eq!(names("/* :a\n*/ :b /**/ `:c` :d -- :e\n:f x[1]:g ö:h /*/ :i"), ["b", "d", "f", "h"]);
     }
 
     #[test]
