@@ -168,7 +168,7 @@ impl Warehouse for Reader<'_> {
         start: Micros,
     ) -> BoxFuture<'_, Result<Option<NewException>, metlog_incidents::Error>> {
         Box::pin(async move {
-            let range = Range { from: String::new(), to: String::new(), start: time.start, end: time.end };
+            let range = Range::from_instants(time.start, time.end);
             let run = |sql: String| (self.run)(Prepared::from_text(&sql, None));
             let mut all = exceptions::find(&run, &range, None).await.map_err(from_engine)?;
             all.retain(|exception| exception.service == service);

@@ -2,6 +2,7 @@
 use crate::calendar::{Calendar, DAY_SECONDS, MONTH_SECONDS, WEEK_SECONDS};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime};
 use metlog_model::duration::millis;
+use metlog_model::time::SECOND;
 
 /// The presets for ranges that end now, as `(start, label)`.
 pub const QUICK: [(&str, &str); 8] = [
@@ -40,8 +41,6 @@ pub const FROM: &str = "-1h";
 
 /// A time in µs since 1970 UTC, or a length of time.
 pub type Micros = i64;
-
-const SECOND: i64 = 1_000_000;
 
 /// The zone in which times are shown and typed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -158,6 +157,11 @@ impl Range {
     }
 }
 
+/// Returns the SQL condition that the column `timestamp` lies in `period`.
+pub(crate) fn within(period: &std::ops::Range<Micros>) -> String {
+    Range::from_instants(period.start, period.end).condition("timestamp")
+}
+
 /// Formats a time as an SQL literal.
 pub fn timestamp(micros: Micros) -> String {
     format!("timestamp '{}'", crate::number::iso(micros))
@@ -176,8 +180,8 @@ pub fn moment(typed: &str, now: Micros) -> Result<Micros, String> {
 pub fn moment_in(calendar: Calendar, typed: &str, now: Micros) -> Option<Micros> {
     let text = typed.trim();
     let lower = text.to_ascii_lowercase();
-    if let Some(offset) = lower.strip_prefix("now").or_else(|| lower.strip_prefix('-').map(|_| lower.as_str())) {
-        return relative(offset, now);
+    if lower.starts_with("now") || lower.starts_with('-') {
+        return relative(lower.strip_prefix("now").unwrap_or(&lower), now);
     }
     match named(text) {
         Some((seconds, back)) => Some(calendar.shifted(seconds, calendar.start(seconds, now), -back)),

@@ -159,9 +159,8 @@ impl Prepared {
 
     /// Creates a query without parameters: PromQL if it has a `timing`, and otherwise SQL.
     pub(crate) fn from_text(text: &str, timing: Option<Result<Timing, Error>>) -> Prepared {
-        let range = Range { from: String::new(), to: String::new(), start: 0, end: 0 };
-        let filled = if timing.is_some() { parameter::fill_promql(text, &[]) } else { parameter::fill(text, &[]) };
-        Prepared { filled, timing, range, round: None, as_of: None }
+        let range = Range::from_instants(0, 0);
+        Prepared { filled: parameter::fill(text, &[]), timing, range, round: None, as_of: None }
     }
 
     /// Returns a query with the same settings and different SQL, which must have no parameters.

@@ -11,7 +11,7 @@
 //! | 10:00:30 | 10:00:20 | yes, although the timestamp is after the range |
 //! | 10:00:40 | 10:00:30 | no |
 use crate::parameter::{fill, of_range};
-use crate::range::{Micros, Range, timestamp};
+use crate::range::{Micros, Range, timestamp, within};
 use metlog_model::time::{HOUR, MINUTE};
 
 /// How long after a range an overlapping window may end, as an SQL interval and in µs. Without this bound, all later
@@ -41,11 +41,7 @@ pub fn of_parameters(period: usize) -> String {
 
 /// Returns the condition for the windows that overlap `range`, and end at `first` or later but before `last`.
 fn ending(range: &Range, first: Micros, last: Micros) -> String {
-    format!("{} and {}", between(first, last), overlaps(&timestamp(range.start), &timestamp(range.end)))
-}
-
-fn between(first: Micros, last: Micros) -> String {
-    format!("timestamp >= {} and timestamp < {}", timestamp(first), timestamp(last))
+    format!("{} and {}", within(&(first..last)), overlaps(&timestamp(range.start), &timestamp(range.end)))
 }
 
 /// The windows of one time range, as SQL with the parameters `:from` and `:to`.
@@ -120,7 +116,7 @@ pub fn over(ranges: &[Range], select: impl Fn(&str) -> String) -> String {
         let last = range.end.div_euclid(HOUR) * HOUR;
         let late = range.end + if period == 0 { LATE.1 } else { 1 };
         let parts = match first < last {
-            true => vec![ending(range, range.start, first), between(first, last), ending(range, last, late)],
+            true => vec![ending(range, range.start, first), within(&(first..last)), ending(range, last, late)],
             false => vec![ending(range, range.start, late)],
         };
         queries.extend(parts.iter().map(|time| format!("select {period} as period, * from ({})", select(time))));

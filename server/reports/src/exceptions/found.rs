@@ -10,7 +10,7 @@
 //! | 1 | 10 | 10, from the spans |
 use super::marks::Mark;
 use super::rows::{self, IS_ERROR, Source};
-use crate::range::{Micros, Range};
+use crate::range::{Micros, Range, within};
 use crate::version;
 use arrow::array::{ArrayRef, AsArray, RecordBatch};
 use arrow::compute::cast;
@@ -178,7 +178,7 @@ fn key(exception: &Exception) -> (String, String) {
 pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> Result<Vec<Exception>, Error> {
     let text = format!("arg_max(left(exception_message(payload, fields), {TEXT_CHARS_MAX}), timestamp)");
     let counting = |source, condition: &str| sql(source, condition, bucket, &text);
-    let time = rows::within(&(range.start..range.end));
+    let time = range.condition("timestamp");
     let both = [Source::Messages, Source::Spans].map(|source| counting(source, &time));
     let found = read(&run(both.join(" union all ")).await?)?;
     let (mut failures, warnings): (Vec<Counted>, Vec<Counted>) = found.into_iter().partition(|it| it.is_error);
@@ -186,7 +186,7 @@ pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> R
     // join is limited to the time in which warnings have exceptions.
     let periods = warnings.iter().map(|it| it.exception.first..it.exception.last + 1);
     if let Some(period) = periods.reduce(|one, two| one.start.min(two.start)..one.end.max(two.end)) {
-        let condition = format!("{} and not {IS_ERROR} and {}", rows::within(&period), rows::failed_request(&period));
+        let condition = format!("{} and not {IS_ERROR} and {}", within(&period), rows::failed_request(&period));
         failures.extend(read(&run(counting(Source::Messages, &condition)).await?)?);
     }
     Ok(joined(Groups::by_source(failures)))
@@ -244,7 +244,7 @@ pub async fn add_history<'r>(
     if all.is_empty() {
         return Ok(());
     }
-    let both = [Source::Messages, Source::Spans].map(|source| sql(source, &rows::within(&period), None, "''"));
+    let both = [Source::Messages, Source::Spans].map(|source| sql(source, &within(&period), None, "''"));
     let [logged, traced] = Groups::by_source(read(&run(both.join(" union all ")).await?)?);
     for exception in all {
         let known = exception.clone();

@@ -157,7 +157,8 @@ fn plan_copies(mark: &Saved, id: &str, newest: Option<Micros>, copies: &mut Vec<
         return;
     }
     copies.push(Saved { exception: id.to_owned(), closed: None, is_regrouped: true, ..mark.clone() });
-    if mark.closed.is_none() && !copies.iter().any(|copy| is_same_file(copy, mark)) {
+    let is_same_file = |copy: &Saved| copy.service == mark.service && copy.exception == mark.exception;
+    if mark.closed.is_none() && !copies.iter().any(is_same_file) {
         copies.push(Saved { closed: newest, ..mark.clone() });
     }
 }
@@ -170,10 +171,6 @@ async fn write_copies(library: &Library, copies: &[Saved]) {
             break;
         }
     }
-}
-
-fn is_same_file(one: &Saved, other: &Saved) -> bool {
-    one.service == other.service && one.exception == other.exception
 }
 
 /// What is wrong with a mark's file. The message completes the sentence of [`MarkError::Damaged`].
@@ -192,7 +189,7 @@ fn read(item: saved::Item) -> Result<Saved, Unreadable> {
 
 async fn write(library: &Library, mark: &Saved, by: &Permissions) -> Result<(), saved::Error> {
     let text = toml::to_string(mark).map_err(|it| saved::Error::Write(it.to_string()))?;
-    library.set(Kind::Exception, &name_of(&mark.service, &mark.exception), Some(&text), &mark.service, by).await
+    library.set(Kind::Exception, &name_of(&mark.service, &mark.exception), &text, &mark.service, by).await
 }
 
 /// Records a decision about the exception with this ID or name. A `decision` of `None` reopens the exception.

@@ -1,5 +1,5 @@
 //! The SQL for the rows that report exceptions: error messages, the warnings of failed requests, and failed spans.
-use crate::range::{Micros, timestamp};
+use crate::range::{Micros, timestamp, within};
 use crate::version;
 use metlog_model::sql::string;
 use metlog_model::time::HOUR;
@@ -23,10 +23,6 @@ pub enum Source {
     Messages,
     /// The events in the table `spans`.
     Spans,
-}
-
-pub(super) fn within(period: &Range<Micros>) -> String {
-    format!("timestamp >= {} and timestamp < {}", timestamp(period.start), timestamp(period.end))
 }
 
 fn trace_of_message() -> String {

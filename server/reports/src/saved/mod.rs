@@ -122,26 +122,22 @@ impl Library {
         versions.current(kind, Some(names)).await
     }
 
-    /// Writes an item under a name that the caller chooses, or deletes the item if `text` is `None`. The item belongs
-    /// to one logger, and the last write wins. At [`NAMED_MAX`] items, a new item replaces the oldest one if that is
-    /// old enough.
+    /// Writes an item under a name that the caller chooses. The item belongs to one logger, and the last write wins. At
+    /// [`NAMED_MAX`] items, a new item replaces the oldest one if that is old enough.
     pub(crate) async fn set(
         &self,
         kind: Kind,
         name: &str,
-        text: Option<&str>,
+        text: &str,
         logger: &str,
         by: &Permissions,
     ) -> Result<(), Error> {
         let versions = self.writable(by)?;
         let origin = Origin { author: by.user().map(str::to_owned), loggers: Some([logger.to_owned()].into()) };
-        let file = text.map(|text| origin.file(text)).transpose()?;
+        let file = origin.file(text)?;
         for _ in 0..ATTEMPTS {
             let latest = versions.latest(kind).await?;
             let (version, saved_at) = latest.get(name).copied().unwrap_or_default();
-            if saved_at.is_none() && file.is_none() {
-                return Ok(());
-            }
             let kept = latest.iter().filter_map(|(name, (version, at))| Some(((*at)?, name, *version)));
             if saved_at.is_none() && kept.clone().count() >= NAMED_MAX {
                 let is_old = |at: Micros| chrono::Utc::now().timestamp_micros() - at > NAMED_DAYS * 24 * HOUR;
@@ -150,7 +146,7 @@ impl Library {
                 let (_, oldest, version) = kept.min().filter(|(at, ..)| is_old(*at)).ok_or_else(full)?;
                 versions.create(kind, oldest, version.saturating_add(1), None).await?;
             }
-            if versions.create(kind, name, version.saturating_add(1), file.clone()).await? {
+            if versions.create(kind, name, version.saturating_add(1), Some(file.clone())).await? {
                 return Ok(());
             }
         }

@@ -76,9 +76,7 @@ impl Versions {
     /// Lists the versions of all items of a kind. Other files in the directory are ignored.
     async fn list(&self, kind: Kind) -> Result<Listing, Error> {
         let root = self.root(kind);
-        let objects: Vec<ObjectMeta> = in_time(self.store.list(Some(&root)).try_collect())
-            .await
-            .map_err(|error| Error::Read(with_causes(&error)))?;
+        let objects: Vec<ObjectMeta> = read_in_time(self.store.list(Some(&root)).try_collect()).await?;
         let mut listing = Listing::new();
         for object in objects {
             let stem = object.location.filename().and_then(|file| file.strip_suffix(".toml"));
@@ -99,7 +97,7 @@ impl Versions {
         let latest: Vec<_> = listing.filter_map(|(name, mut versions)| Some((name, versions.pop_last()?))).collect();
         let items = stream::iter(latest).map(|(name, (version, object))| self.read(kind, name, version, object));
         let items = items.buffered(CONCURRENT_READS).filter_map(std::future::ready).collect();
-        in_time(async { Ok(items.await) }).await.map_err(|error| Error::Read(with_causes(&error)))
+        read_in_time(async { Ok(items.await) }).await
     }
 
     /// Returns the highest version of each name, with its time, or with `None` for a deletion. Only the listing is
@@ -124,8 +122,7 @@ impl Versions {
     pub(super) async fn get(&self, kind: Kind, name: &str, version: u64) -> Result<Option<Item>, Error> {
         let object = self.list(kind).await?.remove(name).and_then(|mut versions| versions.remove(&version));
         let Some(object) = object else { return Ok(None) };
-        let item = in_time(async { Ok(self.read(kind, name.to_owned(), version, object).await) });
-        item.await.map_err(|error| Error::Read(with_causes(&error)))
+        read_in_time(async { Ok(self.read(kind, name.to_owned(), version, object).await) }).await
     }
 
     async fn read(&self, kind: Kind, name: String, version: u64, object: ObjectMeta) -> Option<Item> {
@@ -193,6 +190,10 @@ impl Versions {
         }
         Ok(())
     }
+}
+
+async fn read_in_time<T>(request: impl Future<Output = object_store::Result<T>>) -> Result<T, Error> {
+    in_time(request).await.map_err(|error| Error::Read(with_causes(&error)))
 }
 
 async fn in_time<T>(request: impl Future<Output = object_store::Result<T>>) -> object_store::Result<T> {
