@@ -1,13 +1,15 @@
-"""Rules that are due together share their listings, and see each row once while segments are being stored."""
+"""Rules that are due together share their listings, as do a page's queries, and they see each row once."""
 
 import json
 import time
 
 import pytest
 from metlog_process import until
+from saved_reports import dashboard
 from stub_store import RemoteMetlog, StubStore
 
 RULES = 30
+PANELS = 24
 SETTINGS = 'store_wait = "30s"\n[warehouse]\ncompactor = "none"\n[fleet]\ntimeout = "30s"\n'
 
 
@@ -58,3 +60,33 @@ def test_a_round_shares_its_listings(binary, tmp_path, window, listings_max):
         with start("server", "serve", f'[web]\nreports = "{tmp_path}/rules"\n') as server:
             assert until("all rules fire", values, 120) == [2] * RULES
             assert listings() <= listings_max
+
+
+def test_a_page_shares_its_listings_and_a_reload_finds_new_objects(binary, tmp_path):
+    sql = "select 'found ' || count(*) as n from messages where timestamp > now() - interval '1 hour'"
+    for number in range(PANELS):
+        (tmp_path / f"count{number}.toml").write_text(
+            f'title = "Count {number}"\nsql = "{sql}"\n[chart]\ntype = "none"\n'
+        )
+
+    def start(name, command, extra="", **options):
+        (tmp_path / name).mkdir()
+        place = (binary, tmp_path / name, store.url, store.options())
+        return RemoteMetlog(*place, name=name, command=command, extra=SETTINGS + extra, **options)
+
+    def listings():
+        return sum(sent.query.get("prefix", "").startswith("warehouse/messages/") for sent in store.requests)
+
+    with StubStore("s3") as store, start("server", "serve", f'[web]\nreports = "{tmp_path}"\n') as server:
+        path = dashboard(server, *[f"count{number}" for number in range(PANELS)])
+        for count in (1, 2):
+            # The listener is gone before the page is loaded, so only a listing can find its row.
+            with start(f"web{count}", "listen", roll="100ms") as web:
+                web.send(web.metlog, [json.dumps({"type": "t"})])
+                until("it is stored", lambda: web.ledger()["stored"] == 1)
+                web.stop()
+            at_start = listings()
+            assert server.get(path).decode().count(f">found {count}<") == PANELS
+            after_page = listings()
+            assert [server.one(sql) for _ in range(PANELS)] == [f"found {count}"] * PANELS
+            assert (after_page - at_start) * 2 < listings() - after_page
