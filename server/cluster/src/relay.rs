@@ -118,7 +118,8 @@ impl Lender for Relay {
         state.work.lock().assisted += 1;
         let lent = || Lent { state: Arc::clone(state), loan: loan.to_owned() };
         tokio::spawn(supervise(working, worker.clone(), lent()));
-        // This future is dropped if the borrower dies, or stops answering the connection's pings.
+        // The returned future is dropped if the borrower dies, or stops answering the connection's pings. The guard
+        // inside the future then ends the loan.
         let guard = lent();
         Ok(Box::pin(end_of(worker).map(|()| drop(guard))))
     }
@@ -216,8 +217,10 @@ fn ended() -> io::Error {
     io::Error::other("its worker has ended")
 }
 
-/// Returns a fingerprint of the executable and of the rules for services. Servers with equal fingerprints compute the
-/// same rows from the same plan. Version numbers do not tell builds apart, so the whole executable is read.
+/// Returns a fingerprint of the executable and of the configured rules that assign rows to services.
+///
+/// Servers with equal fingerprints compute the same rows from the same plan. Version numbers do not tell builds apart,
+/// so the whole executable is read.
 ///
 /// # Errors
 /// If the executable cannot be read.

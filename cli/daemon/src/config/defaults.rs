@@ -50,8 +50,9 @@ impl Defaults {
     /// Returns the data directory, given the file's `data`. Adds a warning for each other directory that has data and
     /// may be meant, unless the file has an absolute path.
     ///
-    /// Releases without `METLOG_DATA` used `./data`, which in the image and the units lies within that variable's
-    /// directory. Such an installation must keep its rows, so the default is the directory that was used last.
+    /// If the file names no directory, the default is `METLOG_DATA`. But releases without that variable used `./data`,
+    /// which in the container image and the systemd units is `$METLOG_DATA/data`. An upgraded installation must keep
+    /// its rows, so of these directories, the one that was used last is chosen.
     pub fn data(&self, typed: Option<PathBuf>, working_directory: &Path, warnings: &mut Vec<String>) -> PathBuf {
         let relative = working_directory.join(DATA);
         let is_absolute = typed.as_ref().is_some_and(|typed| typed.is_absolute());
@@ -59,7 +60,8 @@ impl Defaults {
         let Some(named) = self.data.as_ref().filter(|_| !is_absolute) else { return typed.unwrap_or(relative) };
         let named = working_directory.join(named);
         let mut candidates = vec![named.clone()];
-        // This directory counts without a journal too: `metlog serve` has none, and a new volume may be mounted there.
+        // `$METLOG_DATA/data` is a candidate even if it holds no journal: `metlog serve` writes none, and a new, empty
+        // volume may be mounted there.
         candidates.extend(Some(named.join(DATA)).filter(|nested| nested.is_dir()));
         if has_data(&relative) && !candidates.contains(&relative) {
             candidates.push(relative);
@@ -80,8 +82,9 @@ impl Defaults {
 
     /// Returns the default of `listener.name`, or `None` if the listener is named after its host.
     ///
-    /// The variable replaces a container's ID, which changes with every container. A real host name is replaced only
-    /// if `data` already has the variable's name, because a gateway's token is valid for one name only.
+    /// `METLOG_LISTENER_NAME` is used if the host name is a container's ID, which changes with every container. With a
+    /// real host name, the variable is used only if the directory `data` is already recorded under the variable's name.
+    /// Otherwise the listener would be renamed, and its token for a gateway is valid for one name only.
     pub fn listener_name(&self, hostname: &str, data: &Path) -> Option<String> {
         let is_id = hostname.len() == CONTAINER_ID_DIGITS && hostname.bytes().all(|byte| byte.is_ascii_hexdigit());
         self.name.clone().filter(|name| is_id || Owner::has_name(data, name))

@@ -3,6 +3,10 @@
 //!
 //! `document` parses the file, `values` parses single values, and one module per section defines that section's keys
 //! and defaults. `docker/metlog.toml` documents every key, and a test keeps that file in sync with the code.
+//!
+//! Two programs read the same file format: `metlog`, which has every feature, and `metlog-agent`, a smaller binary
+//! without SQL or a web UI. Both can run a *listener*, which receives data and delivers it to sinks. The main sink is
+//! the *warehouse*, a set of Parquet files in a *store*: a local folder or an object store such as S3.
 mod access;
 mod alert;
 mod defaults;
@@ -66,13 +70,13 @@ pub struct Config {
     pub access: AccessConfig,
     /// The groups that have access through a trusted proxy.
     pub groups: Groups,
-    /// How to reach the other listeners of the warehouse; `None` if the fleet is turned off.
+    /// How to reach the fleet, which is all listeners that write to the same warehouse. `None` if this is turned off.
     pub fleet: Option<fleet::FleetConfig>,
     /// The web UI.
     pub web: WebConfig,
     /// Where alert notifications go.
     pub alert: AlertConfig,
-    /// The mesh agent.
+    /// The probes that measure the network between hosts.
     pub mesh: MeshConfig,
     /// The rules that assign loggers and metrics to services.
     pub services: metlog_read::service::Rules,
@@ -134,7 +138,9 @@ impl Config {
         self.access.is_required() || !self.groups.is_empty()
     }
 
-    /// Returns a warning if a server that was started with `query` lets every listener's host bypass `[access]`.
+    /// Returns a warning if distributed queries let every listener's host bypass `[access]`. Without `query.token`,
+    /// servers accept each other's calls by `fleet.token`, which the listeners have too. `query` has the settings with
+    /// which the server was started.
     pub fn query_token_warning(&self, query: &QueryConfig) -> Option<String> {
         let warning = "query.token is not set, so whoever has fleet.token can read all stored rows, whatever [access] \
                        says: give all servers, and no listener, the same query.token";
@@ -183,7 +189,7 @@ impl Config {
 /// Settings from the machine and the command line.
 #[derive(Debug, Clone)]
 pub struct Context {
-    /// The program that reads the file.
+    /// Whether `metlog` or `metlog-agent` reads the file.
     pub program: Program,
     /// Name of this host.
     pub hostname: String,
@@ -193,9 +199,11 @@ pub struct Context {
     pub addresses: AddressOptions,
     /// The base folder for relative paths.
     pub folder: PathBuf,
-    /// The environment variables, from which the store takes options. With `None`, the store is not checked.
+    /// The environment variables for checking the settings of the warehouse's store, whose client takes options such as
+    /// credentials from them. `None` skips that check, for commands that never open the store.
     pub environment: Option<Vec<(String, String)>>,
-    /// The environment variables, from which keys that the file leaves out take their defaults.
+    /// The environment variables in which to look up defaults such as `METLOG_BIND`, for keys that the file leaves out.
+    /// They are separate from `environment`, because the defaults apply even when the store is not checked.
     pub defaults: Vec<(String, String)>,
 }
 
@@ -249,7 +257,7 @@ pub fn load(file: Option<&Path>, data: Option<&Path>, addresses: &AddressOptions
     load_for(Program::Metlog, file, data, addresses)
 }
 
-/// Like [`load`], for either program.
+/// Like [`load`], but `program` says whether `metlog` or `metlog-agent` is running.
 ///
 /// # Errors
 /// As for [`load`], and if the file has settings that `program` cannot honour.
@@ -307,8 +315,9 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
     sink.finish();
     let (mut listener, mut intake) = listener::read(document, &mut root, data, &sinks.parquet, context, &defaults);
-    // With `acknowledge = "stored"`, a request that has counters waits until their statsd window (one flush interval)
-    // is stored, so default to short windows. Graphite is the exception: carbon needs windows as long as its own steps.
+    // With `acknowledge = "stored"`, a request that has counters is answered only when the counters are stored, which
+    // is after the statsd flush interval ends. So the interval defaults to 1 s, to keep that wait short. With a
+    // Graphite sink it does not, since the interval must match the time between the points that Graphite keeps.
     if intake.acknowledges_stored && !document.sets("statsd.flush_interval") && !document.sets("sink.graphite.address")
     {
         listener.statsd_windows.flush_interval = Duration::from_secs(1);
@@ -316,12 +325,14 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     intake.rules.rules = rules::read(&mut root);
     let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level);
     let (access, groups) = access::read(&mut root, defaults.insecure);
-    // `METLOG_BIND` alone must not show the data to anyone who reaches the port.
+    // `METLOG_BIND` sets the IP address of the default ports, for example to 0.0.0.0 in a container. The query port
+    // gives out the stored data, so it follows that variable only if readers must authenticate or `access.insecure` is
+    // set. Otherwise the query port stays on loopback.
     let may_bind = access::allows_remote(&access, &groups) || defaults.bind.is_loopback();
     let query_ip = if may_bind { defaults.bind } else { Ipv4Addr::LOCALHOST.into() };
     let query = query::read(&mut root, &context.addresses, query_ip);
     let is_default = !document.sets("query.listen") && context.addresses.http.is_none();
-    // The agent has no web UI or SQL that anyone would miss.
+    // Warn that the query port stayed on loopback. `metlog-agent` needs no warning, since it serves no web UI or SQL.
     if !may_bind && is_default && context.program == Program::Metlog {
         default_warnings.push(access::ON_LOOPBACK.to_owned());
     }

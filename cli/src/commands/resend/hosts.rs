@@ -1,10 +1,15 @@
 //! Decides which hosts' rows are sent, and up to what time the table `metrics` has all rows of each host.
 //!
-//! The time matters because a window (one statsd flush interval) without rows is sent as zeros. If the window's rows
-//! have merely not been stored yet, those zeros would overwrite real counts in carbon.
+//! The time matters because `metlog resend` sends a *window* (one statsd flush interval) without rows as zeros. If the
+//! window's rows have merely not been stored yet, those zeros would overwrite real counts in carbon, Graphite's storage
+//! server.
 //!
-//! The table identifies a listener only by host name. Listeners *announce* themselves in the warehouse, and those
-//! announcements link the host name to the listener's state.
+//! The table identifies a *listener*, the process that received a row, only by host name. Listeners *announce*
+//! themselves in the warehouse, and together form the *fleet*. The announcements link a host name to the listener's
+//! state and Graphite settings.
+//!
+//! The choice of hosts matters if several send to the same Graphite *paths* (series names) through an *aggregator*,
+//! which adds up their points. A resend replaces those sums, so it must include every host that had a share in them.
 use super::rows::Span;
 use crate::arguments::ResendOptions;
 use crate::config::Config;
@@ -201,6 +206,8 @@ impl Hosts {
         let has_unannounced = selected.iter().any(|hostname| listeners.of_host(hostname).next().is_none());
         let is_past_range = |hostname: &str| last_window(hostname) >= Some(options.to);
         for listener in listeners.iter().filter(|listener| listeners.may_withhold(&listener.row, range)) {
+            // Missing rows matter only if the listener's host is among those that are sent, or may be. They do not
+            // matter if a listener that cannot be called has already stored a window past the range.
             let is_wanted = match hostname_of(listener) {
                 Some(hostname) if listener.row.state == State::Isolated && is_past_range(hostname) => false,
                 hostname if options.listeners.is_empty() => !hostname.is_some_and(sends_elsewhere),
@@ -213,6 +220,7 @@ impl Hosts {
         }
         let usually_stored = listeners.now - listeners.usual_wait;
         let is_stored = !selected.is_empty() && selected.iter().all(|hostname| is_past_range(hostname));
+        // Without a fleet, no listener can be asked. Assume that the rows of the last `usual_wait` are not stored yet.
         if listeners.known.is_none() && usually_stored < options.to && !is_stored {
             hosts.withholding.push(("the listeners".to_owned(), usually_stored));
         }

@@ -1,4 +1,7 @@
 //! The boundaries between stages: the library's shuffle, and the node that brings all servers' rows to the coordinator.
+//!
+//! A stage is a part of a query's plan that every server runs on its own share of the rows. A shuffle redistributes the
+//! rows between the servers by a hash of their keys. "The library" is `datafusion-distributed`.
 use crate::nodes::{Plan, with_inputs};
 use crate::worker::{Member, Rows};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -59,7 +62,8 @@ pub(super) fn gather(member: &Arc<Member>, task: Plan, servers: usize, like: &Pl
         rows: Mutex::new(Some(rows_of(Arc::clone(member), Arc::new(distributed)))),
         properties: Arc::new(properties),
     });
-    // A repartition holds rows back until a batch is full, so a limit above it would wait for the slowest server.
+    // Apply the limit here, below the repartition that is added next. A repartition holds rows back until a batch is
+    // full, so a limit above it would wait for the slowest server even when enough rows have arrived.
     if let Some(limit) = like.fetch().filter(|_| like.output_ordering().is_none()) {
         plan = Arc::new(LocalLimitExec::new(plan, limit));
     }
@@ -87,7 +91,8 @@ fn is_unknown(key: &Arc<dyn PhysicalExpr>) -> bool {
 fn rows_of(member: Arc<Member>, distributed: Plan) -> Rows {
     let started = async move {
         let rows = execute_stream(distributed, member.coordinator_context()?)?;
-        // The library reports a task that could not be sent only after the last row, which would never come.
+        // The library reports a task that could not be sent only after the last row, which would never come. So wait
+        // for the first recorded failure alongside each batch.
         let next = |(mut rows, member): (SendableRecordBatchStream, Arc<Member>)| async move {
             let batch = tokio::select! {
                 batch = rows.try_next() => batch?,

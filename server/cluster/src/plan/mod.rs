@@ -15,6 +15,10 @@
 //! ```
 //!
 //! A large final aggregate or sort-merge join is distributed too, with inputs that are shuffled between the servers.
+//!
+//! The *coordinator* is the worker that received the query. Only it has the *hot rows*, which are not stored in the
+//! warehouse yet. A *stage* is a part of the plan that every server runs, and "the library" is
+//! `datafusion-distributed`, which runs the stages.
 mod gather;
 mod roles;
 mod shares;
@@ -154,8 +158,9 @@ impl<'p> Planner<'p> {
             self.notes.push(format!("on {} servers: {what}", self.servers.len()));
         }
         let Some(sort) = node.downcast_ref::<SortExec>() else { return self.limit_again(node, task) };
-        // Each server sends its top rows, and a second sort picks the overall top rows. The second sort is a new node,
-        // because the dynamic filter of the original belongs to the scans on the servers.
+        // Each server sends its top rows, and a second sort picks the overall top rows. A sort with a limit updates a
+        // dynamic filter, by which the scans below skip rows that cannot make the top. The second sort must not share
+        // that filter with the servers' scans, so it is a new node and not a copy of the original.
         let candidates = self.gathered(Placed::Everywhere(task), sort.input())?;
         let again =
             SortExec::new(sort.expr().clone(), candidates).with_preserve_partitioning(sort.preserve_partitioning());

@@ -3,6 +3,9 @@
 //!
 //! The worker either coordinates the attempt, or was lent to the coordinator by another server. The *loan* of workers
 //! lasts as long as the attempt. "The library" is `datafusion-distributed`.
+//!
+//! The query's plan is cut into *stages*. A *task* is one stage's work on one server, and its output has several
+//! partitions, which other workers fetch chunk by chunk.
 use super::channel::{Resolver, url_of};
 use super::outlet::{Chunk, Outlet};
 use super::pace::Pace;
@@ -39,14 +42,17 @@ use uuid::Uuid;
 
 pub(crate) struct Member {
     pub(crate) codec: Codec,
+    /// The ID of the loan, which is the same on all servers.
     pub(crate) loan: String,
     /// The coordinator's server, followed by the servers that have lent a worker. Set only on the coordinator.
     pub(crate) servers: OnceCell<Vec<Peer>>,
+    /// How long this worker's own tasks took, and which other servers it still waits for.
     pub(super) pace: Mutex<Pace>,
     process: Arc<Process>,
     attempt: Arc<Attempt>,
     /// The index of this worker's server in the attempt. A lent worker learns the index from the first task.
     place: AtomicUsize,
+    /// The number that the next stage gets.
     stages: AtomicUsize,
     /// `None` once the member has left.
     running: Mutex<Option<Running>>,
@@ -234,9 +240,12 @@ impl Member {
         self.error()
     }
 
+    /// Fails the attempt if the coordinator has waited for another server `patience` longer than it would have needed
+    /// to do all the work alone. The query can then start over without the other servers.
     pub(crate) fn fail_if_lagging(&self, patience: Duration) {
         let Some(servers) = self.servers.get() else { return };
-        // Finishing a small or cached share early does not show that this server would read another's share faster.
+        // This server may have finished early only because its share of the scan was small or cached. So unless
+        // `patience` is zero, another server lags only if it has read fewer bytes than this one fetched from the store.
         let uncached = self.scanned_here().bytes.min(self.attempt.fetched_bytes());
         let read_by = |server: &Peer| self.scanned_by_others.lock().get(&server.id).map_or(0, |read| read.bytes);
         for place in self.pace.lock().lagging(servers.len(), patience) {

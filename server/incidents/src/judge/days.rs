@@ -31,8 +31,8 @@ pub(super) fn on_earlier_days(time: &Range<Micros>) -> Daily<Range<Micros>> {
     DAYS.map(|days| time.start - SLACK - days * DAY..time.end + SLACK - days * DAY)
 }
 
-/// Returns the whole hours that are read of each day. The last hour only shows whether traffic came back, which tells
-/// an outage from the end of that day.
+/// Returns the whole hours that are read of each earlier day. They include one extra hour at the end, which only shows
+/// whether traffic came back after a pause. If it did, the pause may be an outage, and not the day's end.
 pub(crate) fn times(system: &System) -> Daily<Range<Micros>> {
     on_earlier_days(&(system.read_from..(system.observed.end - 1).div_euclid(HOUR) * HOUR + 2 * HOUR))
 }
@@ -43,8 +43,11 @@ pub(super) fn is_weekend_somewhere(at: Micros) -> bool {
     [at - DAY / 2, at + DAY / 2].into_iter().any(|local| matches!(local.div_euclid(DAY).rem_euclid(7), 2 | 3))
 }
 
-/// Returns the second worst day, or the only one, since a fault may have filled all the hours of the worst. If today
-/// `may_be_day_off`, a week ago is believed by itself until there is a second week.
+/// Returns the value of the typical day: the second worst by `badness`, or the only one. The worst day is not trusted,
+/// since a fault may have filled all of its hours.
+///
+/// If today `may_be_day_off`, only the same weekday is comparable. So while there is no day from two weeks ago, the day
+/// from a week ago counts twice, and is chosen even if it is the worst.
 pub(super) fn typical<T: Copy>(days: Daily<Option<T>>, may_be_day_off: bool, badness: impl Fn(&T) -> f64) -> Option<T> {
     let [.., week_ago, two_weeks_ago] = days;
     let second_week = week_ago.filter(|_| may_be_day_off && two_weeks_ago.is_none());
@@ -70,7 +73,8 @@ impl Oddity {
         self.time.end - self.time.start
     }
 
-    /// Returns those of `all` that are at least a quarter as large, since restarts do not make a long outage usual.
+    /// Returns the oddities in `all` that are at least a quarter as large as this one, by share times length. Smaller
+    /// ones are no recurrence: brief daily restarts must not make a long outage look usual.
     fn alike<'o>(&self, all: &'o [Oddity]) -> impl Iterator<Item = &'o Oddity> {
         let size = |it: &Oddity| it.share * it.length() as f64;
         all.iter().filter(move |other| FACTOR * FACTOR * size(other) >= size(self))
@@ -84,8 +88,9 @@ impl Oddity {
         near.iter().any(|it| 2 * overlap(it) >= self.length().max(it.length()) || it.days_ago != near[0].days_ago)
     }
 
-    /// Returns true if there are more such oddities than `days`, or than three. Brief ones within [`SLACK`] count as
-    /// one, as in a crash loop. `all` must be ordered by day and time.
+    /// Returns true if oddities of this size are a habit at any time of day: `all` has more of them than there are
+    /// `days` with rows, or more than three. Brief ones within [`SLACK`] count as one, since they may be a single crash
+    /// loop. `all` must be ordered by day and time.
     pub(super) fn is_frequent(&self, all: &[Oddity], days: usize) -> bool {
         let mut separate = Vec::from_iter(self.alike(all));
         separate.dedup_by(|next, first| {

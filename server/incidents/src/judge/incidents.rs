@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// services. A starved service makes its neighbours a little slower too.
 const SIDE_EFFECT: f64 = 0.25;
 
-/// A finding, together with the verdict of the traces.
+/// A finding, which is a period in which a service had one symptom, together with what the traces say about its cause.
 #[derive(Debug, Clone)]
 pub(crate) struct Explained {
     pub(crate) finding: Finding,
@@ -211,8 +211,8 @@ impl Diagnosis {
         self.origins.iter().flat_map(Trouble::current).flat_map(|finding| &finding.environments).collect()
     }
 
-    /// Returns the worst harm among the findings that justify paging somebody, or else the worst harm of all. Returns
-    /// `None` if no requests or jobs suffer.
+    /// Returns the worst harm among the findings that *page*, that is, justify notifying somebody at once. If none
+    /// does, returns the worst harm of all. Returns `None` if no requests or jobs suffer.
     ///
     /// Findings that began together page together. Otherwise one fault would be notified again as each of its symptoms
     /// becomes certain.
@@ -235,9 +235,9 @@ impl Diagnosis {
         harms.max_by(|one, two| rank(one).cmp(&rank(two)).then(one.size.total_cmp(&two.size)))
     }
 
-    /// Returns true if a silence is certainly an outage. A brief silence may only mean that rows are late. The outage
-    /// is certain if calls to the service fail, or if the service's callees lack requests too while other services'
-    /// spans still arrive.
+    /// Returns true if a silence, in which a service's requests have stopped, is certainly an outage. A brief silence
+    /// may only mean that rows are late. The outage is certain if calls to the service fail, or if the service's
+    /// callees lack requests too while other services' spans still arrive.
     ///
     /// The other services' spans only have to show that not all rows stopped together. They need not cover the whole
     /// [`CLEAR_OUTAGE`], or the alert would wait for the next request of a quiet service.
@@ -326,8 +326,9 @@ fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained>
     match effect.symptom() {
         // A service falls silent when its caller stops. If calls to the service fail, the service itself is the cause.
         Symptom::Silent | Symptom::LessTraffic if !concurrent.clone().any(is_blamed) => concurrent.find(|other| {
-            // A caller whose failures seem to be its own may be failing because this service is gone. Only client
-            // spans, which would show the failed calls, can rule that out.
+            // Do not blame a failing caller too early: its failures may look like its own and yet come from this
+            // service being gone. That is ruled out only if the traces name another cause, or if the caller records
+            // client spans, which would have shown the failed calls.
             let is_elsewhere = |cause: &Node| *cause != other.service() || effect.verdict.has_client_spans;
             let is_stopped = other.symptom().lacks_rows() || other.verdict.cause.as_ref().is_some_and(is_elsewhere);
             let is_caller =
@@ -338,7 +339,8 @@ fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained>
         Symptom::Behind => {
             concurrent.find(|it| it.service() == service && it.symptom() == Symptom::Slow && !it.is_of_calls())
         }
-        // Some clients connect in the background, so their failures are in no request's trace.
+        // Some clients connect in the background, so their failed calls are in no request's trace, and the traces blame
+        // the service itself. Failing background calls that began at the same time are the better explanation.
         Symptom::Failing if is_blamed(effect) && !effect.is_of_calls() => concurrent.find(|other| {
             let is_failed_call = other.verdict.is_detached && other.symptom() == Symptom::Failing;
             is_failed_call && other.service() == service && other.began_within(CALM, effect)
@@ -366,9 +368,9 @@ fn with_silences_joined(incidents: impl Iterator<Item = Diagnosis>) -> Vec<Diagn
     joined
 }
 
-/// Turns lone troubles into companions of an incident that began at the same time. `follows` selects the troubles that
-/// may become companions. A trouble is attached only if exactly one incident fits, or if exactly one of several fitting
-/// incidents has the same symptoms.
+/// Turns incidents that consist of a single trouble into companions of another incident that began at the same time.
+/// `follows` selects the troubles that may become companions. A trouble is attached only if exactly one incident fits,
+/// or if exactly one of several fitting incidents has the same symptoms.
 fn attach(incidents: &mut Vec<Diagnosis>, system: &System, follows: impl Fn(&Explained) -> bool) {
     let is_follower = |incident: &Diagnosis| {
         let is_deployed = releases::deploy(system, &incident.worst.finding).is_some();

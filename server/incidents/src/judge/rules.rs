@@ -180,6 +180,7 @@ pub(super) struct Judged {
     pub(super) usual: f64,
     /// The share in the baseline, if there is one.
     pub(super) measured: Option<f64>,
+    /// How many bad samples usually come together in a burst. A burst is only as much evidence as one sample.
     pub(super) clump_size: f64,
 }
 
@@ -188,9 +189,10 @@ pub(super) struct Judged {
 fn episodes(symptom: Symptom, mut minutes: Vec<Tally>, shares: Shares, end: Micros, past: Past) -> Judged {
     let Past { known, earlier } = past;
     let baseline = earlier.or_else(|| baseline::of_recent(&minutes));
-    // The true share may well be higher by a standard error.
+    // The baseline is measured from few bad samples, so add one standard error as a margin for chance.
     let likely = baseline.map(|samples| samples.expected_share() + samples.bad.sqrt() / samples.all);
     let usual = known.map(|it| it.usual).or(likely).unwrap_or(1.0).max(USUAL_MIN);
+    // A baseline from before the recent minutes is trusted even if it is bad, up to the share of an outage.
     let always = if earlier.is_some() { shares.always.max(OUTAGE) } else { shares.always };
     let expected = usual.min(always);
     let bar = (FACTOR * expected).clamp(shares.least, always);

@@ -1,5 +1,10 @@
-//! Runs the rules over all services and collects the [`Finding`]s. Also continues the findings of earlier runs, which
-//! are called judgements.
+//! Runs the rules over all services and collects the [`Finding`]s, each a period in which a service had one symptom.
+//!
+//! One run is called a *judgement*, and reads only the last few hours. A fault can last longer, so a judgement also
+//! continues the findings of earlier ones, which remember what was usual before the fault.
+//!
+//! Missing requests come in three forms. In a *silence* they have stopped, or only a *trickle* of under a tenth is
+//! left. In a *drop*, at most a third is left. A finding *pages* if it is urgent enough to notify somebody at once.
 use super::figures::{Figures, Micros, Minutes, during, last_row, merged};
 use super::findings::{Extent, Finding, Measure, Usually};
 use super::harm::{CLEAR_OUTAGE, Harm, LASTING, Severity};
@@ -17,8 +22,8 @@ use std::collections::BTreeSet;
 /// A finding younger than this is not continued but judged anew each time, since late rows may still change the result.
 /// A drop in traffic pages only at this age.
 pub(super) const SETTLED: Micros = 15 * MINUTE;
-/// A silence is a time in which requests have stopped. The silence of a single operation counts only if the operation
-/// had this share of the service's requests. Smaller operations come and go.
+/// The silence of a single operation counts only if the operation had this share of the service's requests. Smaller
+/// operations come and go.
 const MISSED_SHARE: f64 = 0.25;
 
 /// Returns all findings, ordered by [rank](Finding::rank). `recalled` has the findings of earlier judgements, with the
@@ -33,7 +38,8 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
         findings.extend(judge(service, Measure::Requests));
         findings.extend(judge(service, Measure::Waits));
         if !system.is_partial {
-            // Scrapes may be a minute apart, and one may fail, so a brief silence of a scraped service proves nothing.
+            // A service with `charts` is known from scraped Prometheus histograms. Scrapes may be a minute apart, and
+            // one may fail, so a brief silence of such a service proves nothing.
             let is_long = |it: &Finding| it.episode.until.unwrap_or(end) - it.episode.since > CALM;
             let is_certain = |it: &Finding| sent.charts.is_none() || is_long(it) || is_clear_outage(system, it);
             findings.extend(silences(system, service, sent).into_iter().filter(is_certain));
@@ -75,8 +81,8 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
     findings
 }
 
-/// Returns the environments of a finding's spans. Metrics and logs are not judged by environment, and stand for all
-/// that the service names.
+/// Returns the environments that a finding covers. Spans are judged separately for each environment. Metrics and logs
+/// are not, so a finding from those covers every environment that the service names.
 fn environments(system: &System, finding: &Finding) -> BTreeSet<String> {
     let Some(sent) = system.services.get(&finding.service) else { return BTreeSet::new() };
     if finding.measure == Measure::Messages || (finding.measure == Measure::Requests && sent.source != Source::Spans) {
@@ -106,8 +112,8 @@ fn remove_overlaps(findings: &mut Vec<Finding>, end: Micros) {
     }
 }
 
-/// Returns true if a silence cannot be the end of the day, because the service's scrapes fail, its health checks have
-/// stopped too, or its requests were in trouble just before.
+/// Returns true if a service's silence cannot be its ordinary nightly pause, because something else is wrong too: its
+/// scrapes fail, its health checks have stopped as well, or its requests were failing or slow just before.
 fn is_more_wrong(system: &System, silence: &Finding, all: &[Finding]) -> bool {
     let Some(sent) = system.services.get(&silence.service) else { return false };
     let since = silence.episode.since;
@@ -117,7 +123,8 @@ fn is_more_wrong(system: &System, silence: &Finding, all: &[Finding]) -> bool {
     let is_unchecked = last_probe.is_some_and(|at| (since - LASTING..since + SILENCE_MIN).contains(&at));
     let was_trouble = |other: &Finding| {
         let time = other.episode.time();
-        // A brief finding is not remembered after its end, although its alert may still be open.
+        // `has_paged` alone would miss some trouble: a brief finding is not remembered after its end, although its
+        // alert may still be open. So an ended finding also counts if it lasted long enough to page.
         let had_lasted = other.episode.until.is_some_and(|until| until - time.start > LASTING) && other.weight > 0.0;
         let is_own = other.service == silence.service && !matches!(other.measure, Measure::Calls(_));
         let is_near = time.start < since && time.end > since - SETTLED;
@@ -148,11 +155,15 @@ fn continue_finding(system: &System, earlier: &Finding, findings: &mut Vec<Findi
         measure => Series::all(system, &earlier.service, measure).iter().find_map(|series| series.resume(earlier)),
     };
     let Some(resumed) = resumed else {
+        // The series has no rows any more. A finding that has paged stays open, since only served requests can show
+        // that the service has recovered.
         let awaits_users = earlier.has_paged && earlier.measure == Measure::Requests && earlier.episode.until.is_none();
         findings.extend(awaits_users.then(|| earlier.clone()));
         return;
     };
     findings.retain(|it| !it.is_of_same_series(earlier) || it.episode.time().end <= earlier.episode.time().start);
+    // There are three cases: a finding with another beginning is new. One that began before the rows that were read
+    // keeps its remembered details. Any other has been computed afresh, and keeps only its origin and deploy.
     findings.extend(resumed.into_iter().map(|it| match it.episode.since {
         since if since != earlier.episode.since => Finding { read_from: system.read_from, ..it },
         since if since < system.read_from => Finding {
@@ -204,8 +215,10 @@ fn is_clear_outage(system: &System, silence: &Finding) -> bool {
     is_whole && reported_until.min(system.observed.end) - silence.episode.since >= CLEAR_OUTAGE
 }
 
-/// Rates an open finding that has no bad requests to count. All but a whole service's silence get a small size, so that
-/// their alerts hide no further fault.
+/// Rates the harm of an open finding that has no bad requests to count, such as a silence.
+///
+/// The harm's `size` is the share of requests that suffer. It is 1 only if the whole service is silent. The other
+/// findings get a small size, so that a further fault still counts as worse and is not hidden by the open alert.
 fn harm_without_rows(system: &System, finding: &Finding) -> Option<Harm> {
     let age = system.observed.end - finding.episode.since;
     let is_dead = || !finding.may_be_daily && (age >= LASTING || is_clear_outage(system, finding));
@@ -321,11 +334,14 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
             let [recent, before] = [requests, &earlier.requests].map(|all| of_users(all, environment, name));
             for finding in find(Measure::Requests, &recent, &before, name.is_none()) {
                 let since = finding.episode.since;
-                // An operation can go on under another name, but all of them only in another environment.
+                // A rename is no silence. So look for a successor whose first row came at about the time of the
+                // silence. For one operation, any other operation can be the successor. For a whole environment, the
+                // successor must be in another environment.
                 let heirs = requests.iter().filter(|(it, _)| name.is_some() || it.environment != *environment);
                 let near = since.max(system.read_from + 2 * LASTING) - LASTING..since + CALM;
                 let is_renamed = heirs.filter_map(|(_, minutes)| minutes.keys().next()).any(|at| near.contains(at));
-                // A silence that has ended must not hide an open one: only health checks or a trickle may be back.
+                // A wider silence that has ended does not cover a narrower one that is still open. The wider one may
+                // have ended only because health checks or a trickle came back.
                 let is_open = finding.episode.until.is_none();
                 let covers = |wider: &Finding| {
                     wider.episode.overlaps(&finding.episode) && (wider.episode.until.is_none() || !is_open)

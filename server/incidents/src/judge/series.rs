@@ -1,5 +1,9 @@
 //! Looks for failures and slowness in a series: the operations that share a service, an environment and a [`Measure`],
 //! such as the requests to `api` in production. The operations are judged together, and one by one.
+//!
+//! Each operation has a [`Baseline`], which is its usual failures and durations. A request is *bad* if it failed or was
+//! slow, and a period with too many bad requests is an [`Episode`]. `rules` finds the episodes, and this module turns
+//! each into a [`Finding`] by adding what it affects. A finding *pages* if it justifies notifying somebody at once.
 use super::baseline::{self, Baseline};
 use super::figures::{Figures, Micros, Minutes, during, last_row, merged, quantiles};
 use super::findings::{Extent, Finding, Measure, Outcome, Usually};
@@ -24,6 +28,7 @@ pub(crate) const WAIT_MIN: f64 = 10_000.0;
 struct Member<'s> {
     name: &'s String,
     minutes: &'s Minutes,
+    /// True if the operation is a health check.
     is_probe: bool,
     baseline: Baseline,
 }
@@ -46,6 +51,8 @@ struct Question<'q> {
 }
 
 impl Question<'_> {
+    /// Returns what makes one of the operation's requests bad. A continued finding keeps its original limit for slow
+    /// requests, since the baseline may by now include the slowdown.
     fn criterion(&self, member: &Member<'_>) -> Bad {
         let kept = self.earlier.and_then(|finding| finding.outcomes.get(member.name)).map(|it| it.criterion);
         let limit = member.baseline.durations.map_or(NO_LIMIT, baseline::Durations::limit);
@@ -130,7 +137,9 @@ impl<'s> Series<'s> {
         let mut findings = Vec::from_iter(judged.episodes.iter().copied().map(finding));
         let Some(open) = findings.pop_if(|it| it.episode.until.is_none()) else { return findings };
         let minutes = merged(members.iter().map(|member| member.minutes));
-        // Once somebody was paged, time passes only while the service answers users. A dead service has not recovered.
+        // Below, a finding ends or is dropped once its rows have been missing for a while. But rows are also missing if
+        // the service has died, which is no recovery. So for a finding that has paged, that while is measured only up
+        // to the service's last user request.
         let users = self.members.iter().filter(|member| !member.is_probe).map(|member| member.minutes);
         let awaits_users = open.has_paged && self.measure == Measure::Requests;
         let now = if awaits_users { last_row(users).unwrap_or(open.episode.since) } else { end };
@@ -138,7 +147,7 @@ impl<'s> Series<'s> {
         let is_part = question.operation.is_some() || self.measure != Measure::Requests;
         match silence::given_up(&minutes, open.episode.since, now).filter(|_| is_part) {
             Some(until) => findings.push(finding(Episode { until: Some(until), ..open.episode })),
-            // Nothing has shown for a long time whether the fault persists.
+            // Drop the finding, since no rows have shown for a long time whether the fault persists.
             None if now - last_row([&minutes]).unwrap_or(open.episode.since) > 2 * SETTLED => (),
             None => findings.push(open),
         }

@@ -1,10 +1,15 @@
-//! Finds the periods in which requests or messages have stopped, or are far fewer than the sender's [`Habits`] suggest.
+//! Finds the periods in which a sender's rows, which are its requests or log messages, have stopped or are far fewer
+//! than usual. A sender is a service, or some of its operations.
 //!
 //! | of the usual 100 requests a minute, there are | result |
 //! |---|---|
 //! | none for over a minute | a silence |
 //! | 5 for three minutes | a silence with a trickle |
 //! | 25 for five minutes | a drop |
+//!
+//! The *recent* rows are those of the last few hours. What is usual comes from the sender's [`Habits`], which are
+//! learned from the same hours on a few *earlier days*. `count` estimates the real number of rows, and `samples` is the
+//! number that was stored after sampling. Only the samples count as statistical evidence.
 use super::days::{DAYS, SLACK, is_weekend_somewhere};
 use super::figures::{Figures, Micros, Minutes};
 use super::harm::LASTING;
@@ -78,7 +83,8 @@ impl<'t> Traffic<'t> {
     /// only from a week ago was retired, or ran once. Neither case is a silence.
     pub(super) fn absence(&self) -> Option<Silence> {
         let silence = self.judge(0, self.system.read_from, 0)?;
-        // The hour that is read beyond the slack may already belong to the next working day.
+        // Earlier days are read for an hour longer than `SLACK` past the present time of day. Rows in that extra hour
+        // may be the start of the next working day, so a day counts as busy only if it has rows before that hour.
         let was_busy = |day: &Vec<Rows>| day[0].first < self.system.observed.end + SLACK;
         let [yesterday, earlier, week_ago, _] =
             self.habits().days.each_ref().map(|it| it.as_ref().is_some_and(was_busy));
@@ -88,7 +94,7 @@ impl<'t> Traffic<'t> {
         is_missed.then_some(Silence { is_unusual, ..silence })
     }
 
-    /// Returns the periods in which rows kept coming, but had [`DROPPED`].
+    /// Returns the periods in which rows kept coming, but at no more than the share [`DROPPED`] of their usual rate.
     pub(super) fn drops(&self) -> Vec<Silence> {
         let mut drops: Vec<Silence> = Vec::new();
         for at in (SETTLED / MINUTE) as usize..self.recent.len() {
@@ -113,7 +119,8 @@ impl<'t> Traffic<'t> {
         let minutes = (time.end - since) as f64 / MINUTE as f64;
         let own = &later[..later.partition_point(|rows| rows.first < time.end)];
         let samples: f64 = own.iter().map(|rows| rows.samples).sum();
-        // Rows must not come in bursts. A thin remainder has fewer samples than minutes, and cannot fill them all.
+        // In a drop, rows keep coming in at least half of the minutes; bursts with long gaps do not count. If there are
+        // fewer samples than minutes, half as many minutes as samples are enough.
         let keeps_coming = own.len() >= BUSY_MINUTES_MIN && FACTOR * own.len() as f64 >= minutes.min(samples);
         if !keeps_coming || time.end - since <= self.habits().pause_max(since).saturating_add(self.running(since)) {
             return None;
@@ -121,7 +128,8 @@ impl<'t> Traffic<'t> {
         let Expected { usual, least, is_agreed } = self.habits().expected(before, &time).or_else(|| {
             let starts = (before[0].first..since - LASTING).step_by(MINUTE as usize);
             let least = starts.map(|start| self.rate(start..start + LASTING)).fold(rate, f64::min);
-            // Without earlier days, a gradual fall may be the evening.
+            // Without earlier days, a gradual fall may be the ordinary decline in the evening. So only a sudden fall
+            // from a steady rate counts.
             let first = count_in(later, since..since + LASTING);
             let is_sudden =
                 FACTOR * least > rate && FACTOR * (first + first.sqrt()) < least * (LASTING / MINUTE) as f64;
@@ -129,8 +137,10 @@ impl<'t> Traffic<'t> {
         })?;
         let came: f64 = own.iter().map(|rows| rows.count).sum();
         let standard_error = came / samples.sqrt();
-        // At dawn, the emptiest time nearby has little more than half of the usual rows. So a loss that is certain in
-        // other ways only has to stay below the level at which it would end.
+        // The rows must also be clearly fewer than `least`, the earlier days' lowest count within an hour of this time:
+        // normally under half of it. But while traffic rises at dawn, `least` is itself little more than half of the
+        // usual count, which would hide a real drop. So if the days agree and the drop has lasted, two thirds of
+        // `least` is the limit.
         let share_max = if is_agreed && time.end - since >= SETTLED { FACTOR * DROPPED } else { 1.0 / FACTOR };
         let has_dropped = came - standard_error <= DROPPED * usual && came + 2.0 * standard_error < share_max * least;
         has_dropped.then_some(Silence {
@@ -185,7 +195,9 @@ impl<'t> Traffic<'t> {
         let time = since..until.unwrap_or(self.system.observed.end);
         let length = time.end - time.start;
         let habits = (length > SILENCE_MIN).then(|| self.habits())?;
-        // Against signs of a death, the lulls of a single day prove nothing. Failing scrapes also leave no slack.
+        // Normally, a pause is allowed if the sender's habits have such pauses. Two signs that the sender has died
+        // override the habits, except for a job with long scheduled pauses. If its scrapes fail, no habitual pause is
+        // allowed. If its health checks have stopped, the pauses of just one earlier day are not trusted.
         let is_job = habits.is_scheduled && habits.pause_max(since) > LASTING;
         let is_last = from > 0 && from == self.recent.len() && !is_job;
         let is_down = is_last && self.is_down;
@@ -197,15 +209,18 @@ impl<'t> Traffic<'t> {
         let before = &self.recent[..from];
         let last_minutes = &before[from.saturating_sub(2 * BUSY_MINUTES_MIN)..];
         let by_days = habits.expected(before, &time).filter(|it| !doubts_days || FACTOR * it.least > it.usual);
+        // The number of rows that should have come in `time`. With `from == back`, none came at all.
         let expected = match &by_days {
             Some(by_days) if is_down => by_days.usual,
             Some(by_days) if from == back && from >= 2 * BUSY_MINUTES_MIN => {
-                // The emptiest time of a thin day is low by chance, so a lasting pause is measured by the likely rate.
-                // Its first minute is left out, since late rows may follow an ordinary pause.
+                // With little traffic, the earlier days' lowest count is low by chance, and would excuse any pause. So
+                // for a lasting pause, expect the recent or usual rate, up to twice that lowest count. The pause's
+                // first minute is left out, since its rows may only be late.
                 let rate = (self.rate(since - SETTLED..since) / MINUTE as f64).max(by_days.usual / length as f64);
                 let likely = if length >= LASTING { rate * (length - SILENCE_MIN) as f64 } else { 0.0 };
                 let expected = likely.max(by_days.least).min(FACTOR * by_days.least);
-                // Traffic that has already dropped has longer pauses than the earlier days had.
+                // Expect no more than the rate just before the pause. Traffic that has already dropped has longer
+                // pauses than the earlier days had.
                 expected.min(highest_rate(last_minutes)? * length as f64)
             }
             Some(by_days) => by_days.least,

@@ -1,5 +1,10 @@
-//! Works out a sender's usual traffic: how many rows to expect at some time, and how long the sender may pause. The
-//! outages of the earlier [`days`] are filled in first.
+//! Works out the usual traffic of a sender, which is a service or some of its operations: how many rows (requests or
+//! messages) to expect at some time, and how long the sender may pause.
+//!
+//! Both are learned from the same hours on a few earlier [`days`], whose rows are counted in *buckets* of several
+//! minutes. A *hole* is a time in which a day lacks far more rows than chance explains. A hole that recurs is a habit.
+//! Any other was an outage, and is filled in at the day's mean rate so that it does not make outages look usual. The
+//! *typical* day is the second worst, since the worst may have had a fault throughout.
 //!
 //! How long a pause may be depends on the pauses that the sender ordinarily makes:
 //!
@@ -36,7 +41,9 @@ pub(super) const TRICKLE: f64 = 0.1;
 pub(super) struct Rows {
     pub(super) first: Micros,
     pub(super) last: Micros,
+    /// The estimated number of rows before sampling.
     pub(super) count: f64,
+    /// The number of rows that were stored.
     pub(super) samples: f64,
 }
 
@@ -84,8 +91,10 @@ fn filling(day: &[Rows], hole: &Range<Micros>) -> Option<Rows> {
     (part <= FACTOR).then_some(filling)
 }
 
-/// Returns the buckets that may border a hole: those with over half of the median count. Where traffic fades into the
-/// night or rises from it, any bucket counts that is more than a trickle and does not lie between far busier ones.
+/// Returns the buckets with ordinary traffic, between which holes are looked for.
+///
+/// A bucket with over half of the median count is ordinary. So is a smaller one that is more than a trickle, unless the
+/// day has far busier buckets both before and after it. This keeps the quiet dawn and evening from being holes.
 fn busy_buckets(day: &[Rows]) -> Vec<Rows> {
     let usual = median(day.to_vec(), |rows| rows.count).map_or(0.0, |rows| rows.count);
     let busy = day.iter().enumerate().filter(|&(at, rows)| {
@@ -103,7 +112,8 @@ fn holes(day: &[Rows], days_ago: i64) -> Vec<Oddity> {
     let holes = busy.windows(2).filter_map(|two| {
         let time = Some(two[0].last + 1..two[1].first).filter(|time| time.end - time.start > SILENCE_MIN)?;
         let by_day = filling(day, &time)?;
-        // At dawn, traffic wavers far below the day's mean, without any hole.
+        // Expect the lower of the day's mean rate and the rate of the neighbouring buckets. By the mean alone, the low
+        // and uneven traffic at dawn would look like holes.
         let by_neighbours = rate(two[0]).max(rate(two[1])) * (time.end - time.start) as f64;
         let shortfall = by_day.count.min(by_neighbours) - FACTOR * count_in(day, time.clone());
         (FACTOR * shortfall * by_day.samples / by_day.count >= SAMPLES_MIN).then_some(time)
@@ -135,6 +145,7 @@ pub(super) struct Habits<'h> {
     pub(super) days: Daily<Option<Vec<Rows>>>,
     /// The longest pause that is ordinary at any time of day.
     pause: Micros,
+    /// True if the sender runs at fixed intervals, like a cron job.
     pub(super) is_scheduled: bool,
 }
 
@@ -142,7 +153,9 @@ impl<'h> Habits<'h> {
     pub(super) fn new(system: &'h System, recent: &[Rows], earlier: &[Rows]) -> Habits<'h> {
         let mut days: Daily<Option<Vec<Rows>>> = Daily::default();
         let mut found = Vec::new();
-        // A daily pause may reach beyond the hours that were read on one day, and not on another.
+        // The quiet times against which a hole is checked for being daily. Besides the holes, these are the empty times
+        // at both ends of each day's hours, since a daily pause may be a hole on one day and reach beyond the hours
+        // that were read on another.
         let mut lulls = Vec::new();
         for ((day, time), days_ago) in days.iter_mut().zip(days::times(system)).zip(DAYS) {
             let ago = days_ago * DAY;
@@ -156,7 +169,8 @@ impl<'h> Habits<'h> {
         }
         lulls.extend(found.iter().cloned());
         let todays = holes(recent, 0);
-        // Today's last brief holes may be the crash loop that is being judged.
+        // Today's holes count towards the habits too, except for brief ones in the last hour. Those may be a crash loop
+        // that is going on now, which must not become its own excuse.
         found.extend(todays.iter().filter(|it| !it.is_brief || it.time.start < system.observed.end - SLACK).cloned());
         let count = days.iter().flatten().count();
         let usual_today = found.iter().filter(|it| it.days_ago == 0 && it.is_frequent(&found, count));
@@ -170,7 +184,8 @@ impl<'h> Habits<'h> {
                 }
             }
         }
-        // Today stands in for missing days. Its holes were outages if the sender was busy for most of the time.
+        // Without an earlier day, today's rows show the usual pauses. If the sender was busy for most of today, its
+        // holes were outages, and are filled in first.
         let mut today = recent.to_vec();
         if todays.iter().map(Oddity::length).sum::<Micros>() < recent.len() as Micros * MINUTE {
             todays.iter().for_each(|hole| fill(&mut today, &hole.time));
@@ -206,8 +221,8 @@ impl<'h> Habits<'h> {
     /// quieter. Returns `None` if no earlier day shows that time.
     pub(super) fn expected(&self, before: &[Rows], time: &Range<Micros>) -> Option<Expected> {
         let today: f64 = before.iter().map(|rows| rows.count).sum();
-        // The time before a day's first row, as on the day of the installation, cannot explain why traffic has stopped
-        // once it was well under way.
+        // An earlier day may begin late, as on the day of the installation. Once today has had half an hour of traffic,
+        // the empty time before that day's first row is ignored, or it would excuse a stop today.
         let is_under_way = before.len() as Micros * MINUTE >= SLACK / 2;
         let estimate = |slack: Micros| {
             let counts = self.days.each_ref().map(|day| {

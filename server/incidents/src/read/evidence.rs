@@ -1,9 +1,9 @@
 //! Reads the details of an incident's description: the error of failing calls, a host or a tenant that stands out, and
 //! a new exception.
 //!
-//! Each detail takes a query over the first minutes of the incident, so the detail does not change after these minutes.
-//! [`Kept`] then caches the results until late or erased rows change the service's counts, or until the age of the
-//! minutes has doubled.
+//! Each detail takes a query over the first minutes of the incident. After these minutes, only late or erased rows can
+//! change the result, so [`Kept`] caches it. The query runs again when the service's row counts change, and also after
+//! 1, 2, 4, 8 and so on minutes, to catch late rows that those counts do not include.
 use super::kept::Kept;
 use super::traces;
 use super::warehouse::{Error, NewException, Warehouse, condition, select, some_traces, within};
@@ -87,9 +87,11 @@ pub(crate) async fn read(
     Ok(Evidence { error: None, attribute: outstanding(&attributes).cloned(), exception })
 }
 
-/// Returns the number that tells the cache when to read the evidence again. It changes with the `count` of rows, and
-/// when their `age` reaches 1, 2, 4, 8 and so on minutes. A late span that is not a request changes no count. Such a
-/// span goes unseen for a minute, or at most for as long again as the span was late.
+/// Returns the version of the cached evidence, which is read again whenever this number changes.
+///
+/// The number changes with the `count` of messages and requests, and when their `age` reaches 1, 2, 4, 8 and so on
+/// minutes. The age is needed because a late span that is not a request changes no count. A span that is 5 minutes late
+/// is thus seen at the age of 8 minutes.
 fn digest(count: u64, age: Micros) -> u64 {
     let doublings = (age / MINUTE).max(0).cast_unsigned().checked_ilog2().map_or(0, |log| log + 1);
     (count << 8) | u64::from(doublings)

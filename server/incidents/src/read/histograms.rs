@@ -1,5 +1,8 @@
 //! Reads the requests of services from Prometheus histograms. The queries use PromQL, which already handles counter
 //! resets and duplicate samples.
+//!
+//! A Prometheus `job` is treated as a service. The result is the service's [`Figures`] for each minute: how many
+//! requests it had, how many failed, and how long they took.
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, select, within};
 use crate::conventions::{self, COUNTERS, HISTOGRAMS};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes, during, last_row};
@@ -56,9 +59,9 @@ fn group<'j>(names: &'j Names, is_wanted: impl Fn(&str) -> bool) -> Jobs<'j> {
     jobs
 }
 
-/// Reads the histograms up to `end`, and offers each as the source of its job's requests. Jobs that already have a
-/// complete source are skipped. `kept` is a warehouse that caches results for an hour, and `is_present` is true if
-/// `end` is now.
+/// Reads the histograms up to `end`. A histogram becomes the source of its job's requests if the job has no other
+/// source, or if its spans are only a sample. Jobs that already have a complete source are skipped. `kept` is a
+/// warehouse that caches results for an hour, and `is_present` is true if `end` is now.
 pub(super) async fn add(
     warehouse: &dyn Warehouse,
     kept: &dyn Warehouse,
@@ -247,8 +250,9 @@ fn matchers(jobs: &[&str]) -> String {
 
 /// Returns PromQL for the growth of counters in the last minute, by job and status.
 ///
-/// `increase` would need two scrapes within the minute, and would miss the first failures, which begin a new series.
-/// The counts that a new target had before its first scrape are left out.
+/// `increase` would need two scrapes within the minute, and would miss the first failures, which begin a new series. So
+/// the expression subtracts each series' previous value from its latest. A series that is new or was reset counts in
+/// full, but only if its instance was scraped before: a new target's first counts may be old.
 fn increases(series: &str) -> String {
     let now = format!("last_over_time({series}[1m])");
     let before = format!("last_over_time({series}[10m] offset 1m)");

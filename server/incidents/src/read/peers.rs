@@ -139,7 +139,9 @@ pub(super) async fn read(
 }
 
 /// Reads the dependencies of one `caller`, or of all services, in `time`. A dependency is a peer that is not a service.
-/// Each `bucket` of time offers one example call for telling the two apart.
+///
+/// To tell the two apart, a few calls to each host are looked up in traces. These calls are picked from among the first
+/// successful call of each `bucket` of time.
 ///
 /// # Errors
 /// If spans cannot be read.
@@ -160,8 +162,10 @@ struct Name {
     kind: &'static str,
 }
 
-/// Maps each target that identifies a peer to that peer's name. Failed calls often say less than others, and must still
-/// map to the same peer: they may lack the address of a system's only server, or have nothing but the address.
+/// Maps each target, which is what a span says about its peer, to that peer's name.
+///
+/// Failed calls often say less than others, and must still map to the same peer. For example, if there is only one
+/// Redis server, `redis` without an address and `localhost:6379` without a system both map to "Redis".
 fn names(targets: &BTreeSet<Target>) -> BTreeMap<Target, Name> {
     let mut addresses: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     let mut systems: BTreeMap<String, &Target> = BTreeMap::new();

@@ -35,8 +35,9 @@ pub(crate) struct Observed<'w> {
     pub(crate) system: System,
     /// Access to the spans of the same time, for reading traces later.
     pub(crate) traced: Spans<'w>,
-    /// True if the judgement is about the present and read the shortest history, as judgements for alerts do. Only such
-    /// a judgement is remembered, so that nobody is paged because of a time range that somebody else viewed.
+    /// True if the judgement is about the present and read the shortest history, as judgements for alerts do. Only the
+    /// findings of such a judgement are remembered and continued by later ones. Otherwise, viewing some other time
+    /// range in the web UI could cause an alert.
     pub(crate) is_routine: bool,
     /// Why histograms could not be read.
     pub(crate) histogram_error: Option<Error>,
@@ -73,6 +74,7 @@ pub(crate) async fn read<'w>(
     now: Micros,
     memory: &Memory,
 ) -> Result<Observed<'w>, Error> {
+    // The start of the equally long period that precedes the range.
     let before = (2 * range.start - range.end).max(range.start.min(0));
     let end = range.end.min(now);
     let start = (end - (end - before).clamp(PAST_MIN, PAST_MAX)).div_euclid(HOUR) * HOUR;
@@ -84,6 +86,7 @@ pub(crate) async fn read<'w>(
     let of_messages = messages::sql(MINUTE)?(&time);
     let unnamed = Chosen::default();
     let traced = async {
+        // The census is a first query that finds out which spans there are, and which names to count separately.
         let mut census = Census::read(warehouse, &time, memory).await?;
         let traced = Spans { warehouse, time: time.clone(), digests: census.digests.take() };
         let (spans, peers) = try_join!(
@@ -116,8 +119,8 @@ pub(crate) async fn read<'w>(
     for (service, timed) in timers::requests(warehouse, &system.services, &timers, end) {
         system.services.entry(service).or_default().offer(timed);
     }
-    // The cache of earlier days uses the time of the first row to notice changes. That time changes each hour, and also
-    // when old rows arrive, as when a history is imported.
+    // `Kept` caches the results about earlier days, and needs a number that changes when these may be stale. The time
+    // of the first recent row serves: it changes each hour, and also when old rows arrive, as in an import.
     let kept = Kept::new(warehouse, first_row(&system, &spans).cast_unsigned());
     let mut histogram_error = histograms::add(warehouse, &kept, &mut system, &histograms, end, end == now).await.err();
     system.observed = first_row(&system, &spans).min(end)..end;
