@@ -2,6 +2,9 @@
 //!
 //! A separate process can have its own memory limit, so a merge that needs too much memory cannot take the server down.
 //! The child reports each step before taking it. After a crash, the next child is told which step failed.
+//!
+//! The compactor merges the warehouse's small objects and deletes expired ones. A *pass* is one run over the whole
+//! warehouse, and consists of such *steps*.
 use crate::config::{CompactorHost, Config, WarehouseConfig};
 use crate::failure::Failure;
 use metlog_compactor::{Settings, Step};
@@ -146,8 +149,9 @@ fn supervise(supervised: &Mutex<Supervised>, interval: Duration, passes: &mpsc::
 pub fn limited() -> Command {
     // The running binary itself, even if the file at its path has since been replaced.
     let mut command = Command::new("/proc/self/exe");
-    // The limit counts all memory that was ever committed in an arena, used or not. The allocator therefore commits
-    // nothing in advance, and gives nearly every block its own mapping, which stops counting once the block is freed.
+    // mimalloc normally takes memory from large regions, called arenas. The process's memory limit counts all that was
+    // ever committed in an arena, used or not. These options make mimalloc commit nothing in advance, and give nearly
+    // every block its own mapping, which stops counting once the block is freed.
     let options = [("ARENA_EAGER_COMMIT", "0"), ("PAGE_COMMIT_ON_DEMAND", "1"), ("ARENA_MAX_OBJECT_SIZE", "4KiB")];
     command.arg0("metlog").envs(options.map(|(name, value)| (format!("MIMALLOC_{name}"), value)));
     command

@@ -1,7 +1,8 @@
 //! The `[limits]` section: the total memory budget, and the features that a *small* budget, one below 256 MiB, turns
 //! off.
 //!
-//! The default budget depends on the memory of the cgroup or the machine. `metlog` leaves room for a compactor:
+//! The default budget depends on the memory of the cgroup or the machine. The program `metlog` leaves room for its
+//! compactor, a child process that merges stored files. The smaller program `metlog-agent` has no compactor:
 //!
 //! | available MiB | budget of `metlog-agent` | budget of `metlog` |
 //! |---|---|---|

@@ -76,7 +76,8 @@ pub fn read(
     options.scrape = super::scrape::read(&mut section, &config.name);
     options.stop_timeout =
         section.read("stop_timeout", values::duration(Duration::ZERO..=DAY)).or(defaults.stop_timeout);
-    // A file that names a group means to admit only that group, so the variable must not open the sockets to all.
+    // `METLOG_UNIX_MODE` gives the default permissions of the Unix sockets, and may open them to all users. Ignore it
+    // if the file names a group for the sockets, since the file then means to admit only that group.
     if options.unix.group.is_none() {
         options.unix.mode = options.unix.mode.or(defaults.unix_mode);
     }

@@ -1,7 +1,8 @@
 //! Computes the baseline: how long an operation's requests usually take, and what share of them is usually bad.
 //!
-//! The baseline comes from the same time on the typical one of the earlier [`days`]. A service without earlier days is
-//! compared with its own last hours.
+//! A request is bad if it failed or was slow. The baseline comes from the same time of day on a few earlier [`days`].
+//! Of these, the second worst counts as *typical*, since the worst may have had a fault. A service without earlier days
+//! is compared with its own last hours.
 //!
 //! # Example
 //!
@@ -78,6 +79,7 @@ impl Baseline {
         // A slowdown may fill all recent hours, or grow too gently to stand out in them, so look at earlier hours too.
         // The load differs at another time of day, so such an hour counts only if its requests were far quicker.
         let latest = Durations::from_figures(&Figures::sum(recent.values().rev().take(MINUTES_MAX)));
+        // If requests have lately become slower, but not enough to count as slow, compare the latest durations.
         let reached = latest.filter(|it| (usual.median..usual.limit()).contains(&it.median)).unwrap_or(usual);
         for (_, hour) in earlier.range(days::times(system)[0].end..).rev() {
             let durations = Durations::from_figures(hour);

@@ -73,6 +73,8 @@ impl Harm {
         let is_spread = all.share() >= harmful && rest.bad >= BAD_MIN && FACTOR * rest.share() >= harmful;
         let clump_size = clump_size_in(minutes, judged.clump_size);
         let is_certain = surprise(rest, judged.usual.min(OUTAGE / FACTOR)) / clump_size >= DIFFERS;
+        // Short of a clear outage, a fault pages if it is still harmful after `LASTING` (`is_late`), is more than one
+        // brief burst (`is_spread`), and cannot be chance even without its worst minutes (`is_certain`).
         let pages = outage.is_some() || (minutes.iter().any(is_late) && is_spread && is_certain);
         let unserved = part * all.share().max(outage.unwrap_or_default());
         let (severity, size) = match episode.symptom {
@@ -102,8 +104,10 @@ impl Harm {
     }
 }
 
-/// Returns the share of failures in the last minutes, if the failures amount to a [`CLEAR_OUTAGE`]. The share leaves
-/// out the first minute, which may be only partly bad. Otherwise every outage would seem to get worse.
+/// Returns the share of failures in the last minutes, if the failures amount to a [`CLEAR_OUTAGE`].
+///
+/// The share leaves out the first of these minutes, which may be only partly bad. With that minute, the share would
+/// begin too low and then rise, so every outage would seem to get worse.
 fn clear_outage(minutes: &[Tally]) -> Option<f64> {
     let latest = &minutes[minutes.len().saturating_sub(CLUMP_MINUTES + 1)..];
     let mut lost = 0.0;

@@ -56,8 +56,10 @@ impl Memory {
         self.findings.iter().any(|kept| matches!(kept.source, Source::Timer(_)) && kept.finding.episode.until.is_none())
     }
 
-    /// Returns the remembered findings that are relevant to the time of `system`, with the oldest first. Also adds to
-    /// `system` the services that have been silent for so long that no rows were read.
+    /// Returns the remembered findings that are relevant to the time of `system`, with the oldest first.
+    ///
+    /// A service that has been silent for hours has no rows in `system`, so it is added there for its finding's sake.
+    /// `may_see` says which services the user may read.
     pub(crate) fn recall(&self, system: &mut System, may_see: &dyn Fn(&str) -> bool) -> Vec<Finding> {
         let visible = self.findings.iter().filter(|kept| may_see(&kept.finding.service));
         let mut recalled = Vec::from_iter(visible.filter_map(|kept| kept.recall(system, may_see)));
@@ -70,8 +72,8 @@ impl Memory {
     pub(crate) fn after(&self, system: &System, findings: &[Finding]) -> Memory {
         let is_long =
             |finding: &&Finding| finding.episode.until.is_none_or(|it| it - finding.episode.time().start >= SETTLED);
-        // The baseline was computed for the judged time, and does not apply to an episode that ended earlier. Such an
-        // episode is kept only if it was remembered already.
+        // This judgement's baseline, which says what is usual, fits only the time of day that was asked for. A finding
+        // that ended before that time may therefore be false, and is kept only if it was remembered already.
         let is_sound = |finding: &&Finding| {
             let is_same = |kept: &Kept| {
                 kept.finding.service == finding.service && kept.finding.episode.overlaps(&finding.episode)
@@ -102,6 +104,8 @@ impl Kept {
         let episode = as_of(self.finding.episode, end);
         let time = episode.time();
         let is_known_death = self.finding.has_paged && episode.symptom == Symptom::Silent;
+        // A young finding is judged anew instead of being recalled, since late rows may still change the result. A
+        // silence that has already paged somebody is trusted sooner.
         if end - time.start < if is_known_death { LASTING } else { SETTLED } {
             return None;
         }
@@ -114,6 +118,9 @@ impl Kept {
             system.peers[*at].services.extend(self.callees.iter().filter(|callee| may_see(callee)).cloned());
         }
         let sent = system.services.entry(finding.service.clone()).or_default();
+        // A finding's limits hold only for the source that they came from, such as spans or a timer. A service without
+        // recent requests gets that source back. If the service now has another source, its findings about requests are
+        // not recalled.
         if sent.requests.is_empty() && sent.source != self.source {
             sent.source = self.source.clone();
             sent.earlier.requests.clear();

@@ -23,7 +23,9 @@ const SUSPECTS_MAX: usize = 24;
 pub(crate) struct Onset {
     /// The indices of the findings in the list of all findings.
     pub(crate) findings: Vec<usize>,
+    /// The time from which to read ordinary traces for comparison or, for a silence, the last traces before it.
     pub(crate) before: Range<Micros>,
+    /// The time from which to read traces that show the fault.
     pub(crate) during: Range<Micros>,
     /// True if all the findings are silences, in which requests have stopped. The traces then only have to show who
     /// sent the last requests.
@@ -53,10 +55,10 @@ pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
         let first = together.iter().map(|at| start(*at)).fold(start(worst), Micros::min);
         let last = together.iter().map(|at| start(*at)).fold(first, Micros::max);
         let is_silence = together.iter().all(|at| findings[*at].episode.symptom.lacks_rows());
-        // The first bad requests may be too few to begin an episode, and lie in the minute before.
+        // The ordinary traces end a minute before the onset, since that minute may already have a few bad requests.
         let usual = first - MINUTE - MINUTES_MAX as Micros * MINUTE..first - MINUTE;
         let before = if is_silence { first - MINUTE..last + MINUTE } else { usual };
-        // Traces from after a brief incident may show the next one.
+        // Stop reading when the findings end, since traces from after a brief incident may show the next one.
         let ends = together.iter().map(|at| findings[*at].first_minutes().end);
         let end = ends.fold(first, Micros::max).min(start(worst) + LASTING).min(system.observed.end);
         let during = first..end;

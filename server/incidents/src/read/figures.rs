@@ -1,9 +1,9 @@
-//! Builds the query for figures by minute, and parses the resulting rows.
+//! Builds the query for [`Figures`], which are the counts and durations of spans by minute, and parses its rows.
 //!
-//! The query has one aggregate over the rows, in which the time range appears only as a predicate. The engine's cache
-//! of aggregates can therefore answer for every stored object that was read before. Other objects are answered from
-//! their tallies, which are aggregates that were computed when the object was written. This works as long as the
-//! tallies have all the keys that the query groups by.
+//! The query is shaped so that it rarely reads the spans themselves. The engine caches the result of an aggregate for
+//! each stored Parquet object, and can reuse it for any time range if the range appears only as a filter. An object
+//! that is not cached yet is answered from its *tallies*, aggregates that were computed when the object was written.
+//! That works only while the tallies have every key that the query groups by.
 use super::operations::Chosen;
 use super::warehouse::{Error, Row};
 use crate::judge::baseline::Durations;

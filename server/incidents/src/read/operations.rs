@@ -99,8 +99,8 @@ pub(super) struct Census {
     pub(super) has_calls: bool,
     pub(super) requests: Chosen,
     pub(super) calls: Chosen,
-    /// A hash of each hour's counts, which tells whether cached results are still valid. `None` if there are too many
-    /// names to count them all.
+    /// A hash of each hour's counts. A cached result about an hour is valid while that hour's hash is unchanged. `None`
+    /// if there are too many names to count them all.
     pub(super) digests: Option<Digests>,
 }
 
@@ -143,6 +143,7 @@ impl Census {
 pub(super) struct Chosen {
     /// The chosen span names, by service.
     operations: BTreeMap<String, BTreeSet<String>>,
+    /// The services with so many span names that the names must contain IDs. All their spans are pooled.
     services_with_ids: Vec<String>,
     /// True if any service outside `services_with_ids` has spans of the counted kind (requests or calls). For these
     /// services, even rare names are read.
@@ -189,8 +190,11 @@ impl Chosen {
         self.operations.get(service).is_some_and(|names| names.contains(name))
     }
 
-    /// Returns the SQL for the name by which the inner aggregate of `figures::sql` groups spans. The expression rarely
-    /// changes, so that aggregate stays cached.
+    /// Returns the SQL for the name by which spans are first grouped.
+    ///
+    /// The query in `figures::sql` groups twice: an inner aggregate by this name, and an outer one by operation. The
+    /// engine caches the inner aggregate by its text. So this expression does not list the chosen names, which change
+    /// often.
     pub(super) fn span_name(&self) -> String {
         if !self.has_names {
             return "''".to_owned();

@@ -1,10 +1,12 @@
 //! Runs queries about spans, and reuses the results of earlier judgements (searches for incidents) that are still
 //! valid.
 //!
-//! The engine's cache avoids reading rows again, but would still merge the figures of every operation and minute each
-//! time. This module caches the merged results. A judgement begins by counting the spans of each operation and hour
-//! anyway, and a result is reused only while its hours have the same counts and times. Late and erased spans therefore
-//! show at once.
+//! The query engine has its own cache, which avoids reading rows again, but it would still merge the figures of every
+//! operation and minute each time. This module caches the merged results.
+//!
+//! A judgement begins by counting the spans of each operation and hour. The hash of an hour's counts and times is its
+//! *digest*, and a cached result is reused only while its hours have the same digests. A late or erased span changes
+//! the digest, and therefore shows at once.
 use super::cache::{Cache, copy, times_in};
 use super::warehouse::{Error, Warehouse, normalised, within};
 use crate::judge::figures::Micros;

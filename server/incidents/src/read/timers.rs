@@ -62,8 +62,10 @@ impl Window {
     }
 }
 
-/// Reads the series that can stand in for request spans. A cheap first query reads the names, so that the second query
-/// can skip all other series. Merging the sketches of those other series would be most of the work.
+/// Reads the series that can stand in for request spans.
+///
+/// A cheap first query reads the names, so that the second query can skip all other series. Most of the work would
+/// otherwise go into merging those series' sketches, which are their stored distributions of values.
 pub(super) async fn read(
     warehouse: &dyn Warehouse,
     times: &[Range<Micros>],
@@ -88,9 +90,11 @@ pub(super) async fn read(
     let keys: String = (0..OWNER_TAGS.len()).map(|at| format!("tag{at}, ")).collect();
     let quantile = |(at, (rank, _))| format!(", sketch_quantile(sketch, {rank}) * unit_ms(unit) as q{at}");
     let quantiles: String = QUANTILES.into_iter().enumerate().map(quantile).collect();
-    // A window's time is its end, so one that ends on the minute belongs to the minute before.
+    // A row of `metrics` covers one flush interval, and its timestamp is the interval's end. Subtract a microsecond, so
+    // that an interval that ends on the minute belongs to the minute before.
     let moment = "timestamp - interval '1 microsecond'";
-    // Only a listener's own windows have a `sum_squares`.
+    // `own_windows` counts the rows that a metlog listener aggregated from statsd samples as they arrived. Only those
+    // rows have a `sum_squares`.
     let sql = |time: &Range<Micros>| {
         let time = within(time);
         format!(
@@ -128,7 +132,7 @@ pub(super) fn requests(
             // `shop.response.500` the same owner, `shop`.
             owners.extend(prefixes(&window.name).find(|prefix| stems.contains(prefix)));
         }
-        // A series that the reader may see can be tagged with a service that the reader may not see.
+        // A series that the user may read can be tagged with a service that the user may not, so check the owners too.
         for owner in owners.into_iter().filter(|owner| warehouse.may_see(owner)) {
             by_owner.entry(owner).or_default().push(window);
         }

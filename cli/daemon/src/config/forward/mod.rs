@@ -66,7 +66,9 @@ pub fn apply(document: &Document<'_>, config: &mut Config) {
     if config.warehouse.compactor.take_if(|host| *host == CompactorHost::Listener).is_some() {
         program::refuse_compacting(document, "a host with [sink.forward] has none: move this to a gateway");
     }
-    // A forwarding host does not join the fleet itself: the gateways announce the host, and no peer connects to it.
+    // The fleet is the listeners that announce themselves in the warehouse, so that servers can connect to them. A
+    // forwarding host does not join: it reports to its gateways, which announce it, and nobody connects to it. So only
+    // the fleet's interval is kept, as the interval of those reports.
     match config.fleet.take() {
         Some(fleet) => forward.report_interval = fleet.peers.announce_interval.or(forward.report_interval),
         None => forward.report_interval = None,

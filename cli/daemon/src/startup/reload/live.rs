@@ -37,9 +37,10 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
             keeps(&["fleet.tls.ca", "fleet.tls.name"])
                 && both(|config| config.fleet.as_ref().is_some_and(|fleet| fleet.certificate.is_some()))
         }
-        // Signatures cannot be turned on or off, because each journal segment records at its start whether they are
-        // required. A mesh agent in this process keeps signing with the key that was first at start-up, so that key
-        // must stay in the list.
+        // `listener.keys` has the keys that senders sign their datagrams with. They can be replaced, but signing cannot
+        // be turned on or off, because each journal file records at its start whether signatures are required. The
+        // mesh's network prober, if this process runs one, keeps signing with the key that was first at start-up, so
+        // that key must stay in the list.
         _ if is_in(&["listener.keys"]) => {
             let of_prober = started.listener.keys.first().filter(|_| started.mesh.is_there);
             both(|config| !config.listener.keys.is_empty())
@@ -48,8 +49,8 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
         // A change of the followed files must wait for a restart if `listener.kubernetes` changes too. Without the
         // annotations from the Kubernetes API, the logs of excluded pods would be stored.
         _ if is_in(&["listener.files"]) => keeps(&["listener.kubernetes"]),
-        // A token, credential or retention meant for other gateways or another warehouse must not reach the current
-        // ones.
+        // New gateways or a new store take effect only after a restart. A token, credential or retention that changes
+        // along with them must wait too, or it would be applied to the old gateways or the old store.
         "sink.forward.token" => keeps(&["sink.forward.gateways"]),
         _ if credentials::is_key(key) => is_same_store,
         _ if is_in(&RETENTION) => is_same_store && started.warehouse.compactor == new.warehouse.compactor,
@@ -61,7 +62,8 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
 /// reading, since the addresses then serve anyone.
 ///
 /// # Errors
-/// If the file also changes those addresses. The current addresses would stay open to anyone until a restart.
+/// If the file also changes those addresses, for example to loopback. An address changes only with a restart, so the
+/// old one would be open to anyone until then.
 pub fn check_openings(
     applied: &BTreeSet<String>,
     needs_restart: &BTreeSet<String>,
