@@ -162,8 +162,8 @@ fn continue_finding(system: &System, earlier: &Finding, findings: &mut Vec<Findi
         return;
     };
     findings.retain(|it| !it.is_of_same_series(earlier) || it.episode.time().end <= earlier.episode.time().start);
-    // There are three cases: a finding with another beginning is new. One that began before the rows that were read
-    // keeps its remembered details. Any other has been computed afresh, and keeps only its origin and deploy.
+    // There are three cases. A finding with another beginning is new. One that began before the rows that were read
+    // keeps its remembered details. Any other is computed afresh, apart from `read_from` and the blamed deploy.
     findings.extend(resumed.into_iter().map(|it| match it.episode.since {
         since if since != earlier.episode.since => Finding { read_from: system.read_from, ..it },
         since if since < system.read_from => Finding {
