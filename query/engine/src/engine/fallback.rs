@@ -1,11 +1,13 @@
-//! Decides when a distributed query starts over on its coordinator alone.
+//! Decides when a distributed query starts over on its *coordinator* alone, the server that received the query. This
+//! second run is the query's *fallback*.
 //!
 //! For example, two servers share a search. The coordinator has produced 1 MB of rows, which are still held back, when
 //! the other server is killed. The rows are discarded, and the search runs as on a single server. The client thus gets
 //! a single server's result, whether that is complete, partial or an error.
 //!
 //! A query keeps its fallback until a row has been sent to the client. From then on, a failure ends the query, and a
-//! server that only lags is waited for.
+//! server that only lags is waited for. A server *lags* if the coordinator has finished its own share of the work, and
+//! would by now have finished that server's share too.
 use super::result::{CurrentPlan, ResultRows};
 use crate::error::{Error, ErrorKind};
 use futures::future::BoxFuture;
@@ -21,7 +23,7 @@ pub(super) struct Fallback {
     pub(super) rows: BoxFuture<'static, Result<ResultRows, Error>>,
     /// The plan of the first run.
     pub(super) plan: CurrentPlan,
-    /// How far another server may lag.
+    /// How much time the query may lose by waiting for a server that lags.
     pub(super) patience: Duration,
 }
 
@@ -46,7 +48,8 @@ impl Fallback {
         if error.kind != ErrorKind::Timeout {
             return coordinator.has_lenders();
         }
-        // A coordinator that could not even finish its own share in time would not finish the whole query.
+        // After a timeout, a second run helps only if another server was to blame, so check for any lag at all. A
+        // coordinator that could not even finish its own share in time would not finish the whole query.
         coordinator.fail_if_lagging(Duration::ZERO);
         coordinator.has_failed()
     }

@@ -121,16 +121,20 @@ pub struct Engine {
     store: SharedStore,
     aggregates: Arc<AggregateCache>,
     pub(crate) plans: Arc<PlanCache>,
+    /// Supplies the rows that this server's listener has not stored yet.
     source: Option<Arc<dyn Source>>,
+    /// The other listeners, whose unstored rows are read too.
     peers: Option<Arc<dyn Peers>>,
     cluster: Option<Arc<dyn Cluster>>,
+    /// Further rows for the table `messages`, such as the lines of log files.
     external: Option<Arc<External>>,
     spill: Option<Spill>,
     is_for_influxdb: bool,
     /// Whether queries start with the plan that spills to disk, without trying the in-memory plan first.
     prefers_spilling: bool,
     as_of: Option<AsOf>,
-    /// Queries with the same number share their object listings: see [`crate::Round`].
+    /// Set for the queries of a [`crate::Round`], such as those of one web page. Queries with the same number share
+    /// their listings of the store.
     view_number: Option<u64>,
 }
 
@@ -226,8 +230,8 @@ impl Engine {
         Engine { is_for_influxdb: true, ..self.clone() }
     }
 
-    /// Returns a copy of the engine for a query that is known not to fit into memory. Such a query has no further
-    /// try, and so runs exactly as on a single server.
+    /// Returns a copy of the engine for a query that is known not to fit into memory. This is the query's last try, and
+    /// a failure of another server must not spoil it, so the query is not distributed.
     pub(crate) fn spilling(&self) -> Engine {
         Engine { prefers_spilling: true, cluster: None, ..self.clone() }
     }
@@ -309,6 +313,7 @@ impl Engine {
         gaps: &Gaps,
         restarts: &mut usize,
     ) -> Result<(), DataFusionError> {
+        // A *side* object is a rollup or summary, which a scan reads in place of the rows that it describes.
         let has_failed_side = gaps.sides.take_restart();
         if is_missing_object(&error) {
             self.store.invalidate();
@@ -348,15 +353,17 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
         .with_create_default_catalog_and_schema(false)
         .with_default_catalog_and_schema(CATALOG, SCHEMA);
     let options = config.options_mut();
-    // With one partition there would be no partial aggregates to cache.
+    // Use at least two partitions. With one, DataFusion aggregates in a single stage, and there would be no partial
+    // aggregates to cache.
     let partitions = options.execution.target_partitions.min(memory_bytes / PARTITION_BYTES_MIN).max(2);
     options.execution.target_partitions = partitions;
     let merge_bytes = &mut options.execution.sort_spill_reservation_bytes;
     *merge_bytes = (memory_bytes / partitions / MERGE_FRACTION).min(*merge_bytes);
-    // Without repartitioning, a join collects its whole small side before returning a row, so the query can still
-    // switch to another plan. The rows of the large side are not copied between partitions either.
+    // Without repartitioning, a join collects its whole small side before returning a row, so a query that runs out of
+    // memory there can still restart with the plan that spills. The rows of the large side are not copied between
+    // partitions either.
     options.optimizer.repartition_joins = false;
-    // With this optimisation, `select … from (… order by n) limit 10` would get any ten rows.
+    // If the sorts of subqueries were removed, `select … from (… order by n) limit 10` would get any ten rows.
     options.sql_parser.enable_subquery_sort_elimination = false;
     options.sql_parser.collect_spans = true;
     options.execution.time_zone = Some("UTC".to_owned());

@@ -1,5 +1,7 @@
 //! Decides where a physical plan runs, on a server that distributes queries. An ordinary query is spread over the
 //! cluster, and `EXPLAIN` gains a row that says where the query would run.
+//!
+//! The *coordinator* is the server that received the query. It hands out the work and collects the rows.
 use crate::plan::distribution::{self, Coordinator};
 use crate::plan::{newest_first, single_stage};
 use crate::scan::pass_through::{PassThrough, Through};
@@ -26,7 +28,8 @@ const RESTRICTED: &str = "on this server: the reader is restricted to some logge
 const PLAIN_EXPORT: &str = "on this server: a plain export, which only lists rows";
 /// The columns by which a plain export may choose its rows, besides each table's time.
 const EXPORT_COLUMNS: [&str; 7] = ["dt", "hour", "received_at", "logger", "type", "severity", "hostname"];
-/// The last line of the added row for a query that [`newest_first`] rewrites.
+/// The last line of the added row for a search for the newest rows, which [`newest_first`] rewrites to read a few hours
+/// at a time.
 const NEWEST_FIRST: &str = "the newest hours are read first, and each run of hours is placed by its own size";
 
 /// Distributes `plan`, or describes its placement if the statement is an `EXPLAIN`. `written` is the statement before
@@ -40,8 +43,9 @@ pub(super) async fn place(
     sources: &Arc<Sources>,
 ) -> Result<Plan> {
     match (written, optimized, distribution::coordinator(state)) {
-        // The counts of EXPLAIN ANALYZE come from the operators of this process.
+        // EXPLAIN ANALYZE is not distributed, because it shows only the counts of the operators in this process.
         (LogicalPlan::Analyze(_), ..) => Ok(plan),
+        // On a server that distributes queries, only a restricted reader's query has no coordinator.
         (_, LogicalPlan::Explain(_), None) => with_row(plan, RESTRICTED.to_owned()),
         (LogicalPlan::Explain(explain), LogicalPlan::Explain(_), _) if is_plain_export(&explain.plan) => {
             with_row(plan, PLAIN_EXPORT.to_owned())
@@ -53,6 +57,8 @@ pub(super) async fn place(
                 Err(_) => Ok(plan),
             }
         }
+        // This is a `WITH` step of an EXPLAIN. The coordinator remembers the step's description, and puts it before
+        // that of the main plan.
         (LogicalPlan::Explain(_), _, Some(coordinator)) => coordinator.explain(Arc::clone(&plan)).await.map(|_| plan),
         _ if is_plain_export(written) => Ok(plan),
         _ => distribution::spread(plan, state).await,

@@ -89,14 +89,16 @@ pub struct ResultRows {
     stream: SendableRecordBatchStream,
     bounds: Bounds,
     rows: usize,
+    /// The record of what the query could not read.
     gaps: Gaps,
     plan: CurrentPlan,
     export: Option<Export>,
-    /// Present while a query on a server that distributes queries can still start over.
+    /// The second run, on this server alone, that replaces a distributed query if another server fails. Present until a
+    /// row has been sent to the client.
     fallback: Option<Fallback>,
 }
 
-/// What a reader that holds rows back gets from a result.
+/// The next event of a result, for a caller that buffers rows before sending them, and so can still discard them.
 pub(crate) enum Step {
     Rows(RecordBatch),
     /// The query has started over on this server alone. The reader must discard all earlier rows.
@@ -233,6 +235,7 @@ impl ResultRows {
 
     async fn next_in_time(&mut self) -> Option<Result<RecordBatch, Error>> {
         if let Some(export) = &self.export {
+            // The time that the reader took since the last batch does not count.
             self.bounds.until += export.returned_at.elapsed();
         }
         loop {

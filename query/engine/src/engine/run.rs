@@ -68,6 +68,7 @@ pub(super) struct Run {
     gaps: Gaps,
     until: Instant,
     memory: Arc<QueryMemory>,
+    /// The disk space for data that does not fit in memory.
     space: Option<SpillSpace>,
     /// False if there is no spill space, or the space was unusable from the start.
     can_spill: bool,
@@ -77,6 +78,7 @@ pub(super) struct Run {
     prefers_spilling: bool,
     /// Which sides the joins without an equality hold in memory. `None` means the sides that seemed smaller.
     held_sides: Option<HeldSides>,
+    /// Which `WITH` steps are computed once for all their uses, instead of separately for each use.
     sharing: Sharing,
     /// True if an attempt has shared a `WITH` step.
     has_shared_step: AtomicBool,
@@ -208,14 +210,16 @@ impl Run {
             aggregates: Arc::clone(&self.engine.aggregates),
             gaps: self.gaps.clone(),
             threads: state.config().target_partitions(),
-            // Buckets hold aggregate states in addition to the hash table. A query that has already run out of memory
-            // has no room for both.
+            // A large aggregate can divide its input into buckets by key, and aggregate one bucket at a time. The
+            // buckets take memory in addition to the hash table, and a query that has already run out of memory has no
+            // room for both.
             uses_buckets: self.can_spill && !self.prefers_spilling,
         }
     }
 
-    /// Gives an attempt's session a coordinator, so that the plan can be distributed. A restricted reader's query stays
-    /// local, because the barrier that hides other loggers' rows exists only in this process.
+    /// Gives an attempt's session a *coordinator*, which distributes the plan over other servers. The query of a reader
+    /// who is restricted to some loggers stays local, because the plan node that hides other loggers' rows exists only
+    /// in this process.
     fn allow_distribution(&self, state: &mut SessionState, store: Arc<QueryStore>) -> Result<(), Error> {
         if let Some(cluster) = &self.engine.cluster
             && !self.permissions.is_restricted()
@@ -257,9 +261,10 @@ impl Run {
         // A physical plan names files and their statistics, which also cover rows that a restricted reader may not see.
         state.config_mut().options_mut().explain.logical_plan_only = permissions.is_restricted();
         state.mark_start_execution();
-        // Each function call in a plan keeps these options. Comparing two calls, as the aggregate cache does, prints
-        // and sorts all options unless both calls share the same object. Sharing the engine's object is safe, because
-        // the options that differ by query matter only for planning.
+        // Each function call in a plan refers to the session's options. The cache of aggregates compares calls from
+        // different queries, which is slow if they refer to different option objects: all options are then printed and
+        // sorted. So let every query use the engine's object. That is safe, because the options that differ by query
+        // matter only for planning.
         state.execution_props_mut().config_options = Some(Arc::clone(engine.state.config_options()));
         let logical = iox::plan(&mut state, sql, engine.is_for_influxdb).await?;
         let logical = match engine.as_of {
@@ -281,7 +286,8 @@ impl Run {
     ) -> Result<SendableRecordBatchStream, Error> {
         let (main, steps) = steps::extract(&logical, &state, self.sharing)?;
         self.has_shared_step.fetch_or(!steps.is_empty(), Ordering::Relaxed);
-        // The plan of a step depends on the optimised plans that read it.
+        // A step computes only the columns and rows that its readers need, so the readers must be optimised first: the
+        // main plan, and then the steps from last to first.
         let mut plans = vec![self.optimize(&main, &mut state, is_cautious)?];
         let mut read_steps = Vec::new();
         for step in steps.iter().rev() {
@@ -292,6 +298,8 @@ impl Run {
             }
         }
         sources.narrow_to(&plans, &state)?;
+        // With shared steps or a union, one part of the plan may return rows before another part fails. A query cannot
+        // restart once it has returned rows, so the first rows of such a plan are delayed.
         let may_fail_late = !steps.is_empty() || spilling::may_fail_late(&plans[0]);
         for ((step, mut state), plan) in read_steps.into_iter().zip(plans.split_off(1)).rev() {
             step.set_rows(self.physical_plan(plan, &logical, &mut state, sources).await?);
@@ -389,6 +397,9 @@ impl Run {
     async fn advance(running: Running) -> Result<Option<(RecordBatch, Running)>, DataFusionError> {
         let (mut run, mut rows) = running;
         loop {
+            // Besides the next batch, watch for two early reasons to restart. A scan may find its rows too long, and
+            // then `Err` has the number of rows that fit in a batch. Or an aggregate that keeps sets of distinct values
+            // may be refused memory, in which case only another plan can help.
             let next = tokio::select! {
                 biased;
                 fitting_rows = run.batch.exceeded(), if !run.has_returned_rows => Err(fitting_rows),
@@ -406,7 +417,9 @@ impl Run {
                     return Ok(batch.map(|batch| (batch, (run, rows))));
                 }
                 Ok(Ok(_)) => {
-                    // One partition has produced rows before another's failure to read a rollup or summary has arrived.
+                    // A partition has failed to read a rollup or summary, but another partition's rows have arrived
+                    // before that error. Discard these rows and restart, which would be impossible after returning
+                    // them.
                     run.recover(DataFusionError::Execution("a rollup or summary cannot be read".to_owned()))?;
                 }
                 Ok(Err(error)) => run.recover(error)?,
@@ -439,6 +452,8 @@ impl Run {
         if self.has_returned_rows || !self.can_spill {
             return Err(error);
         }
+        // The remedies for a lack of memory, in order: use the plan that spills, let a join without an equality hold
+        // its other side, and use tiny batches.
         if !self.prefers_spilling {
             self.prefers_spilling = true;
             self.memory.settle_on_plan();
@@ -455,8 +470,11 @@ impl Run {
         Ok(())
     }
 
-    /// Makes the next attempt copy the steps that only aggregate, so that each use computes only its own groups.
-    /// Returns the error for the user if that cannot help.
+    /// Makes the next attempt compute the `WITH` steps that only aggregate separately for each use. Returns the error
+    /// for the user if that cannot help.
+    ///
+    /// A shared step computes every aggregate for the groups of all its uses, so a cast can fail in a value that no use
+    /// reads. A separate step computes only what its own use reads.
     fn copy_steps(&mut self, error: DataFusionError) -> Result<(), DataFusionError> {
         if self.has_returned_rows || self.sharing != Sharing::All || !*self.has_shared_step.get_mut() {
             return Err(error);

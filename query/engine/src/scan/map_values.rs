@@ -6,6 +6,8 @@
 //!
 //! DataFusion uses neither statistics nor Bloom filters of nested columns, and a Bloom filter would cost a hash per
 //! attribute at intake.
+//!
+//! A *term* is one value to look for, and a *clause* is a list of terms of which a row must contain at least one.
 use crate::scan::predicate::terms::{Clause, Term};
 use arrow::array::BooleanBufferBuilder;
 use arrow::buffer::BooleanBuffer;
@@ -90,6 +92,7 @@ async fn pages_with(
             for page in pages(chunk, bytes)? {
                 let page = page?;
                 if terms.iter().any(|term| term.is_of(chunk) && term.may_be_in(&page)) {
+                    // A match in the dictionary, or in the column's only data page, may belong to any row.
                     let is_whole = i64::from(page.num_values()) == chunk.num_values();
                     if page.is_dictionary_page() || is_whole || found.len() == PAGES_MAX {
                         return Ok(None);

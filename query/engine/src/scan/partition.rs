@@ -81,9 +81,11 @@ impl Hours {
     }
 }
 
-/// A session extension that restricts scans to a range of stored hours. `None` is an open end. Rows that are not stored
-/// yet, and rows in the *unknown partition*, whose objects mix many hours, belong to no stored hour. They are read with
-/// the newest window, where `before` is `None`.
+/// A session extension that restricts scans to a *window*, a range of stored hours. `None` is an open end.
+///
+/// A search for the newest rows reads one window after another, newest first, until it has enough rows. Rows that are
+/// not stored yet, and rows in the *unknown partition*, whose objects mix many hours, belong to no stored hour. They
+/// are read with the newest window, where `before` is `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct HourWindow {
     pub(crate) from: Option<Hour>,
@@ -160,6 +162,9 @@ impl Pruning {
     }
 
     /// Returns the hours that survive pruning, or `None` if there may be more than `hours_max`.
+    ///
+    /// This needs no listing. Starting from all of time, the search splits each range into parts and drops the parts
+    /// that the filters rule out, until only single hours are left.
     pub(crate) fn few_hours(&self, hours_max: usize) -> Result<Option<Vec<Hour>>> {
         let mut ranges = vec![ALL];
         while ranges.len() <= hours_max {
@@ -187,6 +192,7 @@ impl Pruning {
 /// query, so a range that cannot be judged is kept.
 fn may_match(predicate: &PruningPredicate, ranges: &[Hours]) -> Vec<bool> {
     let prune = |ranges: Vec<Hours>| predicate.prune(&Statistics(ranges)).ok();
+    // One failing bound fails the whole call, so the second try judges only the ranges that end before 2262.
     let without_far_future = || {
         let is_near = |hours: &Hours| hours.last < END_OF_NANOSECONDS;
         let mut near = prune(ranges.iter().copied().filter(is_near).collect())?.into_iter();
@@ -222,7 +228,8 @@ fn with_plain_times(filter: &Expr, schema: &SchemaRef) -> Result<Expr> {
     as_ranges(of_times.data, &DFSchema::try_from(Arc::clone(schema))?)
 }
 
-/// True for the column `dt`, also as it is prepared for a cast to a time.
+/// True for the column `dt`, either bare or inside the call of [`seconds::NAME`] in which the planner wraps a text
+/// before casting it to a time.
 fn is_day(text: &Expr) -> bool {
     match text {
         Expr::ScalarFunction(call) if call.name() == seconds::NAME => call.args.iter().all(is_day),
@@ -247,6 +254,7 @@ pub(crate) fn dates(times: &[i64]) -> ArrayRef {
     Arc::new(dates.finish())
 }
 
+/// Presents ranges of hours to DataFusion's pruning as if they were files, with bounds for `dt`, `hour` and the time.
 struct Statistics(Vec<Hours>);
 
 impl Statistics {

@@ -1,12 +1,14 @@
 //! Filters a table for a user who may see only some loggers.
 //!
-//! The filtering plan node is a barrier for the optimiser. Statistics do not pass, because they would reveal the number
-//! of other users' rows and the bounds of the values. Limits do not pass, and neither do the user's conditions, which
-//! could reveal a hidden row by failing or by taking long.
+//! The plan node that removes the other loggers' rows is a *barrier*: the optimiser can move nothing through it.
+//! Statistics do not pass upwards, because they would reveal the number of hidden rows and the bounds of their values.
+//! Limits do not pass downwards, and neither do the user's conditions. Below the barrier, a condition would run on
+//! hidden rows, and could reveal one by taking long, or by failing as `cast(payload as int) > 0` does.
 //!
 //! The exceptions are comparisons of times, trace ids and series columns with constants. These cannot fail, and so are
-//! applied below the barrier, where they reduce what is read. The listener is also told which loggers are visible,
-//! which does not depend on the query.
+//! applied below the barrier, where they reduce what is read. The listener, which holds the rows that are not stored
+//! yet, is also told to send only the rows of visible loggers. That condition reveals nothing, because it does not come
+//! from the query.
 use crate::permissions::{Permissions, columns_of};
 use crate::scan::forward::forward_scan;
 use crate::scan::pass_through::PassThrough;
@@ -142,6 +144,7 @@ pub(crate) fn may_be_visible(table: Table, permissions: &Permissions) -> Option<
     if table != Table::Messages {
         return Some(by_owner);
     }
+    // A message also belongs to a service if a field names the service, or if a rule assigns its logger to it.
     let by_field = is_allowed(get_field(ident("fields"), service::FIELD));
     let patterns = loggers.iter().flat_map(|name| service::rules().logger_patterns(name));
     let by_rules = patterns.map(|pattern| match pattern.strip_suffix('*') {

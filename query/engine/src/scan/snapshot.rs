@@ -39,7 +39,8 @@ pub(crate) const SCHEMA: &str = "public";
 /// The name of the table in which Graphite's series names are looked up; see [`FactTable::of_series`]. The table is not
 /// shown in lists of tables.
 pub const SERIES: &str = "metric_series";
-/// The hidden tables of series, each with the table that it reads.
+/// The tables for looking up which series exist, each with the table that it reads. They are not shown in lists of
+/// tables.
 const SERIES_OF: [(&str, &str); 2] = [(SERIES, "metrics"), ("sample_series", "samples")];
 
 /// The sources from which all tables of a query get their rows, as of the time when the first table is scanned.
@@ -58,6 +59,7 @@ pub(crate) struct Sources {
     taken: OnceCell<Taken>,
 }
 
+/// The snapshot: the hot rows of this listener and of the peers, and the stored objects that have all other rows.
 struct Taken {
     hot: Option<Arc<HotView>>,
     peers: Option<Arc<PeerView>>,
@@ -161,6 +163,7 @@ impl fmt::Debug for Sources {
     }
 }
 
+/// The DataFusion schema of one query, whose tables all read from the same [`Sources`].
 pub(crate) struct Snapshot {
     /// The tables visible to the user.
     tables: Vec<(&'static str, Arc<dyn TableProvider>)>,

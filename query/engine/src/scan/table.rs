@@ -38,9 +38,11 @@ use std::sync::Arc;
 /// The most large objects whose footers are fetched in order to sort them by time, in a search for the newest rows.
 const ORDERED_OBJECTS_MAX: usize = 64;
 
-/// Objects that end before the time range are dropped from the scan only if the range is at most this long. In a longer
-/// range such objects are a small share, and keeping them lets the aggregate cache find the same chunks as the range
-/// slides.
+/// Objects that end before the time range are dropped from the scan only if the range is at most this long.
+///
+/// In a longer range such objects are a small share, and keeping them helps the cache of aggregates. That cache keeps
+/// results for groups of objects, and a group that lost an object whenever a dashboard's range slides would not be
+/// found again.
 const SHORT_RANGE_MICROS: i64 = 30 * MINUTE;
 
 /// A table of hot and stored rows, as one query sees it.
@@ -127,6 +129,7 @@ impl FactTable {
         let (hot, warehouse) = self.sources.get().await?;
         let pruning = Pruning::new(state, &self.schema, filters).without(self.left_out_hours.clone());
         let predicates = Predicate::of_filters(filters);
+        // Choose the objects: from the trace index if the filters name traces, and otherwise by listing the hours.
         let traces = trace_index::wanted(&predicates).filter(|_| self.table == Table::Spans);
         let indexed = match &traces {
             Some(ids) => warehouse.with_traces(state, ids).await?,
@@ -146,6 +149,8 @@ impl FactTable {
             let is_outside = |(earliest, latest): (i64, i64)| last < earliest || (is_short && latest < first);
             objects.retain(|it| times.hold_throughout(it.path.partition) || !times_of(it).is_some_and(is_outside));
         }
+        // A scan has a *window* of hours if it is one step in a search for the newest rows. Such a scan reads the
+        // newest objects first, and so needs each object's latest time.
         let ordered = if pruning.has_window() { objects.as_slice() } else { &[] };
         let latest_times = Arc::new(ordered.iter().filter_map(|it| Some((it.path.clone(), times_of(it)?.1))).collect());
         let reading = Reading {
@@ -184,6 +189,8 @@ impl FactTable {
         let columns = times.columns(&self.schema, time, projection)?;
         // The limit counts rows that pass the time filter, so inputs below that filter get no limit.
         let limit_below = limit.filter(|_| times.is_empty());
+        // First come the inputs that need the time filter: hot rows, external rows, and the objects of hours that may
+        // be only partly in the time range (`others`). The objects `within` the range are added after the filter.
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::new();
         if let Some(hot) = hot.filter(|_| pruning.keeps_unpartitioned()) {
             let partitions = state.config().target_partitions();

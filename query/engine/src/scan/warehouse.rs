@@ -1,6 +1,9 @@
 //! Chooses the stored objects that a query reads: first the hours that the filters allow, and then the catalog's
 //! objects for each hour.
 //!
+//! The *catalog* knows which objects are current. It keeps its records in the store, in files called *manifests*, and a
+//! `TableView` is one reading of these records for a table.
+//!
 //! A listing comes from the first source that has one: this query's earlier scans, a fresh listing of an earlier query,
 //! a listing that the server shares, or the store.
 //!
@@ -45,8 +48,10 @@ const FEW_HOURS: usize = 12;
 #[derive(Debug)]
 pub(crate) struct Warehouse {
     store: Arc<QueryStore>,
+    /// How far each listener had stored its rows when the query took the hot rows.
     progress: Arc<Progress>,
     tables: TableMap<OnceCell<TableView>>,
+    /// The listings that this query has used, by what they cover. Later scans of the query get the same listings.
     seen: Mutex<HashMap<Of, Arc<Listing>>>,
 }
 
@@ -74,6 +79,8 @@ impl Warehouse {
     pub(crate) async fn list(&self, table: Table, pruning: &Pruning) -> Result<Vec<Object>> {
         let Some(hours) = self.hours_to_read(table, pruning).await? else { return Ok(Vec::new()) };
         if hours.len() > FEW_HOURS {
+            // The catalog has counted the objects of its largest hours, so a query over too many objects can fail
+            // before listing them.
             let busy = Box::pin(self.busy_hours(table, &hours)).await?;
             self.store.check_planned(busy.totals.iter().map(|hour| hour.objects).sum())?;
         }
@@ -118,7 +125,8 @@ impl Warehouse {
             let listing = self.known(&Of::Partition(table, Partition::Hour(**hour)));
             listing.is_none_or(|listing| listing.objects.len() as u64 >= BUSY_OBJECTS_MIN)
         };
-        // Skip recent hours, because the recent listing that serves them avoids loading a view of the catalog.
+        // Skip the last few hours. Their objects normally come from a listing that the server's queries share, so the
+        // query need not load a `TableView` from the store. Asking for their counts would load one.
         let older = &hours[..hours.partition_point(|hour| *hour < first_recent_hour())];
         let days: BTreeSet<Day> = older.iter().filter(may_be_busy).map(|hour| Day::from(*hour)).collect();
         let listings = stream::iter(days).map(|day| self.busy_day(table, day)).buffered(DAYS_AT_ONCE);
@@ -207,6 +215,7 @@ impl Warehouse {
         let (listing, view) = join(self.fetch(&of), self.view(table)).await;
         let Some(mut listing) = listing? else { return Ok(self.fall_back(of)) };
         listing.epoch = view.as_ref().ok().map(|view| TableEpoch { table, number: view.epoch() });
+        // The hours of the day, or the days of the table, that should exist according to the catalog.
         let expected: Vec<String> = match (view, day) {
             (Err(_), _) => Vec::new(),
             (Ok(view), Some(day)) => {
@@ -242,9 +251,9 @@ impl Warehouse {
         }
         let (recent, made) = self.store.recent_listing(table, self.progress.digest?).await?;
         let store: Arc<dyn ObjectStore> = Arc::new(Bounded::with_recent_listing(Arc::clone(&self.store), recent));
-        // A recent listing lacks the markers that say which hours have got late objects. Passing `i64::MAX` as the
-        // current time makes the view list every hour instead of trusting the catalog's seal of that hour, so that no
-        // markers are needed.
+        // Normally the catalog trusts its record of a finished hour, unless a marker file says that an object has
+        // arrived late. A recent listing lacks these markers. Passing `i64::MAX` as the current time makes the catalog
+        // list every hour instead of trusting its record, so that no markers are needed.
         let view = self.store.shared.catalog.table(store, table, Some(self.progress.hot.clone()), i64::MAX).await;
         let found = Partitions::find(&view.ok()?, made, partitions).await.ok()?;
         self.keep_partitions(table, found);
@@ -289,8 +298,8 @@ impl Warehouse {
         }
     }
 
-    /// Returns the objects that now hold the rows of `originals`, which may have been merged. Rows that are hot or no
-    /// longer exist are left out.
+    /// Returns the objects that now hold the rows of `originals`, which are objects as listeners wrote them, and may
+    /// have been merged since. Rows that are hot or no longer exist are left out.
     pub(crate) async fn locate(&self, originals: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
         let found = self.store.shared.catalog.find_originals(self.bounded(), originals, Some(&self.progress.hot)).await;
         let found = found.map_err(store_error)?;
@@ -380,6 +389,7 @@ impl Warehouse {
         seen.or_else(|| Some(self.see(of.clone(), fresh()?)))
     }
 
+    /// Records a new listing, which was begun at `made`, for this query and in the cache for later queries.
     fn keep(&self, of: Of, made: Instant, listing: Listing) -> Arc<Listing> {
         self.see(of.clone(), self.store.shared.listings.keep(of, made, &self.progress, listing))
     }
@@ -453,6 +463,7 @@ impl Warehouse {
         })
     }
 
+    /// Removes from `objects` those that a readable daily object can replace, and returns these daily objects.
     fn substitute(&self, objects: &mut Vec<Object>) -> Vec<Substitute> {
         let seen = self.seen.lock();
         substitute_daily(objects, |object| {

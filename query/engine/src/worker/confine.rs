@@ -1,7 +1,8 @@
 //! Confines a worker process at start-up: closes inherited files, limits memory, and raises the OOM score.
 //!
 //! Memory is limited by `RLIMIT_DATA`. `RLIMIT_AS` would also count address space that the allocator reserves and never
-//! touches, and a counting allocator would slow intake and miss stacks.
+//! touches, and an allocator that counts bytes would miss thread stacks. Such an allocator would also slow the
+//! receiving of data, since server and worker are the same program.
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;
@@ -57,8 +58,9 @@ pub(crate) fn cap(memory_bytes: usize) -> io::Result<u64> {
     let now = data_bytes()?;
     let bytes_max = now.saturating_add(2 * memory_bytes as u64).saturating_add(MARGIN_BYTES);
     setrlimit(Resource::RLIMIT_DATA, bytes_max, bytes_max)?;
-    // The midpoint between the current use and the limit is always allowed, and more where the headroom permits. Thread
-    // stacks and the allocator's free lists soon reach the midpoint, and replacing the worker would lose its caches.
+    // Allow any use that leaves the headroom free, and at least the midpoint between the current use and the limit. The
+    // midpoint alone would be too strict: thread stacks and the allocator's free lists soon reach it, and a worker that
+    // is replaced loses its caches.
     Ok(now.midpoint(bytes_max).max(bytes_max.saturating_sub(HEADROOM_BYTES.max(memory_bytes as u64))))
 }
 

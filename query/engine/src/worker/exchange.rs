@@ -109,17 +109,22 @@ struct Exchange {
     permit: Permit,
     /// When to kill the worker. Each result chunk and each progress report postpones this deadline.
     until: Instant,
+    /// Tells the caller that the result has begun, or why the query failed before that. `None` once used.
     head: Option<oneshot::Sender<Result<Begin, Failure>>>,
+    /// Carries the chunks of the result to the caller.
     body: mpsc::Sender<Vec<u8>>,
     is_complete: Arc<AtomicBool>,
     failure: Arc<OnceLock<Error>>,
     progress: watch::Sender<Scanned>,
-    /// The result bytes still to forward, if the length is known. The client stops reading after the last byte, which
-    /// must not count as cancelling.
+    /// The result bytes still to forward, if the length is known. A client may hang up right after the last byte,
+    /// before the worker has reported the end. At 0, a hang-up therefore does not cancel the query, which would kill
+    /// the worker.
     left: Option<u64>,
     /// The query's snapshot of the hot rows.
     hot: Option<Arc<HotRows>>,
     peers: Option<PeerSession>,
+    /// The listings and the snapshot of the peers that the query shares with other queries, if it is in a
+    /// [`super::Round`].
     view: Option<Arc<SharedView>>,
 }
 
@@ -201,8 +206,9 @@ impl Exchange {
     async fn serve(&mut self) -> ExchangeEnd {
         let round = self.view.as_ref().map(|view| view.listings.clone());
         let listings = ListingSession::new(self.pool.recent_listings.clone(), round);
-        // A request for a listing is held, unanswered, while another query makes that listing. Keep reading frames
-        // meanwhile, since this worker may have to deliver a listing that another query waits for.
+        // Workers share listings of the store. If another query is already making the listing that this worker asks
+        // for, the answer waits in `held`. Keep reading frames meanwhile, since this worker may have to deliver a
+        // listing that another query waits for.
         let mut held = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -230,7 +236,8 @@ impl Exchange {
                 }),
                 FrameKind::Progress => frame.value().map(|scanned: Scanned| {
                     self.progress.send_replace(scanned);
-                    // The task that reports progress also enforces the query's time limit, so the worker is not stuck.
+                    // In the worker, the task that reports progress also enforces the query's time limit. A report thus
+                    // shows that the worker can still stop the query itself, so postpone the kill.
                     self.until = self.until.max(Instant::now() + SILENCE_MAX);
                     None
                 }),
@@ -290,6 +297,7 @@ impl Exchange {
         None
     }
 
+    /// Serves a worker's read from, or write to, the server's cache of object bytes.
     async fn use_cache(&mut self, frame: Frame) -> io::Result<()> {
         let key = *frame.payload.first_chunk().ok_or(io::ErrorKind::InvalidData)?;
         let Some(cache) = self.pool.options.cache.clone() else { return Err(io::ErrorKind::InvalidData.into()) };

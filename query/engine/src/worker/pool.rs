@@ -124,7 +124,9 @@ pub(crate) struct Counts {
     pub(crate) timed_out: AtomicU64,
     pub(crate) over_memory: AtomicU64,
     pub(crate) broken: AtomicU64,
+    /// Queries whose caller went away before the result was complete.
     pub(crate) left: AtomicU64,
+    /// Results that were discarded because the client stayed connected but stopped reading.
     pub(crate) readers_dropped: AtomicU64,
 }
 
@@ -135,6 +137,7 @@ pub struct Pool {
     /// The description from which new workers open the store. Starts as [`Launch::store`], and can be replaced.
     store: Mutex<Arc<Value>>,
     pub(crate) options: StoreOptions,
+    /// The listener's rows that are not stored yet, if this server has a listener.
     pub(crate) hot: Option<Arc<dyn Hot>>,
     idle: Mutex<Vec<Worker>>,
     busy: Busy,
@@ -143,7 +146,9 @@ pub struct Pool {
     lending: Arc<Scheduler>,
     results: ResultBudget,
     pub(crate) counts: Counts,
+    /// Caches which services call which, as computed from traces.
     pub(crate) known_calls: KnownCalls,
+    /// The listings of each table's last few hours, which all workers share.
     pub(crate) recent_listings: SharedListings,
 }
 
@@ -262,8 +267,9 @@ impl Pool {
         if !has_died || query.evaluator.is_some() || self.options.spill.is_none() {
             return first.map_err(|failure| failure.error);
         }
-        // A worker's limit also counts memory that the allocator has kept from earlier queries, and from a first plan
-        // that did not fit. So retry on a new worker, which starts with the plan that spills.
+        // The query itself may fit: a worker's limit also counts memory that the allocator has kept from earlier
+        // queries, and from this query's attempt to run without spilling. So retry on a new worker, which uses the plan
+        // that spills to disk from the start.
         query.prefers_spilling = true;
         self.attempt(&mut query, until, progress).await.map_err(|failure| failure.error)
     }
@@ -283,9 +289,9 @@ impl Pool {
     /// Lends a worker to another server's query. The future ends with the loan, and dropping the future kills the
     /// worker.
     ///
-    /// Returns `None` unless a permit and the memory are free now. A borrower thus never waits for another query, and
-    /// two servers that borrow from each other cannot deadlock. The memory for one of this server's own queries must
-    /// stay free too.
+    /// Returns `None` unless a permit and the memory are free now. The *borrower*, the server that runs the query, thus
+    /// never waits for another query, and two servers that borrow from each other cannot deadlock. The loan must also
+    /// leave enough memory free for one of this server's own queries.
     pub fn lend(self: &Arc<Pool>, loan: String, terms: Terms) -> Option<BoxFuture<'static, ()>> {
         let permit = self.try_permit_for_loan()?;
         let mut query = Query::batches(terms.sql.clone(), &Permissions::everything());
@@ -363,6 +369,8 @@ impl Pool {
         let has_room = self.make_room(&mut idle, bytes + budget.bytes_max() / INTAKE_FRACTION);
         let cached = self.options.cache.as_ref().map_or(0, |cache| cache.memory_bytes());
         let lent = self.lending.permits_taken() as u64 * bytes;
+        // `Use::Queries` also counts the object cache, responses and lent workers. What remains without these is held
+        // by this server's own queries and spare workers.
         match budget.used_by(Use::Queries).saturating_sub(cached + self.results.used() + lent) {
             0 => Some(budget.charge(Use::Queries, bytes)),
             _ => has_room.then(|| budget.reserve(Use::Queries, bytes)).flatten(),
@@ -372,7 +380,8 @@ impl Pool {
     /// Takes a permit and a query's memory for a loan, if the memory for another query then stays free.
     fn try_permit_for_loan(&self) -> Option<Permit> {
         let bytes = reserved_bytes(self.config.query.memory_bytes);
-        // The lock keeps `try_memory` from counting a permit that has no reservation yet.
+        // `try_memory` assumes that each lent permit has a reservation. It takes this lock too, and so cannot run
+        // between the taking of the permit and the reservation.
         let mut idle = self.idle.lock();
         let mut permit = self.lending.try_take().filter(|_| self.make_room(&mut idle, 2 * bytes))?;
         permit.held = Some(self.config.budget.reserve(Use::Queries, bytes)?);

@@ -1,7 +1,10 @@
-//! Runs queries that are all due at one moment, such as alert rules, on a [shared view](SharedView).
+//! Runs a group of queries so that they list the store only once. Such a group is a *round*: the queries of one web
+//! page, or of the alert rules that are due together.
 //!
-//! A *view* has the listings of the store, and one snapshot of the *peers*, the other listeners. A *gap* is something
-//! that a query could not read, and makes the result partial.
+//! The queries share a [*view*](SharedView), which holds their listings of the store and one snapshot of the rows that
+//! *peers*, the other listeners, have not stored yet. The first query creates the view. A later query replaces the view
+//! if it is too old, or if it may be the cause of a *gap*: something that the query could not read, and that makes the
+//! result partial.
 use super::messages::Query;
 use super::pool::Pool;
 use super::shared_view::SharedView;
@@ -12,10 +15,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The age after which a view gets no more queries, because peers keep a view's rows in memory. This is the default
-/// interval of alert rules.
+/// The age after which a view gets no more queries. The age is limited because peers must keep the rows of the view's
+/// snapshot in memory. The value is the default interval of alert rules.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(60);
-/// After this many different gaps the store is assumed to be failing, and second attempts would only double the wait.
+/// Once new views have had this many different gaps, the store is assumed to be failing, and no query is tried a second
+/// time. A second attempt would only double the wait.
 const GAPS_MAX: usize = 4;
 
 /// A group of queries that share listings and a snapshot of the peers. Each query sees every row from before the first
@@ -46,8 +50,8 @@ impl Round {
         let earlier = self.state().view.clone().filter(|view| view.began.elapsed() < VIEW_AGE_MAX);
         if let Some(view) = earlier {
             let found = pool.query(query.clone().in_view(view)).await?;
-            // A gap may be caused only by the view's age, as when a peer has since stopped or restarted. So retry in a
-            // new view, unless that has failed to close this gap before.
+            // The view's age may be the only cause of the gap, as when a peer has stopped or restarted since the
+            // snapshot. So retry in a new view, unless a new view has had the same gap before.
             if found.reason().is_none_or(|why| self.state().is_lasting(why)) {
                 return Ok(found);
             }

@@ -100,6 +100,7 @@ pub fn run_worker_with(
                 None => engine,
             }
         });
+    // The worker takes another query only while its memory use is at most `little` bytes.
     let little = confine::cap(config.memory_bytes)?;
     let (queries, received) = mpsc::unbounded_channel();
     let settled = Arc::clone(&line);
@@ -148,6 +149,8 @@ fn read_frames(mut input: impl io::Read, line: &Channel, queries: &mpsc::Unbound
     }
 }
 
+/// Runs the server's queries one at a time, and reports after each whether the worker is *clean*, that is, fit for
+/// another query. A worker that uses more than `little` bytes of memory is not clean.
 async fn serve(
     engine: Result<Arc<Engine>, Error>,
     evaluators: &[(&str, Evaluator)],
@@ -239,9 +242,12 @@ async fn run(
     }
 }
 
-/// Writes a query's rows, and reports scan progress if that was requested. Every streamed result sends periodic
-/// reports, so that the server can tell a query that is still sorting from a worker that hangs. So does a query
-/// that may start over, since the second run has a new time limit.
+/// Writes a query's rows, and sends progress reports meanwhile. The reports have scan statistics only if the caller
+/// asked for them.
+///
+/// Reports also keep the server from killing the worker at the query's original deadline, which two kinds of query may
+/// outlast. A streamed result may run for as long as it makes progress, even while a sort returns no rows. A
+/// distributed query may start over on this server alone, with a new time limit. Other queries send no reports.
 async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel) -> Result<(), Error> {
     let bytes_max = config.memory_bytes;
     if query.is_whole && !rows.may_start_over() {

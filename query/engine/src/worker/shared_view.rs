@@ -1,7 +1,10 @@
-//! A snapshot of the *peers*, the other listeners, and a set of listings that several queries share.
+//! Holds what the queries of a [`super::Round`] share: their listings of the store, and one snapshot of the rows that
+//! *peers*, the other listeners, have not stored yet.
 //!
-//! In a large fleet, listeners store new objects all the time, which outdates the workers' listings. But queries with
-//! the same snapshot of the peers hide the same objects, so one listing stays complete for all these queries.
+//! A query reads the snapshot's rows from the peers, and all older rows from the store, so its listing must have every
+//! object that was stored before the snapshot. In a large fleet, some listener stores an object all the time, and each
+//! new snapshot would need a new listing. Queries with the same snapshot ignore all objects stored after it, so one
+//! listing stays complete for all of them.
 use crate::permissions::Permissions;
 use crate::scan::peers::{PeerSnapshot, Peers};
 use crate::scan::store::shared_listings::SharedListings;

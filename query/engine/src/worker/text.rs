@@ -64,9 +64,12 @@ pub(crate) async fn write(
         response.push(buffer.take()).await?;
     }
     while let Some(step) = result.step().await {
+        // The other kind of step means that a distributed query has failed, and has started over on this server alone.
+        // The output so far must then be discarded.
         let Step::Rows(batch) = step? else {
             response.gaps = result.gaps().clone();
-            // A response that has begun has only the columns so far, and those stay valid.
+            // A query starts over only before a row is sent. So a response that has begun has sent only the column
+            // names and types, which stay valid.
             if !response.has_begun {
                 response.text.clear();
                 buffer = Buffer::default();
@@ -122,6 +125,7 @@ impl io::Write for Buffer {
 /// Buffers serialised output, and sends the output to the server in frames.
 struct ResponseWriter<'a> {
     line: &'a Channel,
+    /// The record of what the query could not read.
     gaps: Gaps,
     /// The most bytes that are held back before the result begins.
     held_max: usize,
@@ -162,7 +166,8 @@ impl ResponseWriter<'_> {
         if !self.has_begun {
             self.begin(Some(self.text.len() as u64)).await?;
         }
-        // A query that has started over may no longer have the gaps with which its result began.
+        // Fail if rows have gone missing for a reason that the client was not told at the beginning. Having no reason
+        // any more is fine: a query that has started over may have read everything the second time.
         if self.gaps.reason().is_some_and(|reason| Some(reason) != self.partial) {
             let message = "the store or a listener failed while the result was being sent: run the query again";
             return Err(Error::new(ErrorKind::Storage, message));

@@ -4,9 +4,13 @@
 //! An hour is *busy* if it has many objects. A *tally* is a stored object with the counts of an hour's or a day's
 //! messages, grouped by columns such as the logger. An hour is *sealed* once the catalog names all its objects.
 //!
+//! For example, a count from 10:30 to 13:00 takes the stored counts of hours 11 and 12, and reads only the objects of
+//! hour 10 for which no stored count fits.
+//!
 //! **Invariant.** Each row of the query's time range is in exactly one of [`Counted::counts`] and [`Counted::rest`].
-//! The catalog offers an hour only if a scan would trust the hour's seal, so an hour is read normally if rows have
-//! arrived since the seal, are not stored yet, or are in a missing object.
+//! The catalog gives counts only for a sealed hour whose recorded objects are exactly what a scan would read. So an
+//! hour is read normally if some of its rows have arrived since the seal, are not stored yet, or are in a missing
+//! object.
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading};
 use crate::scan::partition::Pruning;

@@ -34,6 +34,8 @@ pub(crate) struct HotView {
     keys: Option<BTreeSet<String>>,
     /// How many scans of a table have been planned.
     planned: Mutex<HashMap<Table, usize>>,
+    /// One entry for each cold segment. The lock is held while the segment is decoded, so that scans do not decode it
+    /// concurrently.
     cold: Vec<tokio::sync::Mutex<Decoded>>,
 }
 
@@ -99,7 +101,7 @@ const SEGMENT_MEMORY_BYTES: usize = 256 << 20;
 /// Decoded rows are kept for another scan only while the query uses at most `1 / KEPT_FRACTION` of its memory limit.
 const KEPT_FRACTION: usize = 4;
 
-/// The most rows in the first reply of a search, which is fetched during planning.
+/// The most rows in the first reply to a scan with conditions. That reply is fetched during planning.
 const FIRST_ROWS_MAX: usize = 8 * 1024;
 
 /// Returns a plan that reads a table's hot rows, or `None` if no hot row can match.
@@ -129,7 +131,8 @@ pub(crate) async fn scan(
         end: hot.snapshot.batches(table),
         rows_max: FIRST_ROWS_MAX,
     };
-    // Most searches finish in the first reply. Fetching that reply now allows a smaller plan, or none at all.
+    // With conditions, the first reply usually has all matching rows. Fetching that reply now allows a plan with fewer
+    // partitions, or no plan at all.
     let (found, next) = match request.end > 0 && !request.pushdown.conditions.is_empty() {
         true => hot.snapshot.rows(request.clone()).await.map(|it| (Some(it.rows), it.next)).map_err(HotError)?,
         false => (None, Some(request.from)),

@@ -98,18 +98,22 @@ impl Request {
         Ok(HotReply { rows, next: (place.batch < batches.len()).then_some(place) })
     }
 
-    /// Returns as many leading rows as fit in a reply, but at least one. Shared fields are copied into the rows.
+    /// Returns as many leading rows as fit in a reply, but at least one.
+    ///
+    /// In memory, the fields that many rows have in common are stored once, as a *stream*. In a reply, each row has its
+    /// own copy of these fields, so the rows grow.
     fn first_rows(rows: &RecordBatch, compiled: &CompiledPushdown) -> Result<RecordBatch, ArrowError> {
         let within_reply = |mut rows: RecordBatch| {
-            // Even an empty slice holds all the streams (the sets of shared fields) of the batch, so allow for that
-            // overhead.
+            // Even an empty slice holds all the streams of the batch, so allow for that overhead.
             let limit = REPLY_BYTES + batch_bytes(&rows.slice(0, 0));
             while rows.num_rows() > 1 && batch_bytes(&rows) + shared_bytes(&rows) > limit {
                 rows = rows.slice(0, rows.num_rows().div_ceil(2));
             }
             rows
         };
-        // Expanding whole streams is costly, so cut the rows first, unless only some keys of `fields` are kept.
+        // Copying all shared fields into the rows is costly, so drop the rows that do not fit first. If the query wants
+        // only some keys of `fields`, the rows get much smaller than that estimate, so copy first and measure
+        // afterwards.
         match compiled.trims_fields(rows) {
             true => compiled.finish(rows).map(within_reply),
             false => compiled.finish(&within_reply(rows.clone())),

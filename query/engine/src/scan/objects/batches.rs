@@ -1,7 +1,10 @@
 //! Runs one partition of a scan, which keeps many objects open and decodes whichever object's bytes have arrived.
 //!
-//! An object is decoded until more bytes are needed from the store, which happens only between row groups. So waiting
-//! objects hold only compressed bytes, within an allowance, and only one object at a time holds a decoder.
+//! The unit of work is a *piece*: a small object, or a byte range of a large one. The partitions of a scan, which run
+//! in parallel, take pieces from one [`Queue`].
+//!
+//! A piece is decoded until more bytes are needed from the store, which happens only between row groups. So waiting
+//! pieces hold only compressed bytes, up to a memory limit, and only one piece at a time holds a decoder.
 use super::metrics::Rows;
 use super::piece::{Partition, Piece};
 use super::reader::{Allowance, OpenObject};
@@ -38,8 +41,10 @@ const READ_AHEAD_FRACTION: usize = 8;
 /// the limit allows one more open piece.
 const LIMITED_WIDTH: usize = 2;
 
-/// In a local warehouse, decoding takes longer than waiting for bytes. So that partitions finish together, each opens
-/// only `1 / LOCAL_SHARE_FRACTION` of its share of the remaining pieces.
+/// In a local warehouse, each partition opens only `1 / LOCAL_SHARE_FRACTION` of its share of the remaining pieces.
+///
+/// Decoding takes longer there than waiting for bytes, so opening many pieces gains nothing. And no other partition can
+/// take over an open piece, so a partition with many would still be decoding when the others have finished.
 const LOCAL_SHARE_FRACTION: usize = 4;
 /// [`LOCAL_SHARE_FRACTION`] does not reduce a partition's open pieces below this number.
 const LOCAL_WIDTH_MIN: usize = 2;
@@ -89,6 +94,8 @@ impl Queue {
             let object = Arc::clone(&scan.objects()[at]);
             let index = Arc::default();
             let open = OpenObject::for_scan(Arc::clone(&scan.store), &object);
+            // The scan may cover only some pieces of its first and last object. `wanted` counts pieces from the start
+            // of the first object.
             let start = if at == 0 { wanted.start } else { 0 };
             let end = if at == last { wanted.end - before_last } else { count_pieces(&object) };
             (start..end).map(move |piece| Piece {
@@ -135,12 +142,14 @@ pub(super) struct ObjectBatches {
     schema: SchemaRef,
     queue: Arc<Queue>,
     decoding: Option<OpenPiece>,
+    /// The open pieces that wait for bytes from the store.
     waiting: FuturesUnordered<StreamFuture<OpenPiece>>,
     /// How many pieces may be open now. Grows up to `width_max`.
     width: usize,
     width_max: usize,
     open_bytes: u64,
     open_bytes_max: u64,
+    /// How many more rows the scan's limit allows.
     rows_left: usize,
 }
 

@@ -213,7 +213,8 @@ impl ObjectScan {
         ObjectScan { share, pieces, partitions, metrics: Arc::default(), ..self.clone() }
     }
 
-    /// Returns a tallying version of this scan, in which one output row may stand for several stored rows.
+    /// Returns a *tallying* version of this scan, which may output one row with a count for a group of stored rows that
+    /// the query cannot tell apart. For example, a count by logger needs only one row per logger.
     ///
     /// The new scan outputs `columns` and also applies `conditions`. Both refer to this scan's present output. Returns
     /// `None` if the expressions need more of a row than a tally keeps, or if there is nothing to group by.
@@ -333,13 +334,17 @@ impl DataSource for ObjectScan {
             None => Ok(Arc::clone(filter)),
         };
         let unprojected = filters.iter().map(on_table).collect::<Result<Vec<_>>>()?;
-        // DataFusion's reader may reorder filters, and so apply a filter that can fail before the filters that guard
-        // it. The reader gets only a lenient form of such a filter.
+        // DataFusion's reader may reorder filters. In `kind = 'number' and cast(value as int) > 5`, the cast could then
+        // fail on a row that the first filter excludes. So for a filter that can fail, the reader gets only a *lenient*
+        // form, which never fails and keeps at least the same rows.
         let fallible: Vec<bool> = unprojected.iter().map(|filter| can_fail_physical(filter, table)).collect();
         let offered =
             filters.into_iter().zip(&fallible).map(|(it, can_fail)| if *can_fail { lenient(&it) } else { it });
         let mut pushed = self.config.try_pushdown_filters(offered.collect(), options)?;
         let mut scan = pushed.updated_node.as_ref().map(|config| self.with_config(config)).transpose()?;
+        // The scan can apply a filter itself, as one of its `conditions`, unless an index has already chosen the rows
+        // or there is a limit. A filter that the scan takes over entirely is reported as pushed down. A dynamic filter,
+        // which a join or sort fills in while the query runs, only helps to skip rows, and is not reported.
         let takes_conditions = self.reading.rows.is_empty() && self.config.limit.is_none();
         let takes_more = takes_conditions && self.reading.filters_first;
         for ((filter, can_fail), outcome) in unprojected.into_iter().zip(fallible).zip(&mut pushed.filters) {

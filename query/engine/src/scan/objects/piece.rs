@@ -1,4 +1,7 @@
 //! Defines a *piece*, the part of an object that a scan reads as one unit, and decodes pieces with DataFusion's reader.
+//!
+//! Before decoding, a *search* may choose the piece's rows by testing the query's conditions on the object's search
+//! index and pages; see [`super::search`].
 use super::metrics::Rows;
 use super::reader::{Allowance, OpenObject, ReaderFactory};
 use super::{Object, ObjectScan};
@@ -34,6 +37,7 @@ pub(super) struct Partition {
     pub(super) batch_rows: usize,
     /// `None` in a scan that is not part of an SQL query.
     pub(super) batch_size: Option<Arc<BatchSize>>,
+    /// Limits the bytes that the partition has fetched but not yet decoded.
     pub(super) allowance: Allowance,
 }
 
@@ -41,8 +45,8 @@ pub(super) struct Partition {
 pub(super) struct Piece {
     pub(super) object: Object,
     pub(super) open: Arc<OpenObject>,
-    /// The directory of a separate search index. The object's pieces share the directory, because all pieces must
-    /// divide the rows in the same way.
+    /// The table of contents of the object's search index, if that index is a separate object. It is loaded once for
+    /// all pieces of the object, because all must divide the rows in the same way.
     pub(super) index: Arc<OnceCell<Option<Arc<Directory>>>>,
     pub(super) bytes: Range<u64>,
 }
@@ -65,6 +69,7 @@ pub(super) struct Request {
 pub(super) const ROW_NUMBER: &str = "row number";
 
 impl Partition {
+    /// Returns the scan's Parquet source, which has the filter and the columns that the optimiser has chosen.
     fn planned(&self) -> Result<&ParquetSource> {
         self.scan.config.file_source.downcast_ref().ok_or_else(|| internal_datafusion_err!("not Parquet"))
     }

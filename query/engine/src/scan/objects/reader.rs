@@ -56,8 +56,8 @@ pub(crate) struct OpenObject {
     tail: OnceCell<Bytes>,
     /// Set when the tail is fetched, or when the footer is found in the cache.
     checksums: OnceLock<Arc<Checksums>>,
-    /// The footer that one of the readers has loaded. The other readers reuse that footer even if the query does not
-    /// trust the footer cache. The mutex is held during the load.
+    /// The footer that one of the readers has loaded. The other readers reuse that footer even if the query bypasses
+    /// the footer cache, as it does after falling back on an old listing. The mutex is held during the load.
     loaded: Mutex<Weak<ParquetMetaData>>,
 }
 
@@ -91,7 +91,8 @@ impl OpenObject {
     /// objects that it replaces would be. Otherwise a search would make a request for each column of each row group.
     pub(super) fn for_scan(store: Arc<QueryStore>, object: &Object) -> Arc<OpenObject> {
         let size = object.meta.size;
-        // Check the directory instead of the table, to exclude daily summaries, which have a separate directory.
+        // Check the directory in the object's path instead of the object's table. A daily object of summaries has the
+        // same table, but a separate directory, and is not to be fetched whole.
         let is_of =
             |table: Table| object.meta.location.parts().rev().nth(2).is_some_and(|it| it.as_ref() == table.name());
         let is_by_time = is_of(Table::Messages) || is_of(Table::Spans);
@@ -146,6 +147,7 @@ impl OpenObject {
         let fetch = || async {
             let mut start = self.tail_start;
             loop {
+                // Holds the checksums if the tail as a whole fails its check, but the footer is intact.
                 let despite_damage = OnceLock::new();
                 let check = |tail: &[u8]| {
                     Checksums::of_tail(tail, size).inspect_err(|_| {
@@ -158,6 +160,7 @@ impl OpenObject {
                 let read =
                     read.or_else(|damage| despite_damage.into_inner().map(|it| (Bytes::new(), it)).ok_or(damage));
                 match read.map_err(|damage| self.store.damaged(&self.meta, &damage))? {
+                    // More bytes are needed to check the tail, so fetch again from an earlier offset.
                     (_, Tail::StartsAt(earlier)) => start = earlier,
                     (tail, Tail::Checked(checksums)) => {
                         self.checksums.get_or_init(|| Arc::new(checksums));
@@ -352,7 +355,8 @@ impl AsyncFileReader for Reader {
                 Ok((object.read(&ranges).await?, held))
             });
             let (fetched, held) = read.await?;
-            // Count bytes only once they arrive, or a server whose reads hang would seem to keep up with the others.
+            // Count bytes only once they arrive. A distributed query uses this count to find servers that fall behind,
+            // and a server whose reads hang must not seem to keep up.
             self.bytes_scanned.add(bytes as usize);
             self.held = held;
             Ok(fetched)

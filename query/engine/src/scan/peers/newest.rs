@@ -1,9 +1,12 @@
 //! Asks *peers*, the other listeners, only for their newest rows, and asks for the rest only if the newest turn out to
 //! be too few.
 //!
-//! A peer applies only some of a query's conditions, so the query may discard rows that the peer sends. But no row that
-//! a peer holds back is newer than the `n`th newest row received. If the query has kept `n` rows from that time on, no
-//! other rows are needed. With `n` = 2, and rows received for 10:03, 10:02 and 10:01:
+//! Suppose that a query wants the `n` newest rows, so each peer sends its `n` newest. A peer applies only some of the
+//! query's conditions, so the query may discard some of these rows, and then need rows that a peer has held back.
+//!
+//! No row that is held back is newer than the `n`th newest row received from all peers together. So if the query has
+//! kept `n` rows from that time on, no other rows are needed. With `n` = 2, and rows received for 10:03, 10:02 and
+//! 10:01:
 //!
 //! | the query keeps | second request |
 //! |---|---|

@@ -22,8 +22,9 @@ const OBJECTS_A_STEP: usize = 1_000;
 pub(crate) struct Bounded {
     store: Arc<QueryStore>,
     /// A listing of one table's last few hours, made earlier. If set, all listings come from here, and listing a
-    /// directory that is not covered fails. Mixing in a fresh listing of the store would break the order of listings on
-    /// which the catalog's reader relies.
+    /// directory that is not covered fails. The store is not asked instead, because the catalog's reader assumes that
+    /// each listing shows a state at least as new as the listing before. An answer from `recent` after a fresh one
+    /// would go back in time.
     recent: Option<Arc<RecentListing>>,
 }
 

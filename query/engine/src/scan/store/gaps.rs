@@ -23,6 +23,8 @@ pub(crate) struct Gaps {
     /// True if gaps fail the query.
     is_strict: bool,
     state: Arc<Mutex<State>>,
+    /// The rollups and summaries that could not be read. These are not gaps, because the query can start again and read
+    /// the original rows.
     pub(crate) sides: FailedSides,
 }
 
@@ -32,7 +34,9 @@ struct State {
     failure: Option<String>,
     /// What is missing from the result.
     missing: Option<String>,
+    /// True once a listing has failed. A query that is not strict then attempts no more listings.
     cannot_list: bool,
+    /// True once requests have kept failing for a while. A query that is not strict then attempts no more reads.
     cannot_read: bool,
     /// The first failure since the store last answered.
     failing_since: Option<Instant>,
@@ -42,7 +46,7 @@ struct State {
     listeners: BTreeMap<String, String>,
     /// Why discovery failed, so that further listeners may be missing.
     discovery_error: Option<String>,
-    /// Describes the rows that the listener has yet to read, and that the result therefore lacks.
+    /// Describes input that is waiting for this server's listener to read it, and that the result therefore lacks.
     backlog: Option<String>,
     /// The complete reason, as reported by an *evaluator*, which runs a query in a language other than SQL with scans
     /// of its own.

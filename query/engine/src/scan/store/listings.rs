@@ -15,9 +15,9 @@
 //! [`LISTING_REUSE_TIME`]. Without a listener in this process, nothing is reused unless the store fails. A stale
 //! listing is then better than none, and the result is marked as partial.
 //!
-//! The queries of a [`crate::Round`] need no rows from after the round began. These queries reuse each other's
-//! listings, with or without a listener, for as long as they share a *view*, which holds one snapshot of the other
-//! listeners.
+//! The queries of a [`crate::Round`], such as those of one web page or of the alert rules that are due together, need
+//! no rows from after the round began. These queries reuse each other's listings, with or without a listener, for as
+//! long as they share a *view*, which holds one snapshot of the other listeners.
 use metlog_catalog::tally::BUSY_OBJECTS_MIN;
 use metlog_catalog::{
     BusyHours, Contents, DailyPart, Day, FoundObjects, Hot, IndexDemands, Loss, Lru, Object, TableView,
@@ -125,7 +125,8 @@ impl Partitions {
 pub(crate) struct Progress {
     /// The segments that the query reads from listeners instead of from the store.
     pub(crate) hot: Hot,
-    /// Equal for queries that may share listings. `None` if this query shares no listings.
+    /// A hash of the listeners' progress, which is equal for queries that may share listings. `None` if this query
+    /// shares no listings.
     pub(crate) digest: Option<u64>,
     view_number: Option<u64>,
 }
@@ -143,6 +144,8 @@ impl Progress {
         let has_own = own.is_some();
         let hot: Hot = peers.chain(own).collect();
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        // A query without a listener of its own may reuse only the listings of its round, so the view's number becomes
+        // part of its digest.
         let only_in_view = view_number.filter(|_| !has_own);
         let digest = (has_own || view_number.is_some()).then(|| hasher.hash_one((&hot, others, only_in_view)));
         Arc::new(Progress { hot, digest, view_number })

@@ -53,6 +53,7 @@ pub(crate) struct SharedStore {
     pub(crate) listings: Arc<Listings>,
     pub(crate) footers: Arc<FileMetadataCache>,
     pub(crate) ranges: Option<Arc<dyn RangeCache>>,
+    /// In a worker process, the server through which workers share their listings.
     pub(crate) listing_server: Option<Arc<dyn ListingServer>>,
     /// Set only if the warehouse is a local directory.
     page_cache: Option<Arc<PageCache>>,
@@ -99,6 +100,7 @@ impl SharedStore {
 pub(crate) struct QueryStore {
     pub(crate) shared: SharedStore,
     wait: Duration,
+    /// The record of what the query could not read.
     pub(crate) gaps: Gaps,
     requests: Semaphore,
     fetched_bytes: AtomicU64,
@@ -152,6 +154,8 @@ impl QueryStore {
         self.shared.footers.get(&object.location).filter(|entry| entry.meta == *object && self.gaps.trusts_caches())
     }
 
+    /// Makes a request with a timeout that grows with the `bytes` to read, and records the outcome. A read first waits
+    /// until fewer than [`REQUESTS_MAX`] are in flight. Fails at once if the query has given up on the store.
     async fn bounded<T>(&self, verb: Verb, bytes: u64, request: impl Future<Output = Result<T>>) -> Result<T> {
         let _permit = match verb {
             Verb::Read => self.requests.acquire().await.ok(),

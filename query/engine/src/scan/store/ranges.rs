@@ -39,6 +39,8 @@ impl QueryStore {
         ranges: &[Range<u64>],
         checksums: &Checksums,
     ) -> Result<Vec<Bytes>> {
+        // Checksums are for whole blocks, so widen each range to whole blocks. Then join nearby ranges into `spans`,
+        // which are what is fetched.
         let covers = ranges.iter().filter(|range| !range.is_empty()).map(|range| checksums.cover(range)).collect();
         let spans = coalesce(covers, if self.shared.is_local() { 0 } else { GAP_BYTES_MAX });
         let fetched = if self.shared.is_local() {
@@ -145,7 +147,8 @@ impl QueryStore {
     }
 
     /// Finds out why bytes do not match checksums that were read earlier. If the object's last block still matches, the
-    /// object is damaged. Otherwise an erasure has overwritten the object.
+    /// object is damaged. Otherwise the object has been overwritten, as happens when rows are erased from it, and the
+    /// query must list the objects again.
     async fn explain(&self, object: &ObjectMeta, checksums: &Checksums, damage: Damage) -> ParquetError {
         let last_block = checksums.cover(&(object.size - 1..object.size));
         match self.read_part(object, last_block.clone(), false).await {
@@ -158,8 +161,8 @@ impl QueryStore {
         }
     }
 
-    /// Returns the error for a damaged object. The message omits the warehouse's prefix, because the reason for a
-    /// partial result is truncated.
+    /// Returns the error for a damaged object. The message omits the warehouse's prefix, because it may become the
+    /// reason for a partial result, which is cut to a short line.
     pub(crate) fn damaged(&self, object: &ObjectMeta, damage: &dyn Display) -> ParquetError {
         ParquetError::General(format!("{} is damaged: {damage}", self.key(object)))
     }

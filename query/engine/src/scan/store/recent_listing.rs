@@ -8,8 +8,9 @@
 //! 2. List the table's *manifests*, the catalog's files, and check that they are the same as at some time before
 //!    step 1. That time is usually the end of the previous recent listing.
 //!
-//! **Invariant.** The manifests did not change while the objects were listed. The catalog's reader lists the manifests
-//! before and after the objects, and so a recent listing can answer all of the reader's listings.
+//! **Invariant.** The manifests did not change while the objects were listed. To detect a concurrent merge, the
+//! catalog's reader lists the manifests, then the objects, and then the manifests again. Because of the invariant, one
+//! recent listing can answer all three.
 //!
 //! An hour is *sealed* once a manifest names all its objects, so that readers need not list the hour. A *marker* says
 //! that an object has arrived late, and that the hour must be listed despite the seal. A recent listing lacks the

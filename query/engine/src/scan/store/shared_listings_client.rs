@@ -46,8 +46,9 @@ impl QueryStore {
         }
     }
 
-    /// Runs `find`, unless another query of the same [`crate::Round`] has already listed these partitions. This covers
-    /// what recent listings do not: older hours, and hours with many objects.
+    /// Runs `find`, unless another query of the same [`crate::Round`] has already listed these partitions. A round is a
+    /// group of queries that share listings, such as those of one web page. This covers what
+    /// [`QueryStore::recent_listing`] does not: older hours, and hours with many objects.
     pub(crate) async fn once_in_round<E>(
         &self,
         table: Table,
@@ -95,8 +96,7 @@ struct SentObject {
 }
 
 /// Serialises listings for other workers. Returns `None` if the listings are too large, or mention missing objects, or
-/// daily objects (which duplicate a day's small objects). These cases are rare for alert rules, which are what rounds
-/// run.
+/// daily objects (which duplicate a day's small objects). Each query of the round then lists these partitions itself.
 fn encode(found: &Partitions) -> Option<Arc<str>> {
     if found.listings.values().any(|listing| !listing.losses.is_empty() || !listing.daily.is_empty()) {
         return None;
@@ -132,8 +132,9 @@ fn decode(json: &str, partitions: &[Partition]) -> Option<Partitions> {
         }
         listing.objects.push(Arc::new(Object { path, meta: sent.meta.meta()?, sides, is_summary: false }));
     }
-    // The catalog view behind these listings may be older than the attempt. Backdate the listings, so that queries
-    // outside the round do not reuse them.
+    // The query that made these listings may have read the catalog well before, so their true age is unknown. Within
+    // the round, age does not matter. Backdate the listings, so that this worker's cache treats them as expired for
+    // queries outside the round.
     let made = Instant::now().checked_sub(LISTING_REUSE_TIME)?;
     Some(Partitions { made, epoch, listings })
 }

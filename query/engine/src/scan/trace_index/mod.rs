@@ -4,6 +4,10 @@
 //! The index consists of Parquet objects whose rows are sorted by trace id. Each row names an hour and a *segment*, the
 //! file of a listener's journal that the spans came from, and the catalog knows which object holds these spans now. If
 //! the index is unusable, the query scans all spans instead.
+//!
+//! Each listener writes index objects of its own. These may later be merged into *shards*, each of which has the
+//! entries of many listeners for a part of the trace ids. Merging goes on during lookups, so a lookup checks its
+//! listing against what the catalog expects, and tries again if an object is missing.
 mod digest;
 mod rows;
 
@@ -97,6 +101,7 @@ impl Warehouse {
     /// # Errors
     /// Store errors, if the query is strict.
     pub(crate) async fn with_traces(&self, state: &dyn Session, ids: &BTreeSet<String>) -> Result<Option<Vec<Object>>> {
+        // The index objects that matter: the shards of these traces, and all listeners' own objects.
         let scope = IndexScope::new(ids);
         let mut previous = None;
         let mut attempts = 0;
@@ -109,6 +114,7 @@ impl Warehouse {
             let paths: Vec<IndexPath> = listed.iter().map(|(path, _)| path.clone()).collect();
             listed.retain(|(path, _)| scope.includes(&path.listener));
             attempts += 1;
+            // If the listing is the same as last time, no merge caused the failure, and further tries would not help.
             let is_last_try = attempts == ATTEMPTS_MAX || previous.as_ref() == Some(&paths);
             let lookup = async {
                 let demands = demands?;
@@ -140,6 +146,8 @@ impl Warehouse {
         if before.misses_object(listed, scope) {
             return Err(exec_datafusion_err!("one of its objects is missing; run `metlog verify --repair`"));
         }
+        // Entries that were moved into a shard during the listing may have been missed in both places, so ask the
+        // catalog again which shards should exist.
         if before.may_be_sharding(listed) && self.current_index_demands().await?.segments.misses_shard(listed, scope) {
             return Err(exec_datafusion_err!("it is being merged"));
         }
@@ -226,6 +234,7 @@ async fn search(
     while (digest.is_some() || !left.is_empty())
         && let Some(rows) = batches.try_next().await?
     {
+        // The first three columns are the trace id, the segment and the hour.
         let number = |column: usize, row| rows.column(column).as_primitive::<Int64Type>().value(row);
         // Only *shards*, the index objects that are merged from many listeners, have this column. Any other index
         // object belongs to a single listener.

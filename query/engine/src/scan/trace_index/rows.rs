@@ -2,8 +2,8 @@
 //! predicate.
 //!
 //! A pushed-down `trace_id in (…)` copies and hashes the id of every row, and is planned again for each file. Here, ids
-//! are views into the dictionary page, and the last digits rule out nearly all ids. Only the blocks of rows that the
-//! object's search index selects are examined.
+//! are read in place from the column's dictionary page, and a look at an id's last digits rules out nearly all unwanted
+//! ids. Only the blocks of rows that the object's search index selects are examined.
 use super::spawned;
 use crate::scan::objects::search::rows_of_traces;
 use crate::scan::objects::{Object, Reading};

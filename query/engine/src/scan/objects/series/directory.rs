@@ -9,9 +9,9 @@
 //! wanted: name = cpu and labels = host=b   →   rows 300..500
 //! ```
 //!
-//! So the merged objects of every release implicitly hold this *directory*, and the time to read it depends on the
-//! number of series, not of rows. Another encoding, or damage, gives `None`. Arrow's reader then decodes the rows, or
-//! reports the error.
+//! These runs form a *directory* of the series. Nothing extra is stored for it, so even the merged objects of older
+//! releases have one. The time to read it depends on the number of series, not of rows. If a column has another
+//! encoding, or is damaged, there is no directory. Arrow's reader then decodes the rows, or reports the error.
 use crate::scan::map_values::{dictionary_and_data, pages};
 use crate::scan::objects::search::pages::map_texts;
 use crate::scan::text_condition::TextCondition;
@@ -105,6 +105,7 @@ impl Directory {
                 }
             }
             (runs.len() + wanted.len() <= RUNS_MAX).then_some(())?;
+            // `key` is a text's index in `texts`, to which the text is added when a wanted run first uses it.
             let mut stored = map_texts(&dictionary, |text| (text, None))?;
             let mut end = 0;
             for Run { rows: of_run, place } in wanted {

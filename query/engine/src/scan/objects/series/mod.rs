@@ -147,8 +147,10 @@ impl SeriesFilter {
             if groups.is_empty() {
                 return Ok::<Rows, DataFusionError>(stream::empty().boxed());
             }
-            // Only merged objects have runs. A summary has one row per series, and an object written by the sink has a
-            // few, which are not stored as runs.
+            // A directory is built from runs of equal texts, which only merged objects have. A *summary*, the small
+            // list of an object's series, has one row per series. An object as the listener wrote it has a few, which
+            // are not stored as runs. `naming` is the output column that names the series, whose texts the directory
+            // supplies.
             let naming = output.fields().iter().find(|field| matches!(field.data_type(), DataType::Dictionary(..)));
             let mut directory = None;
             if let Some(field) = naming.filter(|_| piece.object.is_merged() && !piece.object.is_summary) {
@@ -167,6 +169,8 @@ impl SeriesFilter {
             let is_in_time = groups.iter().all(|group| filter.times_of(&footer, *group).is_some_and(is_inside));
             let text_bytes = groups.iter().map(|group| text_bytes(footer.row_group(*group))).fold(1, usize::max);
             let batch_rows = batch_rows.min(COLUMN_BYTES_MAX.div_ceil(text_bytes));
+            // Decode the selected rows. The column that the directory supplies is not read, and the texts that are
+            // tested or returned as a dictionary are decoded as dictionaries.
             let is_known = |field: &FieldRef| directory.as_ref().is_some_and(|(known, _)| known.name() == field.name());
             let file = footer.file_metadata();
             let leaves = footer.file_metadata().schema_descr();

@@ -1,5 +1,8 @@
-//! The server's side of sharing listings between workers, so that the queries of a web page list the store only once.
-//! The same goes for the queries of a [`crate::Round`], such as alert rules that are due together.
+//! The server's side of sharing listings of the store between workers, so that several queries list the store only
+//! once.
+//!
+//! Any queries may share a listing of a table's last few hours. The queries of a *round* ([`crate::Round`]), such as
+//! those of one web page or of the alert rules that are due together, also share their listings of other hours.
 //!
 //! Queries A, B and C make the same [`Request`]. A is told to list, and the server delays its answers to the other two.
 //! If A delivers, B and C get A's listing. If A ends first, because it was cancelled or its worker died, B is told to
@@ -21,6 +24,7 @@ pub(crate) const LISTING_BYTES_MAX: usize = 4 << 20;
 /// The most bytes of all listings in one [`SharedListings`] together.
 const BYTES_MAX: usize = 2 * LISTING_BYTES_MAX;
 
+/// What a shared listing covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Subject {
     /// The [recent listing](super::recent_listing) of the table with this index. The rule for reuse is the same as for
@@ -63,18 +67,21 @@ pub(crate) struct Request {
 pub(crate) enum Answer {
     /// Another query's listing, which was begun at most `age` before the request arrived.
     Ready { json: Arc<str>, age: Duration },
-    /// The query must make the listing, and deliver the result with this ticket. `earlier_digest` comes from an earlier
-    /// [`Delivery`].
+    /// The query must make the listing, and deliver the result with this ticket. `earlier_digest` is the
+    /// `manifests_digest` of an earlier [`Delivery`], and saves one request to the store.
     List { ticket: u64, earlier_digest: Option<Key> },
     /// The query must manage without a shared listing.
     Unavailable,
 }
 
+/// The outcome that a query sends to the server after being told to list.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Delivery {
     pub(super) ticket: u64,
     /// The serialised listing, or `None` if the attempt failed.
     pub(super) json: Option<Arc<str>>,
+    /// For a recent listing, a hash of the listed *manifests*, the catalog's files. The next listing uses the hash to
+    /// check that the manifests have not changed.
     pub(super) manifests_digest: Option<Key>,
 }
 
@@ -100,6 +107,8 @@ struct Attempt {
 }
 
 impl Attempt {
+    /// True if this attempt settles `request`, so that no new attempt is made. The attempt must be running or have
+    /// succeeded, for the same progress and not too long ago, or else have failed only recently.
     fn serves(&self, request: Request) -> bool {
         let age = self.started.elapsed();
         let is_closed = self.delivery.has_changed().is_err();
