@@ -41,8 +41,9 @@ pub fn promql_settings(config: &Config) -> metlog_promql::Settings {
 }
 
 /// Creates the server's pool of query workers. `directory` is the warehouse's directory, if the warehouse is local.
-/// Queries get unstored rows from `hot` for this process's listener, and from `fleet` for the other listeners. `relay`
-/// lets servers share the work of a query.
+/// Queries get unstored rows from `hot` for this process's listener, and from `fleet` for the other listeners. These
+/// are the rows that a listener has received, but not yet written to the warehouse. `relay` connects to other servers,
+/// which can take over parts of a query.
 ///
 /// # Errors
 /// If the disk cache cannot be created.

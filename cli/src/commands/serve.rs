@@ -49,6 +49,7 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
         let _ = print(&format!("metlog is serving {url}\n{}", lines.collect::<String>()));
         signals.next().await;
         logs::say("stopping once the running queries have finished; interrupt again to cut them off");
+        // A loan is work that this server does for a query that another server runs.
         let loans = async {
             if let Some(cluster) = &cluster {
                 cluster.membership.finish_loans().await;

@@ -1,4 +1,4 @@
-//! Connects the incident analysis to reports and alerts.
+//! Connects the incident analysis, which finds failing or slow services and their causes, to reports and alerts.
 //!
 //! - [`Reader`] runs the analysis with one user's permissions. One such run is called a judgement.
 //! - [`Baselines`] keeps the baselines of open incidents in a file. A baseline says what was usual before the incident.
@@ -30,7 +30,7 @@ pub const RULE: &str = "metlog-incidents";
 pub const RULE_SQL: &str = "select cause, environment, affected\nfrom :incidents\nwhere state != 'recovered'";
 
 /// Returns true if a rule's query is [`RULE_SQL`], perhaps with further conditions. Such a rule alerts only on faults
-/// that justify a page, and not on every row.
+/// that justify calling someone (a page), and not on every row.
 pub(crate) fn is_paging_rule(sql: &str) -> bool {
     let mut words = sql.split_whitespace();
     RULE_SQL.split_whitespace().all(|word| words.next() == Some(word))
@@ -47,6 +47,7 @@ pub struct Baselines {
 
 #[derive(Debug)]
 struct Latest {
+    /// The baselines that the last judgement passes on to the next.
     memory: Arc<Memory>,
     /// The time at which `memory` was judged.
     judged: Micros,
@@ -189,7 +190,8 @@ impl Reader<'_> {
     pub async fn report(&self, range: &Range, now: Micros) -> Result<Report, metlog_incidents::Error> {
         let memory = self.baselines.map(|baselines| Arc::clone(&baselines.latest.lock().memory)).unwrap_or_default();
         let mut report = Report::read(self, range.start..range.end, now, &memory).await?;
-        // A restricted reader's judgement lacks the other services, and must not replace the shared baselines.
+        // The judgement of a user who may read only some loggers lacks the other services, and must not replace the
+        // shared baselines.
         if let Some((baselines, next)) = self.baselines.zip(report.memory.take())
             && !self.user.is_restricted()
         {

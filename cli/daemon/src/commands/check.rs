@@ -66,8 +66,9 @@ fn certificates(config: &Config) -> Vec<Validity> {
     loaded.into_iter().filter_map(|(table, tls)| Validity::new(table, &tls?.ok()?)).collect()
 }
 
-/// Probes each sink and each gateway, and warns if other listeners write the same paths to carbon. Fails if a probe
-/// fails, or if `broken`, the list of problems found earlier, is not empty.
+/// Probes each sink and each gateway (a server to which this listener forwards its rows). Warns if other listeners
+/// write the same metric paths to carbon, Graphite's storage server. Fails if a probe fails, or if `broken`, the list
+/// of problems found earlier, is not empty.
 fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let warehouse = sinks::open_warehouse_if_any(config)?;
     let mut sinks = sinks::open(config, warehouse.clone())?;

@@ -37,7 +37,8 @@ const SMALL_BLOCKING_THREADS: usize = 5;
 /// How long a thread for blocking tasks may be idle before it ends.
 const IDLE_THREAD_LIFE: Duration = Duration::from_millis(250);
 
-/// What a program's `serve` function gets once the listener accepts messages and is announced to the fleet.
+/// What a program's `serve` function gets once the listener accepts messages and is announced to the fleet, which is
+/// all listeners that share the warehouse.
 pub struct Started<'s> {
     /// The configuration, with the listener's name in the warehouse.
     pub config: &'s Config,
@@ -58,7 +59,8 @@ pub struct Serving {
     pub servers: JoinSet<()>,
     /// Whatever sends to the listener from within this process; dropped at the first signal.
     pub senders: Option<Box<dyn Any>>,
-    /// The gate of the routes that run queries, which is closed at the first signal.
+    /// Tracks the running query requests. It is closed at the first signal, so that these can finish and no new ones
+    /// begin.
     pub gate: Gate,
     /// The HTTP addresses.
     pub http: Vec<SocketAddr>,
@@ -121,8 +123,10 @@ pub fn run<Bound>(
     close(&listener, is_delivered)
 }
 
-/// Builds the runtime, with few threads if the memory budget is small. Each blocking thread keeps its own memory pages
-/// for as long as it lives, and tasks go to all threads in turn, which keeps the threads alive.
+/// Builds the runtime, with few threads if the memory budget is small.
+///
+/// Each thread for blocking tasks keeps its own memory pages for as long as it lives. Tokio hands tasks to these
+/// threads in turn, so even a light load keeps them all from ending. Only a limit on their number bounds that memory.
 fn runtime(budget: &Budget) -> std::io::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
     if is_small(budget) {
@@ -194,7 +198,8 @@ async fn stop_when_told(
 ) -> bool {
     signals.next().await;
     drop(serving.senders.take());
-    // Stop the mesh agent first, while the listener still accepts the agent's last results.
+    // Stop the mesh agent, which probes the network between hosts, first, while the listener still accepts the agent's
+    // last results.
     if let Some(mesh) = mesh {
         mesh.stop().await;
     }

@@ -124,7 +124,8 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     let absent = || Failure::failed(format!("{} {NO_FLEET}", server.address()));
     let mut value = optional(server, "/api/fleet").await?.ok_or_else(absent)?;
     let status: FleetStatus = serde_json::from_value(value.clone()).map_err(Failure::failed)?;
-    // A running listener's only warning is that it shares its paths, which by itself is not a failure.
+    // Any warning about a listener that is not running is a failure. A running listener's only possible warning is that
+    // it sends the same Graphite paths as another. That is a failure only if `SharedPaths` finds a problem.
     let mut absent_listeners = status.listeners.iter().filter(|row| !matches!(row.state, State::Up | State::Isolated));
     let wrong = if status.error.is_some() || absent_listeners.any(|row| row.warning().is_some()) {
         Some("some listeners need attention".to_owned())

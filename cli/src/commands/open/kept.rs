@@ -76,9 +76,10 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Locks the directory `named`, and deletes its rows if they cannot be reused for these sources and this recipe. If
-    /// `named` holds unrelated files or belongs to another user, its subdirectory `metlog-rows` is used instead. `user`
-    /// is the ID of this process's user.
+    /// Locks the directory `named`, and deletes its rows if they cannot be reused for these sources and this recipe.
+    /// The *sources* are the log files, and the *recipe* is the options with which lines become rows. If `named` holds
+    /// unrelated files or belongs to another user, its subdirectory `metlog-rows` is used instead. `user` is the ID of
+    /// this process's user.
     ///
     /// # Errors
     /// If the directory is in use, cannot be made private, or is an archive whose rows would have to be replaced.
@@ -203,6 +204,8 @@ impl Kept {
 fn claim(path: &Path, user: u32) -> io::Result<Option<Record>> {
     fs::create_dir_all(path)?;
     let metadata = path.metadata()?;
+    // The record is trusted only if no other program has stored rows since it was written, and if the directory is this
+    // user's alone or already an archive. Any other directory with this user's rows becomes an archive.
     let is_exclusive = metadata.uid() == user && metadata.mode() & STICKY == 0;
     let is_own = |name: &str| path.join(name).symlink_metadata().is_ok_and(|metadata| metadata.uid() == user);
     let has_rows = is_own("journal") && is_own("warehouse");

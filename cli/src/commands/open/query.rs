@@ -46,8 +46,8 @@ pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
     let mut recipe = Recipe::new(&options.files.template, options.server.config.as_deref())?;
     let sources = Sources::find(&files, &scratch, data, false)?;
     recipe.set_files(&sources);
-    // A scan cannot turn counters into metrics; only a listener can. The prompt also gets a listener, because the
-    // indexes pay off over several queries.
+    // Log lines may hold counters, which only a listener can turn into rows of `metrics`. The interactive prompt also
+    // gets a listener, because storing and indexing the rows pays off over several queries.
     if reads_only_messages && data.is_none() && !recipe.needs_listener(&sources) {
         return scan(&options, &sources, &recipe, &scratch);
     }

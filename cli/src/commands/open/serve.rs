@@ -173,6 +173,7 @@ impl Opened<'_> {
             return Ok(());
         };
         self.session.store().await?;
+        // If lines were received after the first reading, as with `--follow`, the saved file positions are outdated.
         let has_read_on = self.session.listener.ledger().received > *messages;
         kept.finish((!has_read_on).then_some(files.as_slice()))
     }
@@ -190,6 +191,7 @@ async fn stored_times(address: SocketAddr) -> Result<Option<RangeInclusive<i64>>
 
 /// The listener's unstored rows, as queries see them. Marks results as partial until all files have been read.
 struct Rows {
+    /// Reads the rows that the listener has received, but not yet stored in the warehouse.
     hot: Arc<dyn Hot>,
     listener: Listener,
     /// The number of messages and the position in each file. Set once all files have been read.

@@ -285,8 +285,11 @@ fn say_if_partial(response: &Response) {
     }
 }
 
+/// Why a streamed result ended early.
 enum Cut {
+    /// The consumer of the rows failed.
     Taking(Failure),
+    /// The response broke off or was invalid, for this reason.
     Short(String),
 }
 

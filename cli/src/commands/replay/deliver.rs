@@ -34,6 +34,7 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 pub struct Delivery<'o> {
     options: &'o ReplayOptions,
     transport: Transport,
+    /// Asks the server over HTTP what it has received.
     arrival: Arrival,
     sender: u64,
     packer: Packer,
@@ -85,7 +86,8 @@ impl<'o> Delivery<'o> {
             let datagrams = self.packer.encode(&window.batches[at], window.sequence + at as u64, now());
             let datagrams =
                 datagrams.ok_or_else(|| Failure::failed("--state: it holds a message that cannot be sent"))?;
-            // The server keeps the fragments that arrive. Each attempt starts at another fragment, to fill the gaps.
+            // The server keeps the fragments of a long message that arrive. Each attempt starts at another fragment, so
+            // that a repeating pattern of loss does not drop the same fragments again.
             self.attempts += 1;
             for datagram in paced(&datagrams, self.attempts * TURN) {
                 self.send(datagram);

@@ -69,8 +69,11 @@ impl Listeners {
         self.iter().filter(|listener| listener.row.state != State::Up).map(|it| it.row.name.clone()).collect()
     }
 
-    /// Returns the time up to which the table has all windows of a listener. If the listener cannot be asked and last
-    /// reported unstored (`held`) rows, this is an estimate from the listener's lag.
+    /// Returns the time up to which the table has all windows of a listener.
+    ///
+    /// A running listener's unstored rows can be queried, so its windows are complete almost up to now. Any other
+    /// listener is complete up to its last report if it then had no unstored (`held`) rows. Otherwise the time is
+    /// estimated from how far behind the listener was.
     fn complete_until(&self, row: &ListenerRow) -> i64 {
         match row.state {
             State::Up => self.now - CLOSING_TIME,
@@ -203,11 +206,13 @@ impl Hosts {
             hosts.complete_until.insert(hostname.clone(), until);
         }
 
+        // A listener whose host name is unknown may belong to any selected host that no announcement names.
         let has_unannounced = selected.iter().any(|hostname| listeners.of_host(hostname).next().is_none());
         let is_past_range = |hostname: &str| last_window(hostname) >= Some(options.to);
         for listener in listeners.iter().filter(|listener| listeners.may_withhold(&listener.row, range)) {
             // Missing rows matter only if the listener's host is among those that are sent, or may be. They do not
-            // matter if a listener that cannot be called has already stored a window past the range.
+            // matter if the listener is isolated (running, but not reachable for queries) and has already stored a
+            // window past the range.
             let is_wanted = match hostname_of(listener) {
                 Some(hostname) if listener.row.state == State::Isolated && is_past_range(hostname) => false,
                 hostname if options.listeners.is_empty() => !hostname.is_some_and(sends_elsewhere),

@@ -27,6 +27,7 @@ use std::time::Duration;
 
 /// The time limit for a query. It can be long, because this command's queries hold up no other user.
 const TIME_MAX: Duration = Duration::from_secs(86_400);
+/// The least time that a query waits for the warehouse's store to respond.
 const STORE_WAIT_MIN: Duration = Duration::from_secs(60);
 
 /// A row of `metrics`.
@@ -173,7 +174,8 @@ fn unreadable(error: impl std::fmt::Display) -> Failure {
     Failure::failed(format!("cannot read the table `metrics`: {error}"))
 }
 
-/// Wraps the fleet so that a listener's silence fails a query only if that listener was reachable at the start.
+/// Wraps the fleet, the listeners whose unstored rows a query fetches over the network. A listener that does not answer
+/// fails the query only if that listener was reachable when the command began.
 struct ReachablePeers {
     fleet: Fleet,
     unreachable: BTreeSet<String>,

@@ -39,6 +39,7 @@ struct Host {
     /// The end of the open window; `None` while the host has no live series.
     end: Option<i64>,
     length: i64,
+    /// The series that have a row in the open window.
     fresh: Vec<Metric>,
     /// For each series, the end of the last window with a value, and the data to report while the series is idle.
     live: BTreeMap<Series, (i64, MetricData)>,

@@ -12,10 +12,9 @@ use metlog_runtime::error::with_causes;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// How many times in the interval between passes a server's worker looks for merge jobs that other servers have
-/// planned.
+/// How many times between two passes the worker looks for merges that another server has planned and shares out.
 const POLLS: u32 = 30;
-/// After finding such jobs, a worker looks this many times as often for a while.
+/// After finding such merges, the worker looks this many times as often for a while, since more are likely to follow.
 const HASTE: u32 = 10;
 
 /// Runs passes until the server is gone.
@@ -60,7 +59,9 @@ fn unrecorded_error(report: &Report) -> Option<String> {
     report.describe_errors(with_causes).next().filter(|_| report.status.updated_at == 0)
 }
 
+/// Until `end`, does the merges that another server has planned, and looks for more after each `pause`.
 fn help_until(end: Instant, pause: Duration, compactor: &mut Compactor, runtime: &Runtime) {
+    // How many more polls use the pause that is shortened by `HASTE`.
     let mut hasty_polls = 0;
     while Instant::now() < end {
         hasty_polls = match runtime.block_on(compactor.help()) {

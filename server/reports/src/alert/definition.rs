@@ -1,4 +1,4 @@
-//! Makes a rule from a report and its `[alert]` table.
+//! Makes an alert rule from a report, which is a TOML file with a query or chart, and from the file's `[alert]` table.
 use super::details::{DESCRIPTION, Details, RUNBOOK};
 use super::instances::{Labels, label_name};
 use super::rule::{BUCKET, Comparison, DEFAULT_SEVERITY, PROMQL_MARK, Rule, RuleError};
@@ -21,8 +21,10 @@ const TIME_MAX: Micros = 366 * DAY;
 /// The default length of the time from `:from` to `:to`.
 const WINDOW: Micros = HOUR;
 
-/// Everything that a report says about its alert. Other programs build a [`Rule`] with a struct literal, so new
-/// settings go here and not into `Rule`.
+/// Everything that a report says about its alert.
+///
+/// New settings go here and not into [`Rule`]. Other programs build a `Rule` with a struct literal, which would no
+/// longer compile if `Rule` got another field.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Definition {
     /// The query, the threshold and the timing.
@@ -109,7 +111,8 @@ impl Definition {
         if rule.every < SECOND {
             alert.problem("every", "must be at least 1s");
         }
-        // Users choose a threshold for the buckets that the report opens with, so the rule uses the same bucket length.
+        // A value such as a count depends on the length of a chart's time buckets. Users choose the threshold while
+        // looking at the report's default time range, so the rule uses the bucket length of that range.
         if statement.language.names(&statement.text).iter().any(|name| [BUCKET, INTERVAL, RATE_INTERVAL].contains(name))
         {
             let seconds = bucket_seconds(&Range::from_instants(0, shown));

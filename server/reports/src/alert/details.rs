@@ -1,6 +1,8 @@
 //! The labels and annotations that a rule gives its alerts.
 //!
-//! A rule with `prometheus = true` differs from other rules:
+//! An *alert* is one row of the rule's result that crosses the threshold, which is called a *breach*. Labels and
+//! annotations are Go templates, in which each `{{ … }}` is an *action*. A rule with `prometheus = true` differs from
+//! other rules:
 //!
 //! | | with the key | without |
 //! |---|---|---|
@@ -110,7 +112,8 @@ impl Details {
     }
 }
 
-/// Returns the labels of a series, given the row of the series. A row has a prefix on names that are taken.
+/// Returns the original labels of a PromQL series, given its row in the result. The row has `exported_value` for a
+/// label `value`, and likewise for `alertname` and `rule`, because metlog uses these names itself.
 fn of_series(mut row: Labels) -> Labels {
     for name in ["alertname", "rule", "value"] {
         if let Some(value) = row.remove(&format!("exported_{name}")) {

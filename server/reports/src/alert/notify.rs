@@ -1,4 +1,7 @@
-//! Sends each receiver the notifications that are due, and test notifications.
+//! Sends each receiver, such as a webhook or a Slack channel, the notifications that are due, and test notifications.
+//!
+//! A notification is a [`Group`]: one rule's alerts for one receiver. [`Pacing`] decides the order and the waits after
+//! failures. If several servers have the same rule, a [`NotificationLog`] in the warehouse decides which server sends.
 use super::pacing::Pacing;
 use super::receiver::{DEFAULT_RECEIVER, Outcome, Receiver, ReceiverStatus};
 use super::runner::Alerts;
@@ -25,7 +28,8 @@ pub enum TestError {
     Failed(String),
 }
 
-/// The text that restricted users see instead of a receiver's error, since the error may name hosts.
+/// The text that restricted users (those who may read only some loggers) see instead of a receiver's error, since the
+/// error may name hosts.
 const HIDDEN: &str = "the receiver did not accept it";
 
 impl Alerts {
@@ -176,6 +180,7 @@ impl Alerts {
         }
         if let Some((log, claim)) = log.zip(claim) {
             log.end(claim, accepted.as_ref(), now).await;
+            // Update this server's list of unresolved alerts in the warehouse, for a server that may replace it.
             self.hand_over(now).await;
         }
         true
@@ -186,6 +191,7 @@ impl Alerts {
 async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audience<'_>, now: Micros) -> Group {
     let rule = group.rule.clone();
     let mut accepted = Group { rule: rule.clone(), ..Group::default() };
+    // Set if the notification counts as delivered, but missed some recipients, as a mail can.
     let mut shortfall = None;
     let mut failure = None;
     let rate = receiver.rate();

@@ -36,7 +36,8 @@ pub(super) struct Pacing {
     round_end: Option<Instant>,
     /// The times of the latest requests. Only recorded for a receiver with a rate limit.
     requests: VecDeque<Instant>,
-    /// Until this time, the remainder of the receiver's rate limit is reserved for alerts that page.
+    /// Until this time, only the most urgent alerts ([`Urgency::Page`]) are sent. The other alerts have used up their
+    /// share of the receiver's rate limit.
     busy_until: Option<Instant>,
     /// Set while the receiver cannot be reached, or wants fewer requests.
     of_receiver: Option<Failure>,
@@ -53,6 +54,7 @@ pub(super) struct Pacing {
 
 struct Rejection {
     why: String,
+    /// The alert's phase when it was refused. In another phase, the alert is tried again.
     phase: Phase,
     at: Micros,
 }
@@ -85,6 +87,8 @@ impl Pacing {
         self.round_end.is_some_and(|end| end <= Instant::now())
     }
 
+    /// Records a request. If the last minute has had `rate.shared_per_minute` requests, holds back the less urgent
+    /// alerts until the oldest of these requests is a minute old.
     pub(super) fn count_request(&mut self, rate: Rate) {
         let Some(limit) = rate.shared_per_minute else { return };
         self.requests.push_back(Instant::now());

@@ -1,4 +1,7 @@
-//! Owns the state of all rules, and runs the background tasks that evaluate rules and notify receivers.
+//! Owns the state of all alert rules, and runs the background tasks that evaluate rules and notify receivers.
+//!
+//! One task starts the evaluations that are due, and each receiver has a task that sends its notifications. A further
+//! task coordinates with the other servers of the warehouse, so that they do not notify twice.
 use super::pacing::Pacing;
 use super::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
 use super::rule::Rule;
@@ -85,15 +88,18 @@ pub struct Alerts {
     pub(super) receivers: watch::Sender<Receivers>,
     /// The names of the receivers that have a task.
     notifying: Mutex<BTreeSet<String>>,
+    /// The rules that users saved in the warehouse, as opposed to the files in `config.rules`.
     pub(super) saved_rules: SavedRules,
     pub(super) state: Mutex<State>,
     /// The rules that were valid when they were last read.
     pub(super) rules: Mutex<Vec<Rule>>,
-    /// The recording rules that the rule files had when they were last read.
+    /// The recording rules that Prometheus's rule files had when they were last read. metlog does not run such rules.
     pub(super) skipped: Mutex<Vec<String>>,
     /// The silences as they were last read. To avoid a deadlock, lock this before `state`.
     pub(super) silences: Mutex<LoadedSilences>,
+    /// The record in the warehouse of which server has sent what. Set by [`Alerts::share`].
     pub(super) log: OnceLock<NotificationLog>,
+    /// What was usual for each service before its open incident began.
     pub(super) baselines: Baselines,
 }
 
@@ -281,6 +287,7 @@ async fn rows_at_hand(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Re
 /// Returns how many rules may run at a time. That is one fewer than the pool has room for, which leaves a place for
 /// users' queries, but at least one.
 fn rules_at_once(PoolConfig { query, budget, .. }: &PoolConfig) -> usize {
+    // Queries get half of the memory budget. `count` queries fit if each still gets its full memory limit.
     let fit = |count: &usize| memory_within(budget.bytes_max() / 2 / *count as u64) >= query.memory_bytes;
     (2..=query.concurrency).take_while(fit).count().max(1)
 }

@@ -1,4 +1,8 @@
 //! Loads the rules among saved reports, and decides whose permissions each rule runs with and who may see its alerts.
+//!
+//! A saved report is one that a user stored in the warehouse's [`Library`]. Its rule may read only the loggers that its
+//! author may read now, and that the report's creator could read. If ann, who reads only `web`, creates a rule, the
+//! rule stays limited to `web` even after an administrator edits it.
 use super::definition::Definition;
 use super::rule::{Rule, RuleError};
 use super::rules::{RULES_MAX, Rules, count_of_reports};
@@ -48,6 +52,7 @@ impl Loaded {
     }
 }
 
+/// What one saved rule may read.
 struct Grant {
     /// The loggers that the saved report's creator could read, which limit the rule whoever edits it later. `None`
     /// means all loggers.
@@ -111,7 +116,8 @@ impl SavedRules {
         };
         grants.clear();
         let of_rule_files = rules.valid.len() - count_of_reports(&rules.valid);
-        // A damaged report that was no rule before must not raise an alert.
+        // An unreadable rule raises an alert. A damaged report's text cannot show whether it is a rule, so skip the
+        // report unless it is known to have been one.
         let items = items.iter().filter(|item| item.text.is_ok() || known.contains(&item.name));
         for item in items.filter(|item| !files.contains(&item.name)) {
             let Some(read) = self.read(item, rules.valid.len() - of_rule_files).transpose() else { continue };

@@ -1,4 +1,15 @@
-//! Tracks which rules are being evaluated, staggers their starts, and measures how late each rule is.
+//! Tracks which alert rules are being evaluated, staggers their starts, and measures how late each rule is.
+//!
+//! Queries run in worker processes, and a query that finds every worker busy needs another worker, whose caches are
+//! cold. Rules that are due together therefore start one at a time. A rule holds the *turn* until its evaluation ends
+//! or a timeout passes, and only then may the next rule start. With a timeout of 250 ms:
+//!
+//! ```text
+//! rule   takes    starts at
+//! a      100 ms   0 ms
+//! b      5 s      100 ms, when a has ended
+//! c      100 ms   350 ms, when b's turn has timed out; b keeps running
+//! ```
 use crate::range::Micros;
 use metlog_runtime::exposition::Exposition;
 use parking_lot::Mutex;
@@ -8,19 +19,23 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-/// The shortest time that a rule waits for the previous rule to finish before starting anyway. Quick rules therefore
-/// run one after another, and share one query worker and its caches.
+/// The shortest timeout of a turn. Rules that are quicker than this run one after another, and share one query worker
+/// and its caches.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// Among rules that are due together, the first lists the store for all. The next rule then waits this long for each of
-/// these rules, since a second worker would have to repeat that listing.
+/// How long the first rule's turn may last for each rule that is due with it: 2 s for 100 rules.
+///
+/// The first rule lists the files of the warehouse, and the other rules reuse that listing. If the next rule started
+/// too soon, it would go to a second worker, which would have to repeat the listing.
 const PATIENCE_PER_RULE: Duration = Duration::from_millis(20);
-/// The longest that a rule waits for the previous rule's turn to end.
+/// The longest timeout of a turn.
 const PATIENCE_MAX: Duration = Duration::from_secs(3);
 
 pub(super) struct Schedule {
     /// When the rules were first read.
     pub started: OnceLock<Micros>,
+    /// Held by the rule that started last, until that rule ends or its turn times out.
     turn: tokio::sync::Mutex<()>,
+    /// One permit for each evaluation that may run at a time. A slow rule keeps its permit after its turn is over.
     slots: Semaphore,
     rules: Mutex<BTreeMap<String, Timing>>,
 }
@@ -33,6 +48,7 @@ struct Timing {
     lateness: Duration,
     /// True if the rule must be evaluated regardless of its interval.
     is_requested: bool,
+    /// The total of the times passed to [`Schedule::skip`].
     skipped: Micros,
 }
 
@@ -70,19 +86,23 @@ impl Schedule {
         self.rules.lock().get(rule).is_some_and(|timing| timing.due.is_some())
     }
 
+    /// Records that the rule's evaluation is over, and how long after becoming due.
     pub fn end(&self, rule: &str) {
         if let Some(timing) = self.rules.lock().get_mut(rule) {
             timing.lateness = timing.due.take().map(|due| due.elapsed()).unwrap_or_default();
         }
     }
 
-    /// Adds to the time that a rule could not catch up on, for the metrics.
+    /// Counts, for the metrics, a period of data that the rule never checked.
+    ///
+    /// After a delay or a restart, a rule *catches up*: it also runs its query for the periods that it missed. A period
+    /// is skipped if it is too old, or cannot be read completely and in time.
     pub fn skip(&self, rule: &str, time: Micros) {
         self.rules.lock().entry(rule.to_owned()).or_default().skipped += time;
     }
 
-    /// Runs an evaluation when its turn has come. `served` is the number of rules that will use this evaluation's
-    /// listing of the store.
+    /// Waits for the turn and for a permit from `slots`, and then runs `evaluation` to its end. `served` is the number
+    /// of rules that will use this evaluation's listing of the warehouse, and sets the timeout of the turn.
     pub async fn in_turn<T>(&self, served: usize, evaluation: impl Future<Output = T>) -> T {
         let turn = self.turn.lock().await;
         let _slot = self.slots.acquire().await;

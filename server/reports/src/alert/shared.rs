@@ -14,7 +14,7 @@
 //! ```
 //!
 //! The new version gives A a lease: the sole right to notify, for long enough that the other servers evaluate the rule
-//! again. They therefore cannot contradict A with older results.
+//! again. Without that wait, B could resolve an alert that A has just fired, only because B's last evaluation is older.
 //!
 //! **Invariant.** If the store fails or is read-only, the server notifies anyway, since twice is better than never. The
 //! server checks the store at start-up, and reports such a problem.
@@ -66,6 +66,7 @@ struct Local {
     /// For each rule, when this server last sent a notification without recording it. Older entries in the rule's
     /// record may be out of date.
     unrecorded: HashMap<String, Micros>,
+    /// After a timeout of the store, notifications are sent without a record until this time.
     paused_until: Micros,
     next_check: Micros,
     /// Why this server cannot keep records.
@@ -106,6 +107,7 @@ pub(super) struct Claim {
     directory: Path,
     version: u64,
     record: Record,
+    /// The lease that this claim replaced, which is restored if the receiver accepts nothing.
     previous_lease: (String, Micros),
 }
 
@@ -153,6 +155,7 @@ impl NotificationLog {
         local.error = outcome.err().map(|error| error.to_string());
     }
 
+    /// Creates the same object up to twice. A store with working conditional writes must refuse one of the attempts.
     async fn try_record(&self, directory: &Path) -> io::Result<()> {
         self.newest(directory).await?;
         for attempt in 0..2 {
@@ -185,6 +188,8 @@ impl NotificationLog {
         Turn::Notify(None)
     }
 
+    /// Takes the lease by creating the record's next version. Returns `None` if nothing is left to send, another server
+    /// holds the lease, or another server created that version first.
     async fn claim(&self, due: &Notification<'_>, state: &Mutex<State>) -> io::Result<Option<Claim>> {
         let directory = self.prefix.clone().join(DIRECTORY).join(digest(&format!("{} {}", due.webhook, due.rule)));
         let (version, mut record) = self.newest(&directory).await?;
@@ -192,7 +197,8 @@ impl NotificationLog {
         record.told.retain(|_, (_, at)| *at > outdated.max(due.now - MEMORY));
         let Some(group) = adopt(&mut state.lock(), &record, due) else { return Ok(None) };
         let (holder, until) = &record.lease;
-        // A lease from a clock that is far ahead must not silence the rule.
+        // Respect another server's lease only if it ends within twice the usual length. A later end comes from a clock
+        // that is far ahead, and would silence the rule until then.
         let is_another = !holder.is_empty() && *holder != self.server;
         if is_another && (due.now..=due.now + 2 * (due.every + LEASE_MARGIN)).contains(until) {
             return Ok(None);
@@ -249,15 +255,18 @@ impl NotificationLog {
 
 /// Marks the alerts that `record` lists as accepted by the receiver. Returns the notification if one is still due.
 fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<Group> {
-    // `prepare` marks the alerts as posted. Another server may post them, and this server may have to resolve them.
+    // `prepare` marks the alerts as posted, which is wanted even if another server ends up posting them. Only a posted
+    // alert gets a resolution, and this server may be the one that has to send it.
     let group = state.prepare(due.rule, due.to.receiver)?;
     for (key, tracked) in group.alerts {
         let alert = &tracked.alert;
         let Some((phase, at)) = record.told.get(&digest(&key)).copied() else { continue };
+        // This server found a past breach late, and another server has already resolved it. Do not fire it again.
         if phase == Phase::Resolved && tracked.is_old_news(at) {
             state.rules.get_mut(due.rule)?.alerts.remove(&key);
             continue;
         }
+        // Ignore an entry from before an incident got worse, and the resolution of an earlier breach.
         let is_of_this_breach = if phase == Phase::Firing { tracked.outdated() < Some(at) } else { at >= alert.since };
         if phase == alert.phase && is_of_this_breach && alert.told.is_none_or(|(_, own)| own < at) {
             let one = Group { rule: group.rule.clone(), alerts: [(key, tracked)].into(), ..Group::default() };

@@ -1,7 +1,7 @@
 //! Silences, which hold back the notifications of a rule, or of some of its alerts, until a given time.
 //!
-//! Silences are saved items, so all servers of a warehouse share them. If the store cannot be read, the last known
-//! silences apply.
+//! Silences are stored in the warehouse like saved reports, so all servers of a warehouse share them. If the store
+//! cannot be read, the last known silences apply.
 use super::instances::{Labels, shortened};
 use super::runner::Alerts;
 use super::saved::REMOTE_INTERVAL;
@@ -66,8 +66,10 @@ impl SavedSilence {
         Some(SavedSilence { silence, item, copy })
     }
 
-    /// Returns true if the silence covers an alert. A restricted author's silence does not extend to a file that
-    /// replaces the saved rule, since a rule from a file reads all loggers.
+    /// Returns true if the silence covers an alert.
+    ///
+    /// An author who may read only some loggers can silence only saved rules. If a rule file of the same name later
+    /// replaces the saved rule, that author's silence no longer applies, since a rule from a file reads all loggers.
     fn covers(&self, rule: &str, state: &RuleState, labels: &Labels, now: Micros) -> bool {
         let Silence { rule: own, until, labels: required, .. } = &self.silence;
         let has = |name: &str, value: &str| labels.get(name).is_some_and(|it| it == value || shortened(it) == value);
@@ -125,7 +127,7 @@ impl Alerts {
         let changes = library.changes();
         let is_fresh = {
             let known = self.silences.lock();
-            // A store that has failed must not delay every notification.
+            // After a failed listing, wait before listing again, or every notification would wait for the timeout.
             let age = if known.error.is_some() { REMOTE_INTERVAL } else { age };
             library.is_remote() && known.listed.is_some_and(|(at, seen)| seen == changes && at.elapsed() < age)
         };

@@ -9,6 +9,10 @@
 //! | resolved | the breach returns | firing |
 //! | resolved | the receiver accepts the resolution | the alert is dropped |
 //!
+//! A *breach* is a row of the rule's result whose value crosses the threshold. A *window* is the time range that one
+//! run of the rule's query reads. An alert is *posted* once a request with it may have been sent, and *accepted* once
+//! the receiver has answered with success.
+//!
 //! A rule with several receivers keeps a separate copy of each alert for every receiver.
 mod findings;
 mod incidents;
@@ -245,8 +249,8 @@ pub struct RuleState {
     pub alerts: BTreeMap<String, Tracked>,
     /// The latest transitions, with the newest first.
     pub history: VecDeque<Transition>,
-    /// True if this state comes entirely from a saved rule. A rule from a file reads all loggers, so restricted users
-    /// must not see anything that such a rule left here.
+    /// True if this state comes entirely from a rule that a user saved in the warehouse. A rule from a file reads all
+    /// loggers, so users who may read only some loggers must not see anything that such a rule left here.
     pub is_of_saved_rule: bool,
     /// The receivers of new alerts. `alerts` has a copy of each alert for every receiver.
     #[serde(flatten)]
@@ -456,8 +460,11 @@ impl RuleState {
         }
     }
 
-    /// Records that a saved rule was just evaluated, or failed. If a file with the same name was in force before, the
-    /// state counts as the saved rule's only once the file's alerts are gone. The file's history is then dropped.
+    /// Sets [`RuleState::is_of_saved_rule`] if that is safe. Called after a saved rule was evaluated, or failed.
+    ///
+    /// `is_new` means that the rule had no state before. Otherwise a rule file with the same name may have left data
+    /// here that not all users may see. The flag is then set only once the file's alerts are gone, and the file's
+    /// history is dropped.
     pub fn claim_for_saved_rule(&mut self, is_new: bool) {
         let is_settled = self.error.is_none() && self.alerts.values().all(|it| it.alert.phase != Phase::Resolved);
         if is_new {

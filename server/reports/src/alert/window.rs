@@ -1,7 +1,8 @@
 //! Chooses the time range that a rule reads, so that the rule compares the same values as its chart shows.
 //!
-//! A chart has whole buckets, but a window begins and ends anywhere. A rule that compares the value of each bucket
-//! therefore reads from the start of a bucket. Any other rule reads exactly its window.
+//! A chart has whole *buckets*, the equal steps of its time axis. A rule's *window*, the last so many minutes before an
+//! evaluation, begins and ends anywhere. A rule that compares the value of each bucket therefore reads from the start
+//! of a bucket. Any other rule reads exactly its window.
 //!
 //! For example, at 00:20:10, with a window of five minutes and buckets of one minute:
 //!
@@ -24,7 +25,7 @@ use metlog_engine::Measure;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// How much earlier than the window in which an alert began the chart in the alert's link starts.
+/// An alert links to a chart. The chart starts this long before the window in which the alert began.
 const LEAD: Micros = 30 * 60_000_000;
 
 /// Matches PromQL that ends in a comparison with a number, such as `up < 1`.
@@ -47,7 +48,9 @@ impl Rule {
         // and whether the value is a total or belongs to one bucket.
         for length in self.bucket_lengths() {
             let until = |end: Micros| run(self.prepare_between(bucket::start(end - self.window, length), end));
-            // Guess that the value is a count, as most are. A right guess saves the second query.
+            // With a threshold such as `< 10`, an unfinished bucket must be left out if the value is a count, but not
+            // if it is a mean. Only the result tells which it is. Assume a count, as most values are, and query again
+            // if that was wrong.
             let guessed_end = if self.minds_low_values() { bucket::start(now, length) } else { now };
             let mut batches = until(guessed_end).await?;
             let measure = self.measure(&batches);
@@ -76,6 +79,7 @@ impl Rule {
         self.minds_low_values() && measure.grows
     }
 
+    /// Returns true if a value that is too low can breach the threshold, as with `<`, `==` and `!=`.
     fn minds_low_values(&self) -> bool {
         !matches!(self.comparison, Comparison::Above | Comparison::AtLeast | Comparison::Any)
     }
@@ -117,6 +121,7 @@ impl Rule {
     }
 }
 
+/// Returns true if the batch has a column of times that are all starts of buckets of this length.
 fn has_buckets(batch: &RecordBatch, length: Micros) -> bool {
     let times = batch.columns().iter().filter(|column| matches!(column.data_type(), DataType::Timestamp(..)));
     let mut times = times.filter_map(|column| cast(column, &DataType::Timestamp(TimeUnit::Microsecond, None)).ok());

@@ -112,7 +112,7 @@ impl Field {
     /// Like [`Field::number`], but also null for infinity and NaN. One such value would spoil the result of a whole
     /// group.
     pub(super) fn finite_number(&self) -> String {
-        // Infinity times 0 is NaN.
+        // Both infinity and NaN give NaN when multiplied by 0, so one test finds both.
         format!("case when not isnan({0} * 0) then {0} end", self.number())
     }
 
@@ -138,7 +138,9 @@ impl Field {
         match (&self.place, value) {
             (Place::Entries(entries), None) => Vec::from_iter(entries.iter().map(lacks)).join(" "),
             (Place::Entries(entries), Some(value)) => {
-                // `a=1 or (a!~"" and (b=1 or …))` needs few terms, of which a filter may have only so many.
+                // The first entry that a row has supplies the value, so a later entry counts only if the earlier ones
+                // are missing (`a!~""`). A filter may have only so many terms, and nesting needs the fewest: `a=1 or
+                // (a!~"" and (b=1 or …))`.
                 let from_last = entries.iter().rev().map(|entry| (entry, term(entry, "=", value)));
                 from_last.fold(String::new(), |later, (entry, is_here)| match later.is_empty() {
                     true => is_here,

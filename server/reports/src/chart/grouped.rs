@@ -10,7 +10,8 @@
 //! ```
 //!
 //! "Other" is computed from its own rows, because a mean, a percentile or a distinct count cannot be derived from the
-//! groups' values. Files and alerts have every group, and take their values from the same SQL expressions.
+//! groups' values. Exported files and alerts have every group and no "other", and take their values from the same SQL
+//! expressions.
 use super::events::{Buckets, Events, SEEN_SINCE, Source, all_of, fitting, in_words, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
@@ -131,7 +132,7 @@ impl Grouped {
         let mut by = Vec::from_iter(keys.at_most("by", 2)?.iter().map(|name| Field::new(table, name)));
         by.dedup_by(|one, two| one.name == two.name);
         let show = keys.one_of("show", &[("time", Show::Time), ("top", Show::Top), ("number", Show::Number)])?;
-        // More lines would have to share colours.
+        // A chart over time shows fewer groups by default, since more than 8 lines would have to share colours.
         let usual_top = if show == Show::Time { 8 } else { 10 };
         let mut grouped = Grouped {
             every: keys.every()?,
@@ -405,7 +406,8 @@ impl Grouped {
             return format!("select 0 as place, * from ({})", self.select(buckets.as_ref(), &[]));
         }
         let places = Vec::from_iter(groups.iter().map(Vec::as_slice).zip(0..));
-        // In a subquery, the place is computed by the scan, and so once for each distinct value.
+        // Compute the place in a subquery. The engine then evaluates it while scanning the table, once for each
+        // distinct value instead of once for each row.
         let rows = format!(
             "(select *, {} as place from {})",
             place_sql(&self.keys(), &places, groups.len()),
@@ -425,6 +427,11 @@ impl Grouped {
         self.select_values(&self.rows(":from"), groups.to_vec(), values)
     }
 
+    /// Returns the query for an alert, with one row for each group.
+    ///
+    /// A group without rows in the alert's time range has no result row, and so could never cross a threshold such as
+    /// `< 1`. If `is_zero_a_breach`, the query therefore adds a row of zeros for every group that has had rows since
+    /// [`SEEN_SINCE`], and sums these rows with the measured ones.
     pub(super) fn alert_sql(&self, is_zero_a_breach: bool) -> String {
         let is_by_service = self.by.iter().any(|field| field.name == "service");
         let service = if is_by_service { String::new() } else { service_label(&self.events.filter) };

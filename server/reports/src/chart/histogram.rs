@@ -62,6 +62,9 @@ impl Histogram {
         let bucket = self.buckets(range).map(|seconds| format!("{} as time, ", self.events.bucket(&interval(seconds))));
         let time = if bucket.is_some() { "time, " } else { "" };
         let weight = self.events.weight(self.is_scaled).unwrap_or("1");
+        // The query's steps: `numbers` reads the values, and `ends` finds their extremes and the percentiles 1 and 99.
+        // `bounds` and `extent` cut the range at these percentiles if outliers lie far beyond them. `scale` chooses the
+        // width, by default 1, 2 or 5 times a power of ten. The last step counts the values in each bin.
         let round_width = "power_of_ten * case when least_width <= power_of_ten then 1 \
                            when least_width <= 2 * power_of_ten then 2 \
                            when least_width <= 5 * power_of_ten then 5 else 10 end";

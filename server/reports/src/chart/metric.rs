@@ -155,11 +155,13 @@ impl Metric {
         self.kind == "gauge" && self.statistics.iter().any(|it| matches!(it, Statistic::Sum | Statistic::Last))
     }
 
+    /// Returns the SQL for the name of a row's line: the metric's name, followed by the value of `by` if there is one.
     fn line_name(&self) -> String {
         let Some(by) = &self.by else { return "name".to_owned() };
         let value = match by.name.as_str() {
             "service" => SERVICE.to_owned(),
-            // A tag `host` often names the host that was called. Its key is `tag:host`.
+            // `host` means the host that sent the metric. A tag `host` often names the host that was called instead,
+            // and is selected with `by = "tag:host"`.
             "host" => "hostname".to_owned(),
             "hostname" => "tags['hostname'], hostname".to_owned(),
             _ => by.text(),
@@ -253,7 +255,10 @@ impl Metric {
     }
 
     /// Returns the query for each `name` and declared `unit` of the chart's metrics, with the usual length of their
-    /// windows as `seconds`. That is the median of each period's longest window, because rollups have no other.
+    /// windows as `seconds`. A window is the time that one row of `metrics` sums up.
+    ///
+    /// The usual length is the median of the longest window in each minute or hour. The query can be served from
+    /// rollups, the stored aggregates of many rows, and these keep only the longest window.
     pub fn survey_sql(&self, range: &Range, now: Micros) -> String {
         let period = if range.end - range.start < DAY { "minute" } else { "hour" };
         format!(

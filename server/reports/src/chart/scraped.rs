@@ -1,6 +1,7 @@
 //! The chart kind `scraped`, for a metric that was scraped or sent by remote write. The counters of such metrics are
 //! running totals, so the chart is translated to PromQL instead of SQL.
 //!
+//! A *bucket* is the time that one point of the chart covers, and a *line* of the chart combines one or more series.
 //! Each series is first reduced over the whole bucket, and then the series of a line are combined. The maximum of an
 //! hour is `max(max_over_time(queue[1h]))`, evaluated at the end of that hour.
 use super::grouped::{Column, Show};
@@ -21,9 +22,9 @@ pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every"
 const LOOKBACK: &str = "65m";
 /// The window of one number and of an alert: the whole time range.
 pub(super) const WHOLE_RANGE: &str = "$__range";
-/// A pattern that captures the first of several lines that is not empty.
+/// A pattern that captures the first value that is not empty, among label values that are joined by newlines.
 const FIRST_VALUE: &str = r"\n*([^\n]+).*";
-/// The same for a host, without its port. A loopback address names no host, so any later line is preferred.
+/// The same for a host, without its port. A loopback address names no host, so any later value is preferred.
 const FIRST_HOST: &str =
     r"(?:(?:localhost|127\.0\.0\.1|\[::1\]):\d+\n)?\n*(?:([^\n:]+|\[[^\n]+\]):\d+|([^\n]+))(?:\n.*)?";
 
@@ -129,7 +130,8 @@ pub struct Scraped {
     /// If set, the value is shown as a percentage of this other metric.
     per: Option<String>,
     condition: Condition,
-    /// The labels that split the chart into lines. The first that a series has counts, under the name of the first.
+    /// The label that splits the chart into lines, followed by its fallbacks. The first of these labels that a series
+    /// has supplies the value, and the result names it `by[0]`.
     pub by: Vec<String>,
 }
 
@@ -202,6 +204,7 @@ impl Scraped {
         format!(r#"label_replace({joined}, {}, {}, "__all", {})"#, text(first), text("$1$2"), text(pattern))
     }
 
+    /// Returns the PromQL that combines the series of each line with an aggregation such as `sum`.
     fn across(&self, function: &str, argument: &str) -> String {
         match self.by.first() {
             Some(by) => format!("{function} by ({}) ({argument})", label(by)),
@@ -221,8 +224,9 @@ impl Scraped {
         let latest = self.each(name, &str::to_owned);
         let sum = |series: String| self.across("sum", &series);
         let mean = |sums: String| format!("({} / {})", sum(sums), sum(over_time("count")));
-        // Gauges are added at each moment, or a pod would be added to its successor. A bucket has up to 500 moments,
-        // and a very short bucket only its end.
+        // Sum the gauges at each moment, and then average these sums. Summing each series' average would count a pod
+        // and the pod that replaced it as if both ran at once. A bucket is sampled at up to 500 moments. A very short
+        // bucket may contain none, and then gets the sum at its end.
         let mean_over_time =
             |total: String| format!("(avg_over_time({total}[{window}:15s + {window} / 500]) or {total})");
         let by = self.by.first().map(|by| format!(", {}", label(by))).unwrap_or_default();
@@ -263,7 +267,7 @@ impl Scraped {
     pub(super) fn promql(&self, window: &str) -> String {
         let part = self.measured(&self.metric.names[0], window);
         let Some(whole) = self.per.as_ref().map(|per| self.measured(per, window)) else { return part };
-        // A counter of failures often has no series until the first one.
+        // A counter of failures often has no series until the first failure, so `or 0 * whole` makes a missing part 0.
         format!("100 * ({part} or 0 * {whole}) / ({whole} != 0)")
     }
 

@@ -9,7 +9,8 @@
 //! | `service!=${name}` | `web`, `api` | `service!=web and service!=api` |
 //! | `service=${name}` | empty | the condition is dropped |
 //!
-//! Without braces, only a declared name is a variable, because tokens such as `$pageview` are common.
+//! `$name` without braces is a variable only if the report declares that name, because searches for literal values such
+//! as `$pageview` are common.
 use super::Description;
 use super::events::{Source, WORD, all_of};
 use super::keys::{InvalidChart, Keys, is_search};
@@ -84,8 +85,8 @@ impl Keys {
     }
 }
 
-/// Expands the text of a search box to a full filter, for rows with the `known` fields. Variables are protected, so
-/// that they do not end up in quotes.
+/// Expands the text of a search box to a full filter, for rows with the `known` fields. Each variable is swapped for a
+/// plain word during the expansion, which would otherwise put the variable in quotes.
 pub fn write_out(table: Table, text: &str, known: &[String]) -> String {
     let mut hidden = Vec::new();
     let masked = WORD.replace_all(text, |word: &Captures<'_>| {

@@ -69,9 +69,13 @@ pub struct Exception {
     pub(super) first_arrival: Micros,
     /// The latest time at which an occurrence in the time range reached a listener.
     pub(super) last_arrival: Micros,
-    /// The editors' latest decision about the exception, if there is one.
+    /// The latest decision of a user to resolve or ignore the exception, if there is one.
     pub mark: Option<Mark>,
-    /// The exception's type and calls in a form that can be compared by prefix. See [`Group::parts`].
+    /// Hashes of [`Group::PART_DIGITS`] digits each, joined without separators: one for the exception's type, one for
+    /// each cause, and one for each stack frame from the innermost to the outermost.
+    ///
+    /// A report that lacks the outer frames, or the whole stack trace, thus has a prefix of the full report's `parts`.
+    /// With one letter for each hash, `T` and `Ta` may both be the same exception as `Tab`.
     parts: String,
 }
 
@@ -81,6 +85,7 @@ impl Exception {
         if self.is_logged { Source::Messages } else { Source::Spans }
     }
 
+    /// Moves the first occurrence and the first arrival back to those of `other`, where these are earlier.
     fn occurred_earlier(&mut self, other: &Exception) {
         self.first_arrival = self.first_arrival.min(other.first_arrival);
         if other.first < self.first {
@@ -169,8 +174,8 @@ fn key(exception: &Exception) -> (String, String) {
     (exception.service.clone(), exception.parts.clone())
 }
 
-/// Reads the exceptions in a range, with the most frequent first. `bucket` is the SQL for a row's bucket, and is needed
-/// for a trend.
+/// Reads the exceptions in a range, with the most frequent first. `bucket` is the SQL that rounds a row's time down to
+/// a step of the chart, and is needed to fill in [`Exception::trend`].
 ///
 /// # Errors
 /// Any error that `run` returns.
@@ -182,8 +187,9 @@ pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> R
     let both = [Source::Messages, Source::Spans].map(|source| counting(source, &time));
     let found = read(&run(both.join(" union all ")).await?)?;
     let (mut failures, warnings): (Vec<Counted>, Vec<Counted>) = found.into_iter().partition(|it| it.is_error);
-    // A warning counts only if its request failed, which takes a join. Cached aggregates cannot serve a join, so the
-    // join is limited to the time in which warnings have exceptions.
+    // An exception in a warning counts only if its request failed, which takes a join with `spans`. The engine caches
+    // the results of simple aggregations such as the query above, but not of joins. The join is therefore a second
+    // query, limited to the period in which the first query found warnings with exceptions.
     let periods = warnings.iter().map(|it| it.exception.first..it.exception.last + 1);
     if let Some(period) = periods.reduce(|one, two| one.start.min(two.start)..one.end.max(two.end)) {
         let condition = format!("{} and not {IS_ERROR} and {}", within(&period), rows::failed_request(&period));
@@ -206,16 +212,21 @@ fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
     let mut by_name: BTreeMap<_, Vec<&Exception>> = BTreeMap::new();
     for message in logged.0.values() {
         by_name.entry((&message.service, &message.name)).or_default().push(message);
-        // A log file names no version, so take the version from the spans.
+        // Lines from a log file do not name the service's version, so take the version from the spans.
         let version = if message.version.is_empty() { traced.version_of(message) } else { message.version.clone() };
         all.insert(key(message), Exception { version, ..message.clone() });
     }
     for span in traced.0.values() {
-        // In JavaScript, loggers add an error's causes to its stack trace, and spans do not.
+        // Collect in `fuller` the groups that may report the same exception as this span, mostly with more detail.
+        // Usually their `parts` begin with the span's. JavaScript is different: loggers add an error's causes to its
+        // stack trace, and spans do not. Causes come between the type and the frames, so the span `Tab` must match the
+        // message `Txab`. Such a message is recognised by having the same name and ending in the span's frames
+        // (`calls`).
         let calls = span.parts.get(Group::PART_DIGITS..).unwrap_or_default();
         let namesakes = by_name.get(&(&span.service, &span.name)).into_iter().flatten().copied();
         let with_causes = namesakes.filter(|it| it.parts.ends_with(calls) && !it.parts.starts_with(&span.parts));
         let fuller = logged.extending(span).chain(traced.extending(span).skip(1)).chain(with_causes);
+        // List the span's own count only if those other reports are too few to explain it.
         if span.count > SPANS_PER_MESSAGE_MAX * fuller.map(|other| other.count).sum::<i64>() {
             let mut counted = span.clone();
             if let Some(message) = logged.same(span) {
@@ -250,7 +261,8 @@ pub async fn add_history<'r>(
         let known = exception.clone();
         let of_spans = traced.same(&known);
         let of_messages = logged.same(&known);
-        // A span may have only a part of a stack trace, or none.
+        // A span may have only a part of a stack trace, or none. For an exception that is counted from spans, an
+        // earlier report with a longer stack trace therefore counts as an earlier occurrence too.
         let fuller = logged.extending(&known).chain(traced.extending(&known)).filter(|_| !known.is_logged);
         for earlier in of_messages.into_iter().chain(of_spans).chain(fuller) {
             exception.occurred_earlier(earlier);

@@ -1,7 +1,8 @@
-//! Stores the editors' decisions about exceptions, which are called marks.
+//! Stores *marks*: the decisions of users to resolve or ignore an exception.
 //!
-//! A mark is a saved item, so all servers of a warehouse share the marks. The item is named after the exception, so a
-//! page reads only the marks of the exceptions that it shows. Of several marks for one exception, the latest counts.
+//! A mark is a small file in the warehouse (a saved item, like a saved report), so all servers of a warehouse share the
+//! marks. The item is named after the exception, so a page reads only the marks of the exceptions that it shows. Of
+//! several marks for one exception, the latest counts.
 //!
 //! A mark belongs to an exception's ID, but a warehouse may also have marks in two older forms:
 //!
@@ -130,8 +131,10 @@ fn latest_mark<'f>(
 ) -> Result<Option<&'f Saved>, MarkError> {
     let file = |key: &String| files.get(&name_of(&exception.service, key));
     let own = file(&exception.id);
-    // Several former groups may have merged into one. Resolving one of them did not resolve the others, so the known
-    // occurrences of these others must not turn into a regression.
+    // Earlier releases may have split this exception into several groups, each with its own ID (`former_ids`). Suppose
+    // that a user resolved group A, but made no decision about group B, which occurred later. If A's mark applied to
+    // the merged exception, B's known occurrences would look like a regression, so the mark is void. If B is too recent
+    // to have been announced, the mark stays, so that B still raises an alert.
     let announced = chrono::Utc::now().timestamp_micros() - ANNOUNCED_WITHIN;
     let undecided = exception.former_ids.iter().filter(|(id, [first, _])| file(id).is_none() && *first < announced);
     let open_until = undecided.map(|(_, [_, last])| *last).max();

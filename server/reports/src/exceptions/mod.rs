@@ -1,4 +1,5 @@
-//! The exceptions of all services: how often and since when each exception occurs, and what editors have decided.
+//! The exceptions of all services: how often and since when each exception occurs, and whether a user has resolved or
+//! ignored it. Such a decision is called a *mark*, and needs the role of an editor.
 //!
 //! `rows` selects the messages and spans that report exceptions, `found` groups and counts these rows, and `marks`
 //! stores the decisions. The web UI and alerts both use this module, so they agree on what is new or regressed.
@@ -74,9 +75,13 @@ impl Exception {
         }
     }
 
-    /// Returns the status for an alert. With `backlogs_since`, late rows count by their arrival, if that is in `range`
-    /// and after `backlogs_since`. An exception is then new if its first rows are older than `range` but arrived in it.
-    /// A regression from before `range` counts only if its last rows arrived in it.
+    /// Returns the status for an alert, which must also notice rows that arrive late.
+    ///
+    /// For example, a host is cut off from 10:00 to 11:00, and has a new exception at 10:05. By its timestamp, the
+    /// exception is not new in the range from 10:55 to 11:05. It still counts as new, because its first row arrived in
+    /// that range. Likewise, a regression from before `range` counts only if its last rows arrived in `range`.
+    ///
+    /// Arrivals before `backlogs_since` do not count. With `None`, only timestamps decide.
     fn status_on_arrival(&self, range: &Range, backlogs_since: Option<Micros>) -> Status {
         let Some(since) = backlogs_since else { return self.status(range) };
         let is_in_range = |at: Micros| (range.start.max(since)..range.end).contains(&at);
@@ -95,8 +100,10 @@ impl Exception {
     }
 }
 
-/// Returns the time back to which first occurrences are searched. The time is a midnight, so that cached aggregates
-/// keep working while the range moves.
+/// Returns the time back to which first occurrences are searched.
+///
+/// The time is rounded down to midnight, so that it stays the same while a range such as "the last hour" moves. The
+/// engine can then reuse its cached results of the search.
 pub fn history_start(range: &Range) -> Micros {
     (range.start - HISTORY).div_euclid(DAY) * DAY
 }

@@ -64,8 +64,11 @@ pub(super) fn select(source: Source, condition: &str) -> String {
 }
 
 /// Returns the query for the `earliest` time in `period` of the rows that may report an exception and arrived at
-/// `since` or later. The result may be a few minutes early. The time of arrival is compared last, so that cached
-/// aggregates can serve the inner query.
+/// `since` or later.
+///
+/// The inner query groups the rows by five minutes and does not depend on `since`, so the engine can reuse its cached
+/// results. Only the outer query compares the time of arrival. The result is thus the first time in such a group, and
+/// may be a few minutes early.
 pub(super) fn earliest_late(period: &Range<Micros>, since: Micros) -> String {
     let both = [Source::Messages, Source::Spans].map(|source| {
         format!(

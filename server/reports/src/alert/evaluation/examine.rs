@@ -29,7 +29,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How far back a rule catches up, beyond its own interval. Older alerts would only confuse the recipients.
+/// How far back a rule *catches up*, that is, evaluates missed windows, beyond its own interval. Older alerts would
+/// only confuse the recipients.
 const CATCH_UP_MAX: Micros = HOUR;
 /// The most time that one evaluation may spend on catching up.
 const CATCH_UP_TIME: Duration = Duration::from_secs(30);
@@ -37,12 +38,13 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(30);
 const PROMQL_STEPS_MAX: i64 = 60;
 /// The most early windows in one evaluation.
 const EARLY_WINDOWS_MAX: i64 = 4;
-/// A query without an upper time bound is allowed to see rows after the window's end, for up to a hundredth of the
-/// window's length. Hiding the later rows would make the query slower.
+/// A query such as `t > now() - interval '5 minutes'` has no upper time bound, so for a past window it also sees later
+/// rows. Hiding these rows makes the query slower, so they are hidden only if the window ended more than its length
+/// divided by this number ago.
 const OVERSHOOT_FRACTION: i64 = 100;
 
-/// What the rules that are due together share: the time, and a [`Round`], in which their queries use one listing of the
-/// store.
+/// What the rules that are due together share: the time, and a [`Round`], through which their queries reuse one listing
+/// of the warehouse's files.
 pub(super) struct Occasion {
     pub now: Micros,
     /// The same moment as `now`, by the monotonic clock.
@@ -56,6 +58,7 @@ pub(super) struct Occasion {
 pub(super) struct Examination<'e> {
     pub alerts: &'e Alerts,
     pub rule: &'e Rule,
+    /// Which time range the rule's query reads, and so whether past windows can be evaluated.
     pub reach: Reach,
     pub user: &'e Permissions,
     pub occasion: &'e Occasion,
@@ -69,6 +72,7 @@ pub(super) struct Outcome {
     pub findings: Vec<Finding>,
     /// The reason why the present window lacks rows, if it does.
     pub gap: Option<String>,
+    /// How far the rule has now read, which is where the next evaluation continues.
     pub examined: Examined,
     /// The length of time that could not be examined, and never will be.
     pub skipped: Micros,
@@ -94,7 +98,8 @@ impl Examination<'_> {
         let before = before.filter(|before| before.partly <= now && can_look_back);
         let end = if can_look_back { stored_until } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
-        // Just after a restart, every service would seem to have fallen silent.
+        // Nothing was received while this process was down, so just after a restart every service would seem to have
+        // fallen silent. A rule about incidents therefore treats its first result as partial.
         let has_restarted = reads_incidents(rule) && before.is_some_and(|before| before.partly < self.started);
         let present = self.read(end, !has_restarted).await?;
         let gap = present.gap.clone();
@@ -102,11 +107,13 @@ impl Examination<'_> {
         let examined = Examined { wholly: if gap.is_none() { end } else { before.wholly }, partly: end };
         let (mut findings, skipped) = match present.certainty {
             Certainty::Complete => self.catch_up(before.wholly, end).await,
-            // The windows that were read only partly are read again once the results are complete.
+            // Rows are missing, so catch up only on the windows that were never read. `examined.wholly` stays behind,
+            // so the partial windows are read again once the rows are there.
             Certainty::Breaches => (self.catch_up(before.partly, end).await.0, 0),
             Certainty::Nothing => (Vec::new(), 0),
         };
-        // A rule with `for` skips the early windows, since a window that merely lacks rows would interrupt the breach.
+        // A rule with `for` fires only after an unbroken series of breaches. An early window may show no breach merely
+        // because its rows have not arrived, which would break the series. Such a rule skips the early windows.
         let looks_ahead = rule.hold == 0 && present.withstands_gaps && !reads_incidents(rule);
         findings.push(present);
         let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| now.saturating_sub(window.saturating_mul(back)));
@@ -163,7 +170,8 @@ impl Examination<'_> {
         let rows = rule.rows(end, run).await?;
         let incidents = std::mem::take(&mut *incidents.lock());
         let gap: Option<String> = gap.get().cloned();
-        // Without stored history, an old exception would seem new.
+        // A gap other than recent, unstored rows may hide an exception's earlier occurrences. An old exception would
+        // then seem new, so the result cannot prove a breach.
         let lacks_history = reads_exceptions(rule) && gap.as_ref().is_some_and(|why| !why.starts_with("unstored rows"));
         let withstands_gaps = !lacks_history && withstands_gaps(rule, &rows);
         let certainty = match (is_settled && gap.is_none(), withstands_gaps) {
@@ -184,8 +192,8 @@ impl Examination<'_> {
         if let Reach::Since(length) = self.reach { length } else { self.rule.window }
     }
 
-    /// Returns the time at which the query for a window appears to run. That time is never after the start of the
-    /// round, since the round may not see rows that were stored later.
+    /// Returns the time at which the query for a window appears to run. That time is never after `Occasion::now`, since
+    /// the shared listing of the warehouse may lack files that were stored later.
     fn moment(&self, end: Micros) -> Option<AsOf> {
         let Occasion { now, began, .. } = *self.occasion;
         let lateness = now - end + began.elapsed().as_micros() as Micros;

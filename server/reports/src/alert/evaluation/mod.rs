@@ -1,6 +1,8 @@
 //! Reads the rules, evaluates the due rules concurrently, and records the results in the state.
 //!
-//! The rules that are due together form a round, and their queries share one listing of the store.
+//! A rule comes from a file in the reports folder, or is a *saved rule*: a report with an `[alert]` that a user saved
+//! in the warehouse. The rules that are due together form a *round*, and their queries share one listing of the
+//! warehouse's files.
 mod examine;
 mod reach;
 mod rounds;
@@ -64,7 +66,8 @@ impl Alerts {
         let mut found = read.unwrap_or_else(|error| {
             let message = format!("{} cannot be listed: {error}", self.config.rules.display());
             let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
-            // After a restart, only the state knows which rules are saved ones.
+            // Give each known rule from a file an error, so that its alerts do not resolve as if the rule were deleted.
+            // Saved rules are not affected. Just after a restart they are not loaded yet, so the state is asked too.
             let was_saved = |name: &str| self.state.lock().rules.get(name).is_some_and(|it| it.is_of_saved_rule);
             let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
             Rules { errors: files.map(unreadable).collect(), ..Rules::default() }
@@ -83,7 +86,8 @@ impl Alerts {
     pub(super) async fn due_jobs(&self, now: Micros) -> Vec<Job> {
         let known: Vec<String> = self.state.lock().rules.keys().filter(|name| *name != OUTAGE).cloned().collect();
         let Some(found) = self.read_rules(&known).await else { return Vec::new() };
-        // The rules of a file that has become invalid keep their alerts. Only the file raises an alert about that.
+        // The rules of a file that has become invalid keep their alerts. They show the file's error, but only one alert
+        // is raised about that error, under the file's name.
         let suspended = Vec::from_iter(known.iter().filter_map(|name| Some((name, found.error_of_file(name)?))));
         let names: Vec<&str> = found.names().chain(suspended.iter().map(|(name, _)| name.as_str())).collect();
         self.skipped.lock().clone_from(&found.skipped);
@@ -204,7 +208,8 @@ impl Alerts {
         self.claim(&mut state, &rule.name, is_new);
     }
 
-    /// If `rule` is a saved rule, lets it [claim](RuleState::claim_for_saved_rule) the state under its name.
+    /// If `rule` is a saved rule, [marks](RuleState::claim_for_saved_rule) the state under that name as the saved
+    /// rule's. Users who may read only some loggers see a rule's state only if it has this mark.
     fn claim(&self, state: &mut State, rule: &str, is_new: bool) {
         if let Some(own) = state.rules.get_mut(rule).filter(|_| self.saved_rules.contains(rule)) {
             own.claim_for_saved_rule(is_new);

@@ -27,9 +27,9 @@ impl Alerts {
 
     /// Looks for incidents periodically, until the last reference to `self` is dropped. Needs a Tokio runtime.
     ///
-    /// Requests to an object store cost money, so the rounds pause when no rows arrive. One more round runs first, to
-    /// notice the silence. In a fleet, `peers` supplies the number of rows that all listeners received. Otherwise
-    /// `received` supplies this server's number.
+    /// Requests to an object store cost money, so the rounds pause when no rows arrive. One more round runs after the
+    /// last rows, because that silence may itself be an incident. With several listeners, `peers` supplies the number
+    /// of rows that all listeners received. Otherwise `received` supplies this server's number.
     pub fn watch_incidents(
         self: &Arc<Alerts>,
         peers: Option<Arc<dyn Peers>>,
@@ -61,6 +61,7 @@ impl Alerts {
         });
     }
 
+    /// Looks for incidents in the last hour. The result is dropped, since the purpose is to update the baselines.
     async fn judge_services(&self, now: Micros) {
         let user = Permissions::everything();
         let gap = Arc::new(OnceLock::new());

@@ -95,6 +95,7 @@ impl Alerts {
             true => is_start,
             false => now.saturating_sub(list.written) > ABANDONED_AFTER,
         };
+        // An alert that is in a list which is still renewed has a running server to resolve it.
         let renewed = lists.iter().filter(|(path, list)| !is_abandoned(path, list));
         let looked_after: BTreeSet<_> = renewed.flat_map(|(_, list)| list.alerts.iter().map(Inherited::id)).collect();
         let has_rule = |name: &str| self.rules.lock().iter().any(|rule| rule.name == name || name == OUTAGE);
@@ -107,6 +108,7 @@ impl Alerts {
                     self.schedule.request(&alert.rule);
                 }
             }
+            // An abandoned list can be emptied once all its alerts were for this server's receivers, or it is very old.
             let is_done = list.alerts.iter().all(|it| is_for_us(&it)) || now.saturating_sub(list.written) > MEMORY;
             if *path == own_list && is_start {
                 progress.listed = list.alerts.iter().map(Inherited::id).collect();
@@ -117,7 +119,8 @@ impl Alerts {
         drop(progress);
         self.hand_over(now).await;
         for path in emptied {
-            // A failure is harmless: if the list stays, the rule's record keeps the alerts from being resolved twice.
+            // A failure is harmless: if the list stays, another server may take the alerts over too, but the shared
+            // record of sent notifications keeps it from resolving them a second time.
             let _ = bounded(log.write_list(path, &List::default())).await;
         }
     }

@@ -18,8 +18,9 @@ use metlog_incidents::Incident;
 use metlog_model::time::MINUTE;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long an alert keeps firing if the breach was already over when found. The alert resolves sooner if the receiver
-/// accepts it.
+/// How long an alert keeps firing if its breach (the crossing of the threshold) was found only when it was over.
+/// Without this wait, the alert would resolve before anyone is notified. It resolves sooner once the receiver accepts
+/// it.
 const LATE_ALERT_TIME: Micros = MINUTE;
 
 /// How much a result proves, given that rows may be missing.
@@ -43,10 +44,11 @@ pub struct Finding {
     pub certainty: Certainty,
     /// True if the rule can fire although rows are missing.
     pub withstands_gaps: bool,
-    /// True if the rule is catching up on this window.
+    /// True if this is a past window that the rule missed, as during a restart, and evaluates only now.
     pub was_missed: bool,
     /// Why the result is partial.
     pub gap: Option<String>,
+    /// What kind of value was compared, which decides the time range of the alert's link.
     pub measure: Measure,
     /// The incidents in the `:incidents` table, if the rule read that table.
     pub incidents: Vec<Incident>,
@@ -66,11 +68,13 @@ impl RuleState {
         let threshold = (compared.comparison != Comparison::Any).then(|| compared.condition());
         let time_in_question = rule.time_in_question(measure, end);
         let caveat = gap.map(|why| format!(" (partial result: {why})")).unwrap_or_default();
+        // The keys of the alerts that stay open. All other alerts are ended at the bottom of this function.
         let mut kept = BTreeSet::new();
         let receivers = Vec::from_iter(self.route.receivers().cloned());
         let mut breaches = details.describe(evaluation.breaches, &mut self.notes);
         self.continue_shortened(&mut breaches);
         let copies = breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
+        // The rule for incidents keeps one alert for each fault, instead of one for each row.
         let pages = is_paging_rule(&rule.sql);
         for ((labels, &Described { value, ref annotations }), receiver) in copies {
             let mut new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
@@ -82,8 +86,8 @@ impl RuleState {
             kept.insert(new.key());
             let course = new.course.take();
             let tracked = self.alerts.entry(new.key()).or_insert(new);
-            // Replace the fault's history, since the entry may be the resolved alert of an earlier fault that still
-            // waits for its receiver.
+            // Overwrite the incident's history (`course`). An existing entry may be the resolved alert of an earlier
+            // incident with the same labels, whose resolution the receiver has not accepted yet.
             tracked.course = course;
             if tracked.is_newer_than(end, now) {
                 continue;
@@ -158,6 +162,7 @@ impl RuleState {
     }
 }
 
+/// Returns true for the alert which says that the rule itself cannot be evaluated.
 fn is_of_failure(key: &str, tracked: &Tracked) -> bool {
     key.starts_with(BROKEN) && tracked.alert.value.is_none()
 }

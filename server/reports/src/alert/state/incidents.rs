@@ -1,5 +1,9 @@
-//! Manages the alerts of the rule for incidents: one alert for each fault that pages, even if the fault's description
-//! changes.
+//! Manages the alerts of the rule for incidents: one alert for each fault that *pages*, that is, justifies calling
+//! someone.
+//!
+//! An *incident* is what one analysis of the services finds, and its *harm* says how badly requests are failing or
+//! slow. A *fault* is the underlying problem, followed across analyses: it keeps its alert even if a later incident
+//! names another cause.
 //!
 //! A fault that gets clearly worse is notified again. A higher severity takes a new alert, since receivers tell alerts
 //! apart by their labels. The milder alert stays open too, because its resolution would look like good news.
@@ -23,7 +27,8 @@ use std::collections::BTreeSet;
 
 /// An alert resolves only after this long without harm, so that a crash loop is notified once.
 const CALM: Micros = 15 * MINUTE;
-/// More traces may change a fault's cause. Two incidents can be the same fault if they begin within this time.
+/// As more traces arrive, the analysis may name another cause for a fault. Two incidents can therefore be the same
+/// fault if they begin within this time of each other.
 const SAME_ONSET: Micros = 5 * MINUTE;
 
 /// The history of the fault behind an alert.
@@ -41,10 +46,12 @@ pub(super) struct Course {
     told: Harm,
     /// When the fault was last about as bad as `told`.
     as_bad_until: Micros,
-    /// When the receiver accepted the last notification from before the fault got worse.
+    /// When the receiver accepted the last notification from before the fault got worse. Notifications up to this time,
+    /// even those of other servers, do not count as having reported the fault's present state.
     outdated: Option<Micros>,
     /// The highest severity that has been notified for the fault.
     peak: Severity,
+    /// The incident's description in the past tense, for the summary of the resolved alert.
     in_past_tense: String,
     /// The key of the alert that has taken over with a higher severity.
     successor: Option<String>,
@@ -80,6 +87,7 @@ impl Course {
         is_news
     }
 
+    /// Updates the history from the latest incident of this fault.
     fn follow(&mut self, incident: &Incident) {
         self.relapsed = incident.began;
         self.ended = None;
@@ -214,7 +222,8 @@ impl RuleState {
             if kept.contains(key) || tracked.alert.phase != Phase::Firing || !tracked.is_leading() || !is_current {
                 continue;
             }
-            // Two alerts may turn out to be about one fault.
+            // Two alerts may turn out to be about one fault, of which only one matches the incident's row. Keep the
+            // other open too, with the same summary, since the fault is not over.
             if let Some(joint) = incidents.iter().find(|it| it.harm.is_some() && tracked.has_become(it, incidents)) {
                 tracked.seen_until = tracked.seen_until.max(end);
                 tracked.alert.summary = joint.text();
