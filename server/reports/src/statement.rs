@@ -124,6 +124,7 @@ pub struct Prepared {
     /// For an alert rule, the listing of the store that the query shares with the other rules that were due at the same
     /// time.
     pub(crate) round: Option<Arc<Round>>,
+    /// For an alert rule, the moment that SQL takes as `now()`, and whether later rows are hidden.
     pub(crate) as_of: Option<AsOf>,
 }
 
@@ -137,7 +138,8 @@ impl Prepared {
     }
 
     /// Fills in the table `:new_exceptions` if the query uses it. `run` must have the same permissions as the query.
-    /// For an alert, exceptions in rows that have arrived late since `backlogs_since` count as new too.
+    /// With `backlogs_since`, an exception from before the time range counts as new too, if its rows were delayed and
+    /// arrived within the range and after `backlogs_since`.
     ///
     /// # Errors
     /// If the exceptions cannot be read.

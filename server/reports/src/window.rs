@@ -53,9 +53,12 @@ pub(crate) struct Windows {
 }
 
 impl Windows {
-    /// Chooses the condition for a range that is read at `now`. Rollups, the stored aggregates of many rows, do not
-    /// record their rows' windows, and can only serve a plain range of timestamps. The plain condition is therefore
-    /// used wherever it leaves out little or nothing.
+    /// Chooses the condition for a range that is read at `now`.
+    ///
+    /// Queries are faster if they can read rollups, the stored aggregates of many rows. Rollups do not record their
+    /// rows' windows, so they cannot serve the test for overlap, only a plain range of timestamps. The plain condition
+    /// is therefore used where it leaves out little or nothing: if the range reaches the present, or lasts at least a
+    /// day.
     pub(crate) fn new(range: &Range, now: Micros) -> Windows {
         if range.end >= now {
             let present = if range.end == now { ":to" } else { "now()" };

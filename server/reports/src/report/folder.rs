@@ -65,8 +65,11 @@ pub fn is_other_yaml(file: &Path) -> bool {
 }
 
 impl ReportFile {
-    /// Reads a file. A rule gets a name such as `node.yml:Down:critical`. Rules often differ only in their severity,
-    /// and must keep their names, and so their alerts and silences, when one is removed. Further namesakes get a number.
+    /// Reads a file.
+    ///
+    /// A Prometheus rule is named after its file, title and severity, as in `node.yml:Down:critical`. Only rules for
+    /// which all three are equal get a number too. Rules often differ only in their severity. If those were numbered,
+    /// removing one would rename the others, which would lose their alerts and silences.
     ///
     /// # Errors
     /// If the file cannot be read, is not a regular file, is too large, or is an invalid rule file.

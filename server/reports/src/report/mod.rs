@@ -41,7 +41,8 @@ pub struct Report {
     pub to: Option<String>,
     /// True if the report keeps its own time range on a dashboard, instead of following the dashboard's range.
     pub keeps_range: bool,
-    /// The SQL or PromQL. If the report has a `description`, this is only the outline of the generated query.
+    /// The SQL or PromQL. If the report has a `description`, this is only a sample of the generated query, which shows
+    /// its language and parameters but is not run.
     pub query: Statement,
     /// The chart description from `[query]`, or `None` if the file has the query's text.
     pub description: Option<Template>,

@@ -2,6 +2,9 @@
 //!
 //! `item` defines the file format and who may change an item, and `versions` manages the objects in the store.
 //!
+//! Access is granted by *logger*, the name of a source of logs. Each item records the loggers that its creator could
+//! read, and only an *editor*, a user with the right to save, who may read all of them can change the item.
+//!
 //! # Invariants
 //!
 //! - No update is lost. A change creates the version after the one that the author saw, and the store lets only one
@@ -33,7 +36,7 @@ use versions::Versions;
 
 /// Maximum number of items of one kind, such as reports, that [`Library::create`] allows.
 pub const ITEMS_MAX: usize = 500;
-/// The most items of one kind that [`Library::set`] keeps.
+/// The most items of one kind that [`Library::set`] keeps. That function stores the decisions about exceptions.
 const NAMED_MAX: usize = 5_000;
 /// An item of [`Library::set`] is kept for at least this many days, even if the library is full.
 const NAMED_DAYS: i64 = 90;
@@ -237,7 +240,8 @@ impl Library {
             current = self.get(kind, name).await?;
         }
         match (current, text) {
-            // The form was submitted twice, or the store's client repeated a request that had succeeded.
+            // The item already is as requested, which counts as success. The form was submitted twice, or the store's
+            // client repeated a request that had succeeded.
             (None, None) => Ok(()),
             (Some(item), Some(text)) if item.text.as_deref() == Ok(text) => Ok(()),
             (None, Some(_)) => Err(Error::Deleted),

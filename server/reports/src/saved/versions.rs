@@ -51,8 +51,10 @@ pub fn damage_of(file: &[u8]) -> Option<String> {
 pub(super) struct Versions {
     store: Arc<dyn ObjectStore>,
     prefix: Path,
+    /// The root of the store if it is a local directory, and `None` for a remote store.
     directory: Option<PathBuf>,
     cache: Mutex<Cache>,
+    /// How many versions this server has written. A caller that keeps a listing compares this to notice a change.
     changes: AtomicU64,
 }
 

@@ -51,7 +51,8 @@ impl State {
         match known.alerts.get_mut(&key).filter(|own| own.alert.phase != Phase::Pending) {
             Some(own) => own.was_posted = true,
             None => {
-                // Restricted readers of a saved rule must not see the alerts of a rule from a file.
+                // The alert may come from a rule file, which reads all loggers. Users who may read only some loggers
+                // must then no longer see this state, even if this server has a saved rule of the same name.
                 known.is_of_saved_rule &= is_of_saved_rule;
                 known.alerts.insert(key, tracked);
             }
