@@ -42,7 +42,7 @@ pub struct Report {
     /// True if the report keeps its own time range on a dashboard, instead of following the dashboard's range.
     pub keeps_range: bool,
     /// The SQL or PromQL. If the report has a `description`, this is only a sample of the generated query, which shows
-    /// its language and parameters but is not run.
+    /// its language and parameters.
     pub query: Statement,
     /// The chart description from `[query]`, or `None` if the file has the query's text.
     pub description: Option<Template>,
