@@ -1,5 +1,6 @@
 // The calendar of the time picker. One click chooses a day, and a second the other end of a range.
 // Days are written as `2026-01-02`, which the server reads in the page's time zone.
+import { create } from "./elements.js";
 import { readable } from "./time.js";
 
 const DAY_MS = 86_400_000;
@@ -16,18 +17,15 @@ const firstOfMonth = (day) => `${day.slice(0, 8)}01`;
 /** @type {(day: string, options: Intl.DateTimeFormatOptions) => string} */
 const inWords = (day, options) => new Date(day).toLocaleDateString("en-GB", { ...options, timeZone: "UTC" });
 
-/** @type {(tag: string, textContent?: string) => HTMLElement} */
-const element = (tag, textContent = "") => Object.assign(document.createElement(tag), { textContent });
-
 /** @type {(text: string, ariaLabel: string, onclick: () => void) => HTMLElement} */
-const button = (text, ariaLabel, onclick) => Object.assign(element("button", text), { type: "button", ariaLabel, onclick });
+const button = (text, ariaLabel, onclick) => create("button", { type: "button", ariaLabel, onclick }, text);
 
 /** Shows a calendar that fills in the fields `from` and `to` of its form.
  * @param {HTMLElement} place */
 export function calendar(place) {
   const today = readable(new Date().toISOString()).slice(0, 10);
-  const title = Object.assign(element("strong"), { ariaLive: "polite" });
-  const days = Object.assign(element("div"), { className: "days" });
+  const title = create("strong", { ariaLive: "polite" });
+  const days = create("div", { className: "days" });
   let { first = today, last = today } = place.dataset;
   // The only day that the Tab key stops at. Its month is the one that is shown.
   let current = last;
@@ -66,7 +64,7 @@ export function calendar(place) {
     const blanks = Array.from({ length: (new Date(start).getUTCDay() + 6) % 7 }, () => "");
     const month = Array.from({ length: 31 }, (_, at) => addDays(start, at)).filter((it) => firstOfMonth(it) === start);
     title.textContent = inWords(day, { month: "long", year: "numeric" });
-    days.replaceChildren(...[...WEEKDAYS, ...blanks].map((text) => element("span", text)), ...month.map(cell));
+    days.replaceChildren(...[...WEEKDAYS, ...blanks].map((text) => create("span", {}, text)), ...month.map(cell));
   }
 
   days.addEventListener("keydown", (event) => {

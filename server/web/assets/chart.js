@@ -1,4 +1,5 @@
 // Charts over time: uPlot in the place of what the server has drawn, from the numbers that the server sent with it.
+import { create } from "./elements.js";
 import { cutPieces, hatchBars } from "./incomplete.js";
 import { onAxis, withUnit } from "./number.js";
 import { offset, readable, zone } from "./time.js";
@@ -186,10 +187,8 @@ function lead(figure, data, plot) {
     for (const [back, row] of figure.querySelectorAll(".numbers tbody tr").entries()) {
       for (const [at, cell] of [...row.cells].slice(0, data.current + 1).entries()) {
         if (cell.querySelector(".null")) continue;
-        const link = document.createElement("a");
-        link.href = narrowed(data.links[at - 1] ?? all, data, data.times.length - 1 - back);
-        link.append(...cell.childNodes);
-        cell.append(link);
+        const href = narrowed(data.links[at - 1] ?? all, data, data.times.length - 1 - back);
+        cell.append(create("a", { href }, ...cell.childNodes));
       }
     }
   }, { once: true });
@@ -217,39 +216,27 @@ function shortened(names) {
 }
 
 function tooltip(data, shownValues) {
-  const tip = document.createElement("div");
-  tip.className = "tip";
-  tip.hidden = true;
+  const tip = create("div", { className: "tip", hidden: true });
   const draw = (plot) => {
     const { idxs, left, top } = plot.cursor;
     const idx = idxs?.[0];
     // The other charts follow with their cursors only.
     tip.hidden = idx == null || left < 0 || !plot.over.matches(":hover");
     if (tip.hidden) return;
-    const head = document.createElement("strong");
-    head.textContent = readable(new Date(data.times[idx] * 1000).toISOString().replace(/\.000Z$/, "Z"));
+    const head = create("strong", {}, readable(new Date(data.times[idx] * 1000).toISOString().replace(/\.000Z$/, "Z")));
     const lines = shortened(data.names).map((name, at) => ({ name, at, value: shownValues[at][idx] }))
       .filter(({ value, at }) => value != null && plot.series[plot.metlogOrder[at]].show);
     if (data.stack) lines.reverse();
     tip.replaceChildren(head, ...lines.slice(0, 12).map(({ name, at, value }) => {
-      const line = document.createElement("div");
-      line.className = data.colours[at];
-      const label = document.createElement("span");
-      label.append(document.createElement("i"), name);
-      const number = document.createElement("span");
-      number.textContent = withUnit(value, data.unit);
-      line.append(label, number);
-      return line;
+      const label = create("span", {}, create("i", {}), name);
+      return create("div", { className: data.colours[at] }, label, create("span", {}, withUnit(value, data.unit)));
     }));
     for (const { service, label } of deploys.filter(({ at }) => Math.abs(plot.valToPos(at, "x") - left) < DRAG_MIN_PX).slice(0, 5)) {
-      tip.appendChild(document.createElement("div")).textContent = `Deploy: ${service} ${label}`;
+      tip.append(create("div", {}, `Deploy: ${service} ${label}`));
     }
     if (plot.over.classList.contains("leads")) {
-      const hint = document.createElement("div");
       const name = data.links.length > 0 && shortened(data.names)[pointedAt(data, plot, idx)];
-      hint.className = "note";
-      hint.textContent = `Click for the rows${name ? ` of ${name}` : ""}`;
-      tip.append(hint);
+      tip.append(create("div", { className: "note" }, `Click for the rows${name ? ` of ${name}` : ""}`));
     }
     const width = plot.over.clientWidth;
     tip.style.left = left > width / 2 ? "" : `${plot.over.offsetLeft + left + 14}px`;
@@ -276,10 +263,7 @@ function restack(data, plot) {
 function legend(figure, data, plot) {
   const items = [...figure.querySelectorAll(".legend li")];
   for (const item of items) {
-    const button = document.createElement("button");
-    button.type = "button";
-    button.textContent = item.textContent;
-    button.setAttribute("aria-pressed", "true");
+    const button = create("button", { type: "button", ariaPressed: "true" }, item.textContent);
     button.addEventListener("click", ({ ctrlKey, metaKey, shiftKey }) => {
       const shown = items.filter((other) => !other.classList.contains("off"));
       const isAlone = shown.length === 1 && shown[0] === item;

@@ -1,6 +1,6 @@
 // Editing a dashboard in place: moving, resizing, adding and removing panels, and the form of a panel's report.
 import "./completion.js";
-import { all, around, one } from "./elements.js";
+import { all, around, create, one } from "./elements.js";
 import { ended, enliven } from "./page.js";
 
 const COLUMNS = 12;
@@ -138,8 +138,7 @@ grid.addEventListener("click", ({ target }) => {
  * @param {string} address
  * @param {HTMLElement | null} panel */
 async function edit(address, panel) {
-  const dialog = document.body.appendChild(document.createElement("dialog"));
-  dialog.ariaLabel = panel ? "Edit panel" : "New panel";
+  const dialog = document.body.appendChild(create("dialog", { ariaLabel: panel ? "Edit panel" : "New panel" }));
   dialog.addEventListener("close", () => dialog.remove());
   /** @type {(options?: RequestInit) => Promise<void>} */
   const fill = async (options) => {
@@ -162,11 +161,7 @@ async function edit(address, panel) {
     all(dialog, "[autofocus]")[0]?.focus();
   };
   const failed = () => {
-    const note = document.createElement("p");
-    note.className = "banner bad";
-    note.role = "alert";
-    note.textContent = "The server did not respond. Try again.";
-    dialog.prepend(note);
+    dialog.prepend(create("p", { className: "banner bad", role: "alert" }, "The server did not respond. Try again."));
     if (!dialog.open) dialog.showModal();
   };
   dialog.addEventListener("submit", (event) => {

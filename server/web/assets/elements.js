@@ -1,4 +1,14 @@
-// Finds the elements that the server is known to have written.
+// Finds the elements that the server is known to have written, and creates others.
+
+/** @template {keyof HTMLElementTagNameMap} Tag
+ * @param {Tag} tag
+ * @param {Partial<HTMLElementTagNameMap[Tag]>} properties
+ * @param {...(Node | string)} children Strings become text, never HTML. */
+export function create(tag, properties, ...children) {
+  const element = Object.assign(document.createElement(tag), properties);
+  element.append(...children);
+  return element;
+}
 
 /** @type {(root: ParentNode, selector: string) => HTMLElement[]} */
 export const all = (root, selector) => [...root.querySelectorAll(selector)].filter((element) => element instanceof HTMLElement);

@@ -1,4 +1,5 @@
 // Explore: the editor, running and cancelling, history, and what is inserted by a click.
+import { create } from "./elements.js";
 import { ended, enliven } from "./page.js";
 import { completer } from "./promql.js";
 import { readable } from "./time.js";
@@ -64,11 +65,8 @@ async function run(chosen, keepAddress = false) {
     }
     show(html);
   } catch (error) {
-    const note = document.createElement("p");
-    note.className = mine.signal.aborted ? "banner warn" : "fault";
-    note.setAttribute("role", "alert");
-    note.textContent = mine.signal.aborted ? "Cancelled. The query was stopped on the server." : `The server could not be reached: ${error.message}`;
-    result.append(note);
+    const text = mine.signal.aborted ? "Cancelled. The query was stopped on the server." : `The server could not be reached: ${error.message}`;
+    result.append(create("p", { className: mine.signal.aborted ? "banner warn" : "fault", role: "alert" }, text));
   } finally {
     clearInterval(tick);
     if (running === mine) {
@@ -118,17 +116,10 @@ function list_history() {
   const list = remembered();
   panel.hidden = list.length === 0;
   panel.querySelector("ol").replaceChildren(...list.map(({ sql, at, rows, ms }) => {
-    const item = document.createElement("li");
-    const button = document.createElement("button");
-    button.type = "button";
-    button.textContent = sql.replace(/\s+/g, " ").slice(0, 160);
-    button.title = sql;
+    const button = create("button", { type: "button", title: sql }, sql.replace(/\s+/g, " ").slice(0, 160));
     button.addEventListener("click", () => editor.set(sql));
-    const note = document.createElement("span");
-    note.className = "note";
-    note.textContent = `${readable(new Date(at).toISOString()).slice(0, 19)} · ${rows === null ? "failed" : `${rows} ${rows === 1 ? "row" : "rows"}, ${ms} ms`}`;
-    item.append(button, note);
-    return item;
+    const note = `${readable(new Date(at).toISOString()).slice(0, 19)} · ${rows === null ? "failed" : `${rows} ${rows === 1 ? "row" : "rows"}, ${ms} ms`}`;
+    return create("li", {}, button, create("span", { className: "note" }, note));
   }));
 }
 

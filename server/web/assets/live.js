@@ -1,5 +1,6 @@
 // Live: messages of `/api/tail` as rows. The server filters and keeps the rate; here no more rows are kept than a person
 // scrolls through, also while paused, and nothing is read while nobody looks.
+import { create } from "./elements.js";
 import { ended } from "./page.js";
 import { readable } from "./time.js";
 import { keyLines, value as shown, visible, withoutColours } from "./visible.js";
@@ -31,23 +32,15 @@ const say = (text, isOn) => {
   state.className = `connection ${isOn ? "on" : "off"}`;
 };
 
-function cell(className, ...nodes) {
-  const td = document.createElement("td");
-  td.className = className;
-  td.append(...nodes);
-  return td;
-}
+const cell = (className, ...nodes) => create("td", { className }, ...nodes);
+
+/** A row with one cell across the table. */
+const wideRow = (className, ...nodes) => create("tr", { className }, create("td", { colSpan: 5 }, ...nodes));
 
 /** Everything that a message holds, below its row. */
 function opened(message) {
   const list = document.createElement("dl");
-  const add = (name, nodes) => {
-    const term = document.createElement("dt");
-    const value = document.createElement("dd");
-    term.append(...visible(name));
-    value.append(...nodes);
-    list.append(term, value);
-  };
+  const add = (name, nodes) => list.append(create("dt", {}, ...visible(name)), create("dd", {}, ...nodes));
   for (const [name, value] of Object.entries(message)) {
     if (name === "tokens") add(name, visible(value.join(", ")));
     else if (name === "fields") for (const [key, text] of Object.entries(value)) add(`fields.${key}`, shown(String(text)));
@@ -57,33 +50,16 @@ function opened(message) {
   const at = Date.parse(message.timestamp);
   address.searchParams.set("from", new Date(at - 1000).toISOString());
   address.searchParams.set("to", new Date(at + 1000).toISOString());
-  const link = document.createElement("a");
-  link.href = address;
-  link.textContent = "Show context";
-  const row = document.createElement("tr");
-  row.className = "opened";
-  const all = cell("", list, link);
-  all.colSpan = 5;
-  row.append(all);
-  return row;
+  return wideRow("opened", list, create("a", { href: address.href }, "Show context"));
 }
 
 function row(message) {
-  const open = document.createElement("button");
-  open.type = "button";
-  open.className = "open";
-  open.textContent = "▸";
-  open.setAttribute("aria-label", "Show message details");
-  open.setAttribute("aria-expanded", "false");
-  const at = document.createElement("time");
-  at.dateTime = message.timestamp;
-  at.textContent = readable(message.timestamp);
-  const severity = document.createElement("span");
-  severity.className = `severity v${message.severity}`;
-  severity.textContent = SEVERITIES[message.severity] ?? message.severity;
+  const open = create("button", { type: "button", className: "open", ariaLabel: "Show message details", ariaExpanded: "false" }, "▸");
+  const at = create("time", { dateTime: message.timestamp }, readable(message.timestamp));
+  const severity = create("span", { className: `severity v${message.severity}` }, SEVERITIES[message.severity] ?? message.severity);
   const payload = keyLines(withoutColours(message.payload)).flatMap((line, at) => {
     const cut = [...line.slice(0, 2 * PAYLOAD_CHARACTERS_MAX)].slice(0, PAYLOAD_CHARACTERS_MAX).join("");
-    const lineBreak = at > 0 ? [" ", Object.assign(document.createElement("span"), { className: "break" })] : [];
+    const lineBreak = at > 0 ? [" ", create("span", { className: "break" })] : [];
     return [...lineBreak, ...visible(cut), cut.length < line.length ? " …" : ""];
   });
   const tr = document.createElement("tr");
@@ -104,19 +80,9 @@ function row(message) {
   return tr;
 }
 
-/** A line between rows that says what is not there. */
-function note(text) {
-  const tr = document.createElement("tr");
-  tr.className = "missed";
-  const td = cell("", text);
-  td.colSpan = 5;
-  tr.append(td);
-  return tr;
-}
-
 function flush() {
   const fragment = document.createDocumentFragment();
-  for (const item of pending.reverse()) fragment.append(typeof item === "string" ? note(item) : row(item));
+  for (const item of pending.reverse()) fragment.append(typeof item === "string" ? wideRow("missed", item) : row(item));
   pending = [];
   came = 0;
   waiting.textContent = "";

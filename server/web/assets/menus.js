@@ -1,5 +1,5 @@
 // Closes menus on Escape and on a click beside them, and opens the menu of dashboards below "Add to dashboard".
-import { all, around, one } from "./elements.js";
+import { all, around, create, one } from "./elements.js";
 
 const OPEN = "details[open]:has(> .menu, > .popup)";
 
@@ -7,8 +7,7 @@ const OPEN = "details[open]:has(> .menu, > .popup)";
  * @param {HTMLAnchorElement} link */
 async function openBelow(link) {
   const page = new DOMParser().parseFromString(await (await fetch(link.href)).text(), "text/html");
-  const dialog = Object.assign(document.createElement("dialog"), { popover: "auto", ariaLabel: link.textContent });
-  dialog.appendChild(one(page, "form.menu"));
+  const dialog = create("dialog", { popover: "auto", ariaLabel: link.textContent }, one(page, "form.menu"));
   document.querySelector("dialog[popover]")?.remove();
   document.body.appendChild(dialog).showPopover();
   const { left, bottom } = link.getBoundingClientRect();

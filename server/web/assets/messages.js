@@ -1,4 +1,5 @@
 // Messages: a row opens in place with all that the message holds. Without this, its time leads there.
+import { create } from "./elements.js";
 import { ended, enliven } from "./page.js";
 
 /** Opens or closes the row below.
@@ -13,13 +14,8 @@ async function toggle(button, link) {
     if (row.nextElementSibling?.classList.contains("opened")) row.nextElementSibling.remove();
     return;
   }
-  const opened = document.createElement("tr");
-  opened.className = "opened";
-  const cell = document.createElement("td");
-  cell.colSpan = row.cells.length;
-  cell.textContent = "Loading…";
-  opened.append(cell);
-  row.after(opened);
+  const cell = create("td", { colSpan: row.cells.length }, "Loading…");
+  row.after(create("tr", { className: "opened" }, cell));
   const address = new URL(link.href);
   address.pathname = "/messages/row/fields";
   try {
@@ -38,13 +34,8 @@ async function toggle(button, link) {
  * @param {ParentNode} root */
 function buttons(root) {
   for (const link of root.querySelectorAll("table.list a.row")) {
-    const button = document.createElement("button");
-    button.type = "button";
-    button.className = "open";
-    button.textContent = "▸";
-    button.title = "Show details";
-    button.setAttribute("aria-label", "Show message details");
-    button.setAttribute("aria-expanded", "false");
+    const labels = { title: "Show details", ariaLabel: "Show message details", ariaExpanded: "false" };
+    const button = create("button", { type: "button", className: "open", ...labels }, "▸");
     button.addEventListener("click", () => toggle(button, link));
     link.before(button);
   }

@@ -1,5 +1,5 @@
 // Loads a page's parts again, in place, while it is looked at. What the reader opened, scrolled, hid or focused stays so.
-import { all, one } from "./elements.js";
+import { all, create, one } from "./elements.js";
 import { readable } from "./time.js";
 
 const FOCUSABLE = "a[href], button, summary, [tabindex]";
@@ -48,14 +48,11 @@ function parts(fresh) {
  * @param {string} why
  * @param {Date} since */
 function warn(why, since) {
-  const banner = document.createElement("p");
-  banner.className = "banner warn stale";
-  banner.role = "alert";
-  banner.textContent = `This page ${why}. It is as of ${readable(since.toISOString().replace(/\.\d+/, ""))}.`;
+  const text = `This page ${why}. It is as of ${readable(since.toISOString().replace(/\.\d+/, ""))}.`;
   const shown = document.querySelector(".stale");
-  if (shown?.textContent === banner.textContent) return;
+  if (shown?.textContent === text) return;
   shown?.remove();
-  one(document, "h1").after(banner);
+  one(document, "h1").after(create("p", { className: "banner warn stale", role: "alert" }, text));
 }
 
 /** Starts refreshing.

@@ -1,4 +1,5 @@
 // Traces: the waterfall by keyboard, saved searches, files that are opened. All of it works without, by links.
+import { create } from "./elements.js";
 
 /** Moves through the rows of the waterfall: j and k, h and l as in an editor. */
 function keyboard(list) {
@@ -69,20 +70,12 @@ function saved() {
     const all = read();
     list.hidden = all.length === 0;
     list.querySelector("ul").replaceChildren(...all.map(({ name, search }, at) => {
-      const item = document.createElement("li");
-      const link = document.createElement("a");
-      link.href = `/traces?${search}`;
-      link.textContent = name;
-      const remove = document.createElement("button");
-      remove.type = "button";
-      remove.textContent = "×";
-      remove.title = `Forget ${name}`;
+      const remove = create("button", { type: "button", title: `Forget ${name}` }, "×");
       remove.addEventListener("click", () => {
         localStorage.setItem(SAVED, JSON.stringify(read().filter((_, other) => other !== at)));
         show();
       });
-      item.append(link, " ", remove);
-      return item;
+      return create("li", {}, create("a", { href: `/traces?${search}` }, name), " ", remove);
     }));
   };
   show();

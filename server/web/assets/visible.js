@@ -1,4 +1,5 @@
 // Text that was received, as text: what steers a display is shown instead of obeyed. As `text.rs` does on the server.
+import { create } from "./elements.js";
 
 const STEERS = /[\p{Cc}\u00ad\u061c\u180e\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb\u{e0000}-\u{e007f}]/u;
 const NAMED = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
@@ -22,11 +23,9 @@ export function keyLines(text) {
 export function value(text) {
   const lines = withoutColours(text).trimEnd().split(/\r?\n/);
   if (lines.length === 1) return visible(withoutColours(text));
-  const block = document.createElement("div");
-  block.className = "lines-of-text";
-  const pre = block.appendChild(document.createElement("pre"));
+  const pre = document.createElement("pre");
   for (const line of lines) pre.append(...visible(line.replaceAll("\t", "    ")), "\n");
-  return [block];
+  return [create("div", { className: "lines-of-text" }, pre)];
 }
 
 /** The nodes that show a text.
@@ -45,10 +44,8 @@ export function visible(text) {
       continue;
     }
     flush();
-    const mark = document.createElement("span");
-    mark.className = "steers";
-    mark.textContent = NAMED[letter] ?? `U+${letter.codePointAt(0).toString(16).toUpperCase().padStart(4, "0")}`;
-    nodes.push(mark);
+    const name = NAMED[letter] ?? `U+${letter.codePointAt(0).toString(16).toUpperCase().padStart(4, "0")}`;
+    nodes.push(create("span", { className: "steers" }, name));
   }
   flush();
   return nodes;
