@@ -105,6 +105,11 @@ pub fn time(micros: i64) -> Markup {
     html! { time datetime=(number::iso(micros)) { (number::readable(micros)) } }
 }
 
+/// Like [`time`], without the fraction of a second.
+pub(crate) fn to_the_second(micros: i64) -> Markup {
+    time(micros - micros.rem_euclid(1_000_000))
+}
+
 /// Renders a time to the second, which the browser shows as an age such as `3 min ago`.
 pub(crate) fn ago(micros: i64) -> Markup {
     let second = micros - micros.rem_euclid(1_000_000);

@@ -2,6 +2,8 @@
 //!
 //! A query with a partial result records the reason in a task-local, so the part gets one banner even if the view
 //! ignores the flag on the result.
+use crate::query::ViewError;
+use futures::future::{BoxFuture, FutureExt, Shared};
 use std::cell::RefCell;
 
 tokio::task_local! {
@@ -28,6 +30,26 @@ pub(crate) async fn collect<T>(part: impl Future<Output = T>) -> (T, Option<Stri
         (part, REASON.try_with(RefCell::take).unwrap_or_default())
     };
     REASON.scope(RefCell::default(), built).await
+}
+
+/// A query's result, and the reason if rows are missing.
+type Outcome<T> = (Result<T, ViewError>, Option<String>);
+
+/// A query that several parts share. It runs once, when a part first needs the result, and each of these parts learns
+/// of missing rows.
+#[derive(Clone)]
+pub(crate) struct SharedQuery<T>(Shared<BoxFuture<'static, Outcome<T>>>);
+
+impl<T: Clone + Send + Sync + 'static> SharedQuery<T> {
+    pub(crate) fn new(query: impl Future<Output = Result<T, ViewError>> + Send + 'static) -> SharedQuery<T> {
+        SharedQuery(collect(query).boxed().shared())
+    }
+
+    pub(crate) async fn get(&self) -> Result<T, ViewError> {
+        let (result, reason) = self.0.clone().await;
+        note(reason.as_deref());
+        result
+    }
 }
 
 /// Returns true while a part is being built. Anywhere else, such as in a download, a partial result must be an error.

@@ -7,6 +7,7 @@ use crate::cell::Cell;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use metlog_engine::{Error, ErrorKind};
 use std::ops::Index;
 
@@ -22,11 +23,6 @@ pub struct ViewError {
 }
 
 impl ViewError {
-    /// Returns the HTTP status for a download that failed with this error.
-    pub(crate) fn status(&self) -> StatusCode {
-        if self.is_temporary { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST }
-    }
-
     /// Returns true if a query exceeded the memory limit.
     pub(crate) fn is_out_of_memory(&self) -> bool {
         self.is_temporary && self.message.contains("memory")
@@ -35,6 +31,14 @@ impl ViewError {
     /// Creates a permanent error, for which retrying will not help.
     pub fn new(message: impl Into<String>) -> ViewError {
         ViewError { message: message.into(), position: None, is_temporary: false }
+    }
+}
+
+/// The response to a download, or to a script's request, that has failed.
+impl IntoResponse for ViewError {
+    fn into_response(self) -> Response {
+        let status = if self.is_temporary { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST };
+        (status, self.message).into_response()
     }
 }
 

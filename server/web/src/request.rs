@@ -7,13 +7,14 @@ use axum::http::header::{ACCEPT, COOKIE};
 use axum::http::request::Parts;
 use futures::future::{BoxFuture, FutureExt};
 use maud::{Markup, html};
-use metlog_engine::{Batches, Error, ErrorKind, Permissions, Query, Scanned};
+use metlog_engine::{Batches, Error, ErrorKind, Permissions, Pool, Query, Scanned};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::incidents::Reader;
 use metlog_reports::period::Shift;
 use metlog_reports::range::{Micros, Range, Zone};
 use metlog_reports::statement::{Language, Prepared, Statement};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use std::sync::Arc;
 
 pub use metlog_read::Session;
 
@@ -53,8 +54,7 @@ impl FromRequestParts<Site> for RequestContext {
         let now = chrono::Utc::now().timestamp_micros();
         let mut parameters = pairs(parts.uri.query().unwrap_or_default());
         let is_browser = parts.headers.get(ACCEPT).is_some_and(|types| types.as_bytes().starts_with(b"text/html"));
-        let given = parameters.iter().find(|(key, value)| key == "zone" && !value.is_empty());
-        let implied = match given.map(|(_, zone)| zone.as_str()) {
+        let implied = match first_value(&parameters, "zone") {
             None => remembered_zone(parts).or(is_browser.then_some(Zone::Utc.name())),
             Some("local") => remembered_zone(parts),
             Some(_) => None,
@@ -67,6 +67,10 @@ impl FromRequestParts<Site> for RequestContext {
         let request = RequestContext::from_parameters(site.clone(), rights, parts.uri.path(), parameters, now);
         Ok(RequestContext { has_session: parts.extensions.get::<Session>().is_some(), ..request })
     }
+}
+
+fn first_value<'p>(parameters: &'p [(String, String)], name: &str) -> Option<&'p str> {
+    parameters.iter().find(|(key, value)| key == name && !value.is_empty()).map(|(_, value)| value.as_str())
 }
 
 /// Returns the browser's time zone if the user has chosen local times. `time.js` sets the cookie.
@@ -89,10 +93,7 @@ impl RequestContext {
         parameters: Vec<(String, String)>,
         now: Micros,
     ) -> RequestContext {
-        let find = |name: &str| {
-            let found = parameters.iter().find(|(key, value)| key == name && !value.is_empty());
-            found.map(|(_, value)| value.as_str())
-        };
+        let find = |name: &str| first_value(&parameters, name);
         let calendar = find("zone").and_then(Calendar::from_name);
         let from = find("from").unwrap_or(metlog_reports::range::FROM);
         let range = Range::read_in(calendar.unwrap_or_default(), from, find("to").unwrap_or("now"), now);
@@ -129,7 +130,7 @@ impl RequestContext {
 
     /// Returns the first non-empty value of a URL parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.parameters.iter().find(|(key, value)| key == name && !value.is_empty()).map(|(_, value)| value.as_str())
+        first_value(&self.parameters, name)
     }
 
     /// Returns all non-empty values of a URL parameter.
@@ -183,9 +184,14 @@ impl RequestContext {
     /// Returns this request's URL with some parameters replaced. All existing values of each changed name are removed,
     /// so an empty value deletes a parameter.
     pub fn here_with(&self, changes: &[(&str, &str)]) -> String {
+        self.moved_to(&self.path, changes)
+    }
+
+    /// Like [`RequestContext::here_with`], for another path.
+    pub(crate) fn moved_to(&self, path: &str, changes: &[(&str, &str)]) -> String {
         let kept = self.parameters.iter().filter(|(key, _)| changes.iter().all(|(changed, _)| changed != key));
         let kept = kept.map(|(key, value)| (key.as_str(), value.as_str()));
-        address(&self.path, kept.chain(changes.iter().copied()))
+        address(path, kept.chain(changes.iter().copied()))
     }
 
     /// Renders hidden inputs, with which a form keeps the URL parameters whose names `is_kept` accepts.
@@ -251,12 +257,14 @@ impl RequestContext {
         }
     }
 
+    /// Returns the workers that run queries, unless this server has none.
+    pub(crate) fn pool(&self) -> Result<&Arc<Pool>, Error> {
+        let message = "SQL is not available: this server was started with `metlog listen`";
+        self.site.pool.as_ref().ok_or_else(|| Error::new(ErrorKind::Request, message))
+    }
+
     async fn rows(&self, query: Query) -> Result<ResultSet, Error> {
-        let Some(pool) = &self.site.pool else {
-            let message = "SQL is not available: this server was started with `metlog listen`";
-            return Err(Error::new(ErrorKind::Request, message));
-        };
-        let rows = crate::round::query(pool, query).await?;
+        let rows = crate::round::query(self.pool()?, query).await?;
         let Batches { schema, batches, partial } = match crate::partial::can_be_shown() {
             true => rows.report(|reason| crate::partial::note(Some(reason))),
             false => rows.complete()?,

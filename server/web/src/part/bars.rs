@@ -1,4 +1,5 @@
 //! Horizontal bars by category, as a table with the number next to each bar.
+use crate::part::scroll::ScrollTable;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 
@@ -17,20 +18,14 @@ pub struct Bar {
 pub fn bars(heads: [&str; 2], bars: &[Bar]) -> Markup {
     let most = bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
     let label = format!("{} by {}", visible_plain(heads[1]), visible_plain(heads[0]));
-    html! {
-        div.scroll tabindex="0" role="group" aria-label=(label) { table.bars {
-            thead { tr { th scope="col" { (visible(heads[0])) } th.n scope="col" { (visible(heads[1])) } th aria-hidden="true" {} } }
-            tbody {
-                @for bar in bars {
-                    tr {
-                        th scope="row" { (bar.label) }
-                        td.n { (bar.shown) }
-                        td.track aria-hidden="true" { (track(share(bar.value, most))) }
-                    }
-                }
-            }
-        } }
-    }
+    let [name, number] = heads.map(visible);
+    let table =
+        ScrollTable::new(label, "bars").texts([name]).numbers([number]).cells(html! { th aria-hidden="true" {} });
+    table.show(html! { @for bar in bars { tr {
+        th scope="row" { (bar.label) }
+        td.n { (bar.shown) }
+        td.track aria-hidden="true" { (track(share(bar.value, most))) }
+    } } })
 }
 
 /// Renders a label, wrapped in a link if a URL is given.

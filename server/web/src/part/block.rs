@@ -91,9 +91,11 @@ pub(crate) fn notes(rows: &ResultSet) -> Markup {
     html! { @for note in metlog_engine::notes(&rows.schema) { p.banner.warn { (visible(note)) } } }
 }
 
-/// Builds a part, and puts a banner above it if a query gave a partial result and the part shows no such banner.
-pub(crate) async fn with_partial_banner(part: impl Future<Output = Markup>) -> Markup {
-    let (part, reason) = crate::partial::collect(part).await;
+/// Builds a part, or renders its error. Puts a banner above it if a query gave a partial result and the part shows no
+/// such banner.
+pub(crate) async fn build(part: impl Future<Output = Result<Markup, ViewError>>) -> Markup {
+    let (made, reason) = crate::partial::collect(part).await;
+    let part = made.unwrap_or_else(|failure| error(&failure));
     if reason.is_none() || part.0.contains(PARTIAL) {
         return part;
     }
@@ -143,19 +145,18 @@ mod tests {
     async fn partial_banner_appears_once_in_its_own_part() {
         let forgetful = |reason: Option<&'static str>| async move {
             note(reason);
-            html! { p { "rows" } }
+            Ok(html! { p { "rows" } })
         };
-        let part = with_partial_banner(forgetful(Some("the <store> is away"))).await.into_string();
+        let part = build(forgetful(Some("the <store> is away"))).await.into_string();
         assert!(part.contains("Partial result: the &lt;store&gt; is away") && part.ends_with("<p>rows</p>"), "{part}");
-        assert_eq!(with_partial_banner(forgetful(None)).await.into_string(), "<p>rows</p>");
+        assert_eq!(build(forgetful(None)).await.into_string(), "<p>rows</p>");
         let careful = async {
             note(Some("away"));
-            html! { (partial(Some("away"))) p { "rows" } }
+            Ok(html! { (partial(Some("away"))) p { "rows" } })
         };
-        assert_eq!(with_partial_banner(careful).await.into_string().matches("Partial result").count(), 1);
+        assert_eq!(build(careful).await.into_string().matches("Partial result").count(), 1);
         // Parts are built concurrently in one task, and must not see each other's reasons.
-        let (one, two) =
-            futures::join!(with_partial_banner(forgetful(Some("one"))), with_partial_banner(forgetful(None)));
+        let (one, two) = futures::join!(build(forgetful(Some("one"))), build(forgetful(None)));
         assert!(one.into_string().contains("one") && !two.into_string().contains("one"));
         note(Some("nobody asks"));
     }

@@ -3,6 +3,7 @@
 use crate::cell::time;
 use crate::part::colour;
 use crate::part::marks::Marks;
+use crate::part::scroll::ScrollTable;
 use crate::part::style::Level;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
@@ -112,18 +113,12 @@ impl Links {
 impl Chart {
     /// Renders the chart with a legend and a data table.
     pub fn show(&self) -> Markup {
-        self.show_compared(self.series.len())
-    }
-
-    /// Renders the chart with a comparison. The series after the first `current` belong to an earlier period, and are
-    /// drawn dashed.
-    pub(crate) fn show_compared(&self, current: usize) -> Markup {
-        self.show_all(current, &Links::default())
+        self.show_linked(&Links::default())
     }
 
     /// Renders the chart so that a click on a point opens the point's rows.
     pub(crate) fn show_linked(&self, links: &Links) -> Markup {
-        self.show_all(self.series.len(), links)
+        self.show_buckets(self.series.len(), links, &[], [false; 2])
     }
 
     /// Returns the CSS colour class of each series. A series of an earlier period has the colour of the matching
@@ -134,23 +129,14 @@ impl Chart {
         colours.into_iter().cycle().take(self.series.len().min(SERIES_MAX)).collect()
     }
 
-    /// Combines [`Chart::show_compared`] and [`Chart::show_linked`].
-    pub(crate) fn show_all(&self, current: usize, links: &Links) -> Markup {
-        self.show_marked(current, links, None, &[])
-    }
-
-    /// Like [`Chart::show_all`], with the marks of an alert and the chart's own threshold lines.
-    pub(crate) fn show_marked(&self, current: usize, links: &Links, marks: Option<&Marks>, levels: &[Level]) -> Markup {
-        self.figure(current, links, marks, levels, [false; 2])
-    }
-
-    /// Like [`Chart::show_all`], with threshold lines. `cut` says whether the first and the last bucket are incomplete.
+    /// Like [`Chart::show_linked`], with threshold lines. The series after the first `current` belong to an earlier
+    /// period, and are drawn dashed. `cut` says whether the first and the last bucket are incomplete.
     pub(crate) fn show_buckets(&self, current: usize, links: &Links, levels: &[Level], cut: [bool; 2]) -> Markup {
         self.figure(current, links, None, levels, cut)
     }
 
-    /// Renders the chart with every option of [`Chart::show_marked`] and [`Chart::show_buckets`].
-    pub(super) fn figure(
+    /// Like [`Chart::show_buckets`], with the marks of an alert.
+    pub(crate) fn figure(
         &self,
         current: usize,
         links: &Links,
@@ -210,27 +196,21 @@ impl Chart {
 
     fn table(&self, shown: &[Series]) -> Markup {
         let first = self.times.len().saturating_sub(TABLE_ROWS_MAX);
+        let names = shown.iter().map(|series| visible(&series.name));
         html! {
             details.numbers {
                 summary { "Data table" }
-                div.scroll tabindex="0" role="group" aria-label=(self.caption) {
-                    table.data {
-                        caption.sr { (visible(&self.caption)) }
-                        thead { tr {
-                            th scope="col" { "time" }
-                            @for series in shown { th.n scope="col" { (visible(&series.name)) } }
-                        } }
-                        tbody { @for (at, micros) in self.times.iter().enumerate().skip(first).rev() { tr {
-                            th.t scope="row" { (time(*micros)) }
-                            @for series in shown { td.n {
-                                @match series.values.get(at).copied().flatten() {
-                                    Some(value) => { span title=(value) { (with_unit(value, &self.unit)) } }
-                                    None => { span.null { "–" } }
-                                }
-                            } }
-                        } } }
-                    }
-                }
+                @let table = ScrollTable::new(&self.caption, "data").caption(visible(&self.caption)).texts(["time"])
+                    .numbers(names);
+                (table.show(html! { @for (at, micros) in self.times.iter().enumerate().skip(first).rev() { tr {
+                    th.t scope="row" { (time(*micros)) }
+                    @for series in shown { td.n {
+                        @match series.values.get(at).copied().flatten() {
+                            Some(value) => { span title=(value) { (with_unit(value, &self.unit)) } }
+                            None => { span.null { "–" } }
+                        }
+                    } }
+                } } }))
                 @if first > 0 { p.note { "The last " (TABLE_ROWS_MAX) " points." } }
             }
         }

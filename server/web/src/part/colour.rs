@@ -11,7 +11,7 @@ use metlog_model::wire::Severity;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// The general colours. `s4` is left out because red would suggest errors.
+/// The general colours. None is red, which would suggest errors.
 const PALETTE: [&str; 9] = ["s0", "s1", "s2", "s3", "s5", "s6", "s7", "s8", "s9"];
 /// The palette by hue: green, blue, amber and purple.
 const HUES: [&[&str]; 4] = [&["s0", "s5"], &["s1", "s6", "s9"], &["s2", "s7"], &["s3", "s8"]];

@@ -1,5 +1,6 @@
 //! A grid of numbers, with each cell shaded for easy scanning.
 use crate::part::bars::link_to;
+use crate::part::scroll::ScrollTable;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::number::with_unit;
@@ -21,22 +22,13 @@ pub(crate) fn linked(
 ) -> Markup {
     let values = rows.iter().flat_map(|(_, values)| values.iter().flatten().copied());
     let most = values.filter(|value| value.is_finite()).fold(0.0, f64::max);
-    html! {
-        div.scroll tabindex="0" role="group" aria-label=(caption) {
-            table.heat {
-                caption.sr { (caption) }
-                thead { tr { td {} @for column in columns { th scope="col" { (visible(column)) } } } }
-                tbody {
-                    @for (row, (title, values)) in rows.iter().enumerate() {
-                        tr {
-                            th scope="row" { (title) }
-                            @for (column, value) in values.iter().enumerate() { (cell(*value, most, link(row, column))) }
-                        }
-                    }
-                }
-            }
-        }
-    }
+    let table = ScrollTable::new(caption, "heat").caption(caption).cells(html! { td {} });
+    table.texts(columns.iter().map(|column| visible(column))).show(html! {
+        @for (row, (title, values)) in rows.iter().enumerate() { tr {
+            th scope="row" { (title) }
+            @for (column, value) in values.iter().enumerate() { (cell(*value, most, link(row, column))) }
+        } }
+    })
 }
 
 fn cell(value: Option<f64>, most: f64, link: Option<String>) -> Markup {

@@ -8,7 +8,7 @@
 //! breach    # # . # # # # .
 //! firing    . . . . . # # .
 //! ```
-use crate::cell::time;
+use crate::cell::to_the_second;
 use crate::query::ResultSet;
 use crate::text::visible;
 use maud::{Markup, html};
@@ -98,7 +98,7 @@ impl Marks {
             @match self.firing.last() {
                 Some([start, _]) => {
                     "It would have fired " (counted(self.firing.len() as u64, "time")) " (shaded), last from about "
-                    (time(start - start.rem_euclid(1_000_000))) "."
+                    (to_the_second(*start)) "."
                 }
                 None => { "It would not have fired in this time range." }
             }

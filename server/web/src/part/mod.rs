@@ -14,6 +14,7 @@ pub(crate) mod measure;
 pub(crate) mod patterns;
 pub mod pivot;
 pub(crate) mod save;
+pub(crate) mod scroll;
 pub(crate) mod search;
 pub(crate) mod source;
 pub mod spark;

@@ -3,7 +3,9 @@ mod read;
 
 use super::measure::{self, Measure, Unit};
 use super::spark::spark;
-use crate::cell::time;
+use crate::cell::to_the_second;
+use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -14,38 +16,35 @@ use metlog_reports::number::{grouped, span};
 
 /// The number of buckets that a trend aims for.
 const BUCKETS: i64 = 30;
+/// The most patterns that the table lists.
+const PATTERNS_MAX: usize = 100;
 
-/// Renders a table of up to `limit` patterns. Returns `None` if no message matches.
-pub(crate) async fn table(
-    request: &RequestContext,
-    filter: &Filter,
-    limit: usize,
-) -> Result<Option<Markup>, ViewError> {
+/// Renders a table of the patterns of the messages that match a filter.
+pub(crate) async fn table(request: &RequestContext, filter: &Filter) -> Result<Markup, ViewError> {
     let periods = measure::periods(request);
     let bucket = request.range.bucket_seconds(BUCKETS);
-    let (patterns, total) = read::most_frequent(request, filter, bucket, limit).await?;
+    let (patterns, total) = read::most_frequent(request, filter, bucket, PATTERNS_MAX).await?;
+    if patterns.is_empty() {
+        return Ok(block::empty("No messages match.", "Change the filter, or choose a longer range."));
+    }
     let starts = request.bucket_starts(bucket);
     let trend_title = format!("Messages per {}", span(bucket as f64));
-    Ok((!patterns.is_empty()).then(|| html! {
-        div.scroll tabindex="0" role="group" aria-label="Patterns" { table.data.patterns {
-            thead { tr {
-                th scope="col" { "pattern" } th.n scope="col" { "messages" } th.course scope="col" { "trend" }
-                th scope="col" { "first seen" } th scope="col" { "last seen" }
-            } }
-            tbody { @for (text, pattern) in &patterns {
-                @let narrowed = narrowed(filter, text);
-                @let links = periods.each_ref().map(|range| measure::link(request, range, "/messages", &[("filter", &narrowed)]));
-                @let trend: Vec<f64> = starts.iter().map(|at| pattern.trend.get(at).copied().unwrap_or_default()).collect();
-                tr {
-                    td.pattern { a href=(links[0]) { (masked(text)) } }
-                    (Measure { unit: Unit::Count, values: pattern.counts.map(Some), links }.cell())
-                    td.course { (spark(&trend, &trend_title)) }
-                    @for at in [pattern.first, pattern.last] { td.t { (time(at - at.rem_euclid(1_000_000))) } }
-                }
-            } }
-        } }
-        @if total > limit as u64 { p.note { "The " (limit) " most frequent of " (grouped(total)) " patterns." } }
-    }))
+    Ok(html! {
+        @let table = ScrollTable::new("Patterns", "data patterns").texts(["pattern"]).numbers(["messages"])
+            .cells(html! { th.course scope="col" { "trend" } }).texts(["first seen", "last seen"]);
+        (table.show(html! { @for (text, pattern) in &patterns {
+            @let narrowed = narrowed(filter, text);
+            @let links = periods.each_ref().map(|range| measure::link(request, range, "/messages", &[("filter", &narrowed)]));
+            @let trend: Vec<f64> = starts.iter().map(|at| pattern.trend.get(at).copied().unwrap_or_default()).collect();
+            tr {
+                td.pattern { a href=(links[0]) { (masked(text)) } }
+                (Measure { unit: Unit::Count, values: pattern.counts.map(Some), links }.cell())
+                td.course { (spark(&trend, &trend_title)) }
+                @for at in [pattern.first, pattern.last] { td.t { (to_the_second(at)) } }
+            }
+        } }))
+        @if total > PATTERNS_MAX as u64 { p.note { "The " (PATTERNS_MAX) " most frequent of " (grouped(total)) " patterns." } }
+    })
 }
 
 /// Returns the text of `filter` with an added condition for one pattern.

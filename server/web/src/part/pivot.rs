@@ -112,21 +112,15 @@ impl Pivot<'_> {
 
     /// Returns the times that have a row, plus the range's other buckets if the bucket length is known.
     fn times(&self, found: &BTreeMap<String, BTreeMap<i64, f64>>, range: &Range, starts: Option<Vec<i64>>) -> Vec<i64> {
-        let mut times: Vec<i64> = found.values().flat_map(BTreeMap::keys).copied().collect();
-        times.sort_unstable();
-        times.dedup();
+        let mut times = BTreeSet::from_iter(found.values().flat_map(BTreeMap::keys).copied());
         let bucket = self.bucket_seconds * 1_000_000;
-        let (Some(first), true) = (times.first().copied(), bucket > 0) else { return times };
-        if (range.end - range.start) / bucket > POINTS_MAX as i64 {
-            return times;
+        let has_buckets = bucket > 0 && (range.end - range.start) / bucket <= POINTS_MAX as i64;
+        if let Some(&first) = times.first().filter(|_| has_buckets) {
+            let start = first - (first - range.start).div_euclid(bucket) * bucket;
+            let even = (0..).map(|at| start + at * bucket).take_while(|at| *at < range.end);
+            times.extend(starts.unwrap_or_else(|| even.collect()));
         }
-        let start = first - (first - range.start).div_euclid(bucket) * bucket;
-        let even = (0..).map(|at| start + at * bucket).take_while(|at| *at < range.end);
-        let mut all = starts.unwrap_or_else(|| even.collect());
-        all.extend(times);
-        all.sort_unstable();
-        all.dedup();
-        all
+        times.into_iter().collect()
     }
 }
 
@@ -137,17 +131,15 @@ pub(crate) fn spread(chart: &mut Chart, declared: Option<i64>, range: Option<&Ra
     let start = range.map_or(first, |range| range.start.min(first));
     let end = range.map_or(last, |range| range.end.max(last));
     chart.range = Some((start, end));
-    let mut times = empty_times(&chart.times, declared, start..end);
+    let mut times = BTreeSet::from_iter(empty_times(&chart.times, declared, start..end));
     times.extend(&chart.times);
-    times.sort_unstable();
-    times.dedup();
     // Only lines need explicit gaps. A bar is no wider than a bucket, so gaps between bars show anyway.
     if chart.shape == Shape::Line {
         for series in &mut chart.series {
             let value = |at| series.values.get(chart.times.binary_search(at).ok()?).copied().flatten();
             series.values = times.iter().map(value).collect();
         }
-        chart.times = times;
+        chart.times = times.into_iter().collect();
     }
 }
 

@@ -32,7 +32,7 @@ static FROM_WHOLE_BUCKET: LazyLock<Regex> = LazyLock::new(|| {
 pub(crate) struct Origin<'o> {
     pub(crate) request: &'o RequestContext,
     /// The statement with `:from`, `:to` and `:bucket` not yet filled in.
-    statement: &'o Statement,
+    pub(crate) statement: &'o Statement,
     source: Option<Source>,
     /// False if the query ignores the time range, so that the chart should span only the times in the rows.
     pub(crate) spans_range: bool,

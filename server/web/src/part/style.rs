@@ -1,7 +1,7 @@
 //! Applies a report's display settings (unit, legend and thresholds) to values, and renders big numbers.
 use super::measure::{Periods, change};
 use super::spark::spark;
-use crate::cell::{Cell, time};
+use crate::cell::{Cell, to_the_second};
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::number::with_unit;
@@ -82,7 +82,7 @@ impl Style {
         let is_stale = at < end.saturating_sub(BUCKETS_MAX.saturating_mul(bucket).max(AGE_MIN));
         let (value, note) = match summary {
             Summary::Last if is_stale => {
-                let since = time(at - at.rem_euclid(1_000_000));
+                let since = to_the_second(at);
                 (None, html! { "no value since " (since) ", when it was " (self.format(Some(last))) })
             }
             Summary::Last => (Some(last), html! { "latest" }),

@@ -77,33 +77,26 @@ fn suggested(rows: &ResultSet, range: &Range, origin: Option<&Origin<'_>>) -> Op
     let times = columns_of(rows, is_time);
     let numbers = columns_of(rows, DataType::is_numeric);
     let texts = columns_of(rows, is_text);
-    let all = rows.schema.fields().len();
     match (times.as_slice(), texts.as_slice(), numbers.as_slice()) {
-        ([time], [], numbers) if !numbers.is_empty() && all == 1 + numbers.len() => {
-            lines(rows, range, origin, time, None, numbers)
+        _ if times.len() + texts.len() + numbers.len() < rows.schema.fields().len() => None,
+        ([time], [], [_, ..]) | ([time], [_], [_]) => {
+            let name = texts.first().copied();
+            let pivot = Pivot { time, name, values: numbers.clone(), bucket_seconds: 0, missing: Missing::Gap };
+            lines(rows, range, origin, pivot)
         }
-        ([time], [text], [number]) if all == 3 => lines(rows, range, origin, time, Some(text), &[number]),
-        ([], [text], numbers) if !numbers.is_empty() && all == 1 + numbers.len() => {
-            barred(rows, origin, text, numbers[0])
-        }
+        ([], [text], [number, ..]) => barred(rows, origin, text, number),
         _ => None,
     }
 }
 
-fn lines(
-    rows: &ResultSet,
-    range: &Range,
-    origin: Option<&Origin<'_>>,
-    time: &str,
-    name: Option<&str>,
-    numbers: &[&str],
-) -> Option<Drawn> {
+fn lines(rows: &ResultSet, range: &Range, origin: Option<&Origin<'_>>, mut pivot: Pivot<'_>) -> Option<Drawn> {
+    let numbers = &pivot.values;
     let is_integer =
         numbers.len() == 1 && rows.schema.field_with_name(numbers[0]).is_ok_and(|field| field.data_type().is_integer());
     // An alert rule does not treat a missing row as 0, so the rule's chart must not either.
     let is_count = is_integer && origin.is_none_or(|origin| origin.rule.is_none() && adds_up(rows, numbers[0]));
-    let missing = if is_count && name.is_some() { Missing::Zero } else { Missing::Gap };
-    let pivot = Pivot { time, name, values: numbers.to_vec(), bucket_seconds: 0, missing };
+    let is_stack = is_count && pivot.name.is_some();
+    pivot.missing = if is_stack { Missing::Zero } else { Missing::Gap };
     let mut chart = pivot.chart(rows, range).ok()?;
     // A single time makes a chart only if the query has buckets, because the empty buckets then fill the range.
     let least = if origin.is_some_and(|origin| origin.spans_range && origin.declared(&[]).is_some()) { 1 } else { 2 };
@@ -111,7 +104,7 @@ fn lines(
         return None;
     }
     chart.caption = format!("{} over time", numbers.join(", "));
-    chart.shape = if missing == Missing::Zero { Shape::Stack } else { Shape::Line };
+    chart.shape = if is_stack { Shape::Stack } else { Shape::Line };
     Some(match origin {
         Some(origin) => origin.show(chart, &pivot, rows),
         None => {

@@ -3,6 +3,7 @@ use crate::cell::Cell;
 use crate::part::bars::link_to;
 use crate::part::block;
 use crate::part::colour::severity_label;
+use crate::part::scroll::ScrollTable;
 use crate::query::ResultSet;
 use crate::text::visible;
 use arrow::datatypes::{DataType, Field};
@@ -56,21 +57,17 @@ impl<'r> Table<'r> {
         if count == 0 {
             return html! { (block::partial(self.rows.partial.as_deref())) (block::empty("No rows.", "")) };
         }
+        let headings = html! { @for field in fields {
+            th scope="col" class=[field.data_type().is_numeric().then_some("n")] title=(kind(field.data_type())) {
+                (visible(field.name())) @if self.unit.1.contains(field.name()) { " (" (visible(self.unit.0)) ")" }
+            }
+        } };
         html! {
             (block::partial(self.rows.partial.as_deref()))
-            div.scroll tabindex="0" role="group" aria-label=(self.caption) {
-                table.data {
-                    caption.sr { (self.caption) }
-                    thead { tr { @for field in fields {
-                        th scope="col" class=[field.data_type().is_numeric().then_some("n")] title=(kind(field.data_type())) {
-                            (visible(field.name())) @if self.unit.1.contains(field.name()) { " (" (visible(self.unit.0)) ")" }
-                        }
-                    } } }
-                    tbody { @for row in self.rows.iter().take(self.rows_max) { tr {
-                        @for (field, cell) in fields.iter().zip(&row) { (self.cell(field, cell, &row)) }
-                    } } }
-                }
-            }
+            @let table = ScrollTable::new(&self.caption, "data").caption(&self.caption).cells(headings);
+            (table.show(html! { @for row in self.rows.iter().take(self.rows_max) { tr {
+                @for (field, cell) in fields.iter().zip(&row) { (self.cell(field, cell, &row)) }
+            } } }))
             @if count > self.rows_max { (block::truncated(self.rows_max, Some(count as u64))) }
         }
     }

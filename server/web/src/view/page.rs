@@ -116,8 +116,7 @@ impl Page {
             (block::loading())
         };
         self.push(format!("<section class=\"card\" id=\"{}\">{}", slug(title), head.into_string()));
-        let part = part.map(|made| made.unwrap_or_else(|error| block::error(&error)));
-        let body = block::with_partial_banner(part).map(|part| part.into_string() + CARD_END);
+        let body = block::build(part).map(|part| part.into_string() + CARD_END);
         self.parts.push(Part::Later(body.boxed()));
     }
 
@@ -127,8 +126,7 @@ impl Page {
         title: &'static str,
         part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static,
     ) {
-        let part = part.map(|made| made.unwrap_or_else(|error| block::error(&error)));
-        self.when_ready(block::with_partial_banner(part).map(move |body| {
+        self.when_ready(block::build(part).map(move |body| {
             html! { @if !body.0.is_empty() { section.card id=(slug(title)) { div.card-head { h2 { (title) } } (body) } } }
         }));
     }

@@ -3,7 +3,7 @@
 //! A *line* is the table's entry for one group, such as one service, and a *column* is one measure, such as a count.
 //! Each pair of a line and a column becomes a series or a big number.
 use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
-use crate::cell::{Cell, time};
+use crate::cell::{Cell, time, to_the_second};
 use crate::part::bars::{link_to, track};
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series, Shape};
@@ -301,21 +301,16 @@ impl<'d> Drawing<'d> {
         let mut tiles = Vec::new();
         for (line, at) in self.pairs().into_iter().take(SUMMARIES_MAX) {
             let column = &self.table.columns[at];
+            let name = self.name(line, at);
             let course = self.table.course(line, CURRENT, at);
             if column.is_time {
-                tiles.push(summary_of_times(summary, &self.name(line, at), &course));
+                tiles.push(summary_of_times(summary, &name, &course));
                 continue;
             }
             let is_narrowed = needs_complete && column.is_total && !complete.is_empty();
             let within = if is_narrowed { complete.clone() } else { 0..course.len() };
             let points = Vec::from_iter(within.map(|bucket| (buckets.starts[bucket], course[bucket])));
-            tiles.extend(self.style((line, at)).summary(
-                summary,
-                &self.name(line, at),
-                &points,
-                buckets.seconds * SECOND,
-                end,
-            ));
+            tiles.extend(self.style((line, at)).summary(summary, &name, &points, buckets.seconds * SECOND, end));
         }
         html! { div.big-numbers { @for tile in tiles { (tile) } } }
     }
@@ -339,6 +334,6 @@ fn summary_of_times(summary: Summary, name: &str, course: &[Option<f64>]) -> Mar
 
 /// Renders a note with the start and end of the previous period.
 pub(super) fn period_note(previous: &Range) -> Markup {
-    let [start, end] = [previous.start, previous.end].map(|at| time(at - at.rem_euclid(SECOND)));
+    let [start, end] = [previous.start, previous.end].map(to_the_second);
     html! { p.note { "The previous period is " (start) " to " (end) "." } }
 }

@@ -7,6 +7,7 @@ use crate::part::bars::{link_to, track};
 use crate::part::block;
 use crate::part::measure::percent;
 use crate::part::save::described;
+use crate::part::scroll::ScrollTable;
 use crate::part::table::Table;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
@@ -30,75 +31,72 @@ struct Steps {
     users: Vec<u64>,
 }
 
-struct Drawing<'d> {
-    request: &'d RequestContext,
-    chart: &'d Description,
-    funnel: &'d Funnel,
-}
-
-pub(super) async fn draw(
-    request: &RequestContext,
-    chart: &Description,
-    funnel: &Funnel,
-    shift: Shift,
-) -> Result<Markup, ViewError> {
-    let drawing = Drawing { request, chart, funnel };
-    if funnel.left.is_some() {
-        return drawing.those_who_left().await;
-    }
-    let groups = drawing.steps_of(&request.run(&described::prepared(request, chart)).await?);
-    let users = drawing.sum(&groups);
-    let before = shift.period(&request.range);
-    let mut previous = None;
-    if funnel.previous.is_some() {
-        previous = Some(drawing.sum(&drawing.steps_of(&previous_rows(request, funnel, shift).await?)));
-    }
-    if users[0] == 0 && previous.as_ref().is_none_or(|users| users[0] == 0) {
-        let advice = "Check its search and the user field, or choose a longer range.";
-        return Ok(block::empty("Nobody took the first step in this time range.", advice));
-    }
-    Ok(html! { div.grouped {
-        (drawing.steps(&users, previous.as_deref()))
-        @if let Some(by) = &funnel.by { (drawing.groups(&by.name, &groups)) }
-        (block::footnotes(html! {
-            p.note {
-                "Distinct values of " code { (visible(&funnel.user.name)) } " that took the first step in the time "
-                "range, and the others in order within " (length(funnel.within)) " of it."
-            }
-            p.note { "A step leads to all matches of its search, and a loss to the users." }
-            @if previous.is_some() { (period_note(&before)) }
-            (drawing.caveats())
-        }))
-    } })
-}
-
-async fn previous_rows(request: &RequestContext, funnel: &Funnel, shift: Shift) -> Result<ResultSet, ViewError> {
-    request.query_over(funnel.previous_sql(&request.range, request.now), &shift.period(&request.range)).await
-}
-
-/// Returns the rows of both periods for a download, with an extra column `period` to tell the periods apart.
-pub(super) async fn compared(
-    request: &RequestContext,
-    chart: &Description,
-    funnel: &Funnel,
-    shift: Shift,
-) -> Result<ResultSet, ViewError> {
-    let current = request.run(&described::prepared(request, chart)).await?;
-    let previous = previous_rows(request, funnel, shift).await?;
-    let fields = current.schema.fields().iter().map(|field| Field::clone(field).with_nullable(true));
-    let schema = Arc::new(Schema::new(Vec::from_iter(fields.chain([Field::new("period", DataType::Utf8, false)]))));
-    let mut batches = Vec::new();
-    for (period, rows) in [("current", current), ("previous", previous)] {
-        for batch in rows.batches {
-            let names: ArrayRef = Arc::new(StringArray::from(vec![period; batch.num_rows()]));
-            let labelled = RecordBatch::try_new(Arc::clone(&schema), [batch.columns(), &[names]].concat());
-            batches.push(labelled.map_err(|error| ViewError::new(error.to_string()))?);
-        }
-    }
-    Ok(ResultSet { schema, batches, partial: None })
+pub(super) struct Drawing<'d> {
+    pub(super) request: &'d RequestContext,
+    pub(super) chart: &'d Description,
+    pub(super) funnel: &'d Funnel,
+    /// Maps the time range to the previous period.
+    pub(super) shift: Shift,
 }
 
 impl Drawing<'_> {
+    pub(super) async fn draw(&self) -> Result<Markup, ViewError> {
+        let Drawing { request, funnel, shift, .. } = *self;
+        if funnel.left.is_some() {
+            return self.those_who_left().await;
+        }
+        let groups = self.steps_of(&self.rows().await?);
+        let users = self.sum(&groups);
+        let before = shift.period(&request.range);
+        let mut previous = None;
+        if funnel.previous.is_some() {
+            previous = Some(self.sum(&self.steps_of(&self.previous_rows().await?)));
+        }
+        if users[0] == 0 && previous.as_ref().is_none_or(|users| users[0] == 0) {
+            let advice = "Check its search and the user field, or choose a longer range.";
+            return Ok(block::empty("Nobody took the first step in this time range.", advice));
+        }
+        Ok(html! { div.grouped {
+            (self.steps(&users, previous.as_deref()))
+            @if let Some(by) = &funnel.by { (self.groups(&by.name, &groups)) }
+            (block::footnotes(html! {
+                p.note {
+                    "Distinct values of " code { (visible(&funnel.user.name)) } " that took the first step in the time "
+                    "range, and the others in order within " (length(funnel.within)) " of it."
+                }
+                p.note { "A step leads to all matches of its search, and a loss to the users." }
+                @if previous.is_some() { (period_note(&before)) }
+                (self.caveats())
+            }))
+        } })
+    }
+
+    async fn rows(&self) -> Result<ResultSet, ViewError> {
+        self.request.run(&described::prepared(self.request, self.chart)).await
+    }
+
+    async fn previous_rows(&self) -> Result<ResultSet, ViewError> {
+        let Drawing { request, funnel, shift, .. } = *self;
+        request.query_over(funnel.previous_sql(&request.range, request.now), &shift.period(&request.range)).await
+    }
+
+    /// Returns the rows of both periods for a download, with an extra column `period` to tell the periods apart.
+    pub(super) async fn compared(&self) -> Result<ResultSet, ViewError> {
+        let current = self.rows().await?;
+        let previous = self.previous_rows().await?;
+        let fields = current.schema.fields().iter().map(|field| Field::clone(field).with_nullable(true));
+        let schema = Arc::new(Schema::new(Vec::from_iter(fields.chain([Field::new("period", DataType::Utf8, false)]))));
+        let mut batches = Vec::new();
+        for (period, rows) in [("current", current), ("previous", previous)] {
+            for batch in rows.batches {
+                let names: ArrayRef = Arc::new(StringArray::from(vec![period; batch.num_rows()]));
+                let labelled = RecordBatch::try_new(Arc::clone(&schema), [batch.columns(), &[names]].concat());
+                batches.push(labelled.map_err(|error| ViewError::new(error.to_string()))?);
+            }
+        }
+        Ok(ResultSet { schema, batches, partial: None })
+    }
+
     /// Reads the groups from a result, largest first. A funnel that is not split by a field has one group.
     fn steps_of(&self, rows: &ResultSet) -> Vec<Steps> {
         let steps = |row: Vec<Cell>| {
@@ -122,14 +120,10 @@ impl Drawing<'_> {
 
     fn steps(&self, users: &[u64], previous: Option<&[u64]>) -> Markup {
         let events = &self.funnel.events;
-        html! { div.scroll tabindex="0" role="group" aria-label="Funnel" { table.bars.ranked.funnel {
-            thead { tr {
-                th scope="col" { "step" }
-                @for head in ["users", "of the first", "of the one before", "left"] { th.n scope="col" { (head) } }
-                @if let Some(period) = self.funnel.previous { th.n scope="col" { (period) } }
-                th aria-hidden="true" {}
-            } }
-            tbody { @for (at, step) in self.funnel.steps.iter().enumerate() { tr {
+        let headings = ["users", "of the first", "of the one before", "left"].into_iter().chain(self.funnel.previous);
+        let table = ScrollTable::new("Funnel", "bars ranked funnel").texts(["step"]).numbers(headings);
+        table.cells(html! { th aria-hidden="true" {} }).show(
+            html! { @for (at, step) in self.funnel.steps.iter().enumerate() { tr {
                 @let search = all_of([events.filter.to_string(), step.to_string()]);
                 @let link = described::rows(self.request, events.source, &search);
                 th scope="row" { (link_to(link.clone(), visible(&in_words(step)))) }
@@ -146,8 +140,8 @@ impl Drawing<'_> {
                 td.track aria-hidden="true" {
                     a href=[link] tabindex="-1" { (track(share(at.saturating_sub(1)))) (track(share(at))) }
                 }
-            } } }
-        } } }
+            } } },
+        )
     }
 
     fn groups(&self, field: &str, groups: &[Steps]) -> Markup {
@@ -168,21 +162,17 @@ impl Drawing<'_> {
                 } }
             } }
         };
-        html! { div.scroll tabindex="0" role="group" aria-label="Funnel by group" { table.data.funnel-groups {
-            thead { tr {
-                th scope="col" { (visible(field)) }
-                @for step in &self.funnel.steps { th.n scope="col" { (visible(&in_words(step))) } }
-            } }
-            tbody {
-                @for Steps { value, users } in named { (row(value_label(value.as_deref()), users, value.as_deref())) }
-                @if !others.is_empty() { (row("(other)", &self.sum(others), None)) }
-            }
-        } } }
+        let steps = self.funnel.steps.iter().map(|step| visible(&in_words(step)));
+        let table = ScrollTable::new("Funnel by group", "data funnel-groups").texts([visible(field)]).numbers(steps);
+        table.show(html! {
+            @for Steps { value, users } in named { (row(value_label(value.as_deref()), users, value.as_deref())) }
+            @if !others.is_empty() { (row("(other)", &self.sum(others), None)) }
+        })
     }
 
     async fn those_who_left(&self) -> Result<Markup, ViewError> {
-        let Drawing { request, chart, funnel } = *self;
-        let rows = request.run(&described::prepared(request, chart)).await?;
+        let Drawing { request, chart, funnel, .. } = *self;
+        let rows = self.rows().await?;
         let history = |column: &str, row: &[Cell]| {
             let user = row.first().filter(|_| column == "user")?.text();
             described::rows(request, funnel.events.source, &funnel.user.search(Some(&user)))

@@ -12,18 +12,12 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::chart::{Grouped, Keys, Measure, Show, Source};
-use metlog_reports::period::Shift;
 use std::collections::BTreeSet;
 
-/// Draws the chart that `keys` describe. `shift` maps the time range to the previous period.
-pub(super) async fn draw(
-    request: &RequestContext,
-    chart: &Grouped,
-    keys: &Keys,
-    look: &Look,
-    shift: Shift,
-) -> Result<Markup, ViewError> {
-    let mut chart = chart.clone();
+/// Draws the reader's chart, which `keys` describe.
+pub(super) async fn draw(reader: Reader<'_>, keys: &Keys, look: &Look) -> Result<Markup, ViewError> {
+    let request = reader.request;
+    let mut chart = reader.chart.clone();
     if !look.style.unit.is_empty() {
         chart.unit = Some(look.style.unit.clone());
     }
@@ -34,7 +28,7 @@ pub(super) async fn draw(
     let groups_max =
         (SERIES_MAX / (shown.len() * (1 + usize::from(chart.previous.is_some())))).saturating_sub(1).max(1);
     let top = if chart.show == Show::Time { chart.top.min(groups_max) } else { chart.top };
-    let table = Reader { request, chart, shift }.leading(top).await?;
+    let table = Reader { chart, ..reader }.leading(top).await?;
     let drawing = Drawing::new(request, &table, look, shown)?;
     let lacks_group = |at: usize| table.lines.iter().all(|line| line.group.get(at) == Some(&None));
     let may_lack_field = !table.lines.iter().any(|line| table.has_data(line)) || (0..chart.by.len()).any(lacks_group);

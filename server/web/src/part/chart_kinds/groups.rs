@@ -48,12 +48,8 @@ impl Reader<'_> {
                 let (keys, values) = rest.split_at(table.keys.len());
                 let line = |group: &Group| Line { group: group.clone(), ..Line::default() };
                 let rank = table.line_of(&mut ranks, group_of(keys), line);
-                table.insert(
-                    rank,
-                    period,
-                    time.first().and_then(Cell::time),
-                    values.iter().map(Cell::number).collect(),
-                );
+                let start = time.first().and_then(Cell::time);
+                table.insert(rank, period, start, values.iter().map(Cell::number).collect());
             }
         }
         Ok(table)

@@ -3,6 +3,7 @@ use super::ONLY_STORED;
 use crate::part::bars::link_to;
 use crate::part::block;
 use crate::part::save::described;
+use crate::part::scroll::ScrollTable;
 use crate::part::search::names;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -100,17 +101,12 @@ pub(super) async fn draw(
             } } }
             details.numbers {
                 summary { "Data table" }
-                div.scroll tabindex="0" role="group" aria-label=(histogram.title()) { table.data {
-                    thead { tr {
-                        th scope="col" { (visible(&histogram.field.name)) }
-                        @for head in ["count", "share"] { th.n scope="col" { (head) } }
-                    } }
-                    tbody { @for bin in &bins { tr {
-                        th scope="row" { (link_to(link(bin), html! { (bin.bounds(unit)) })) }
-                        td.n title=(bin.count) { (with_unit(bin.count, "")) }
-                        td.n { (share(bin)) }
-                    } } }
-                } }
+                @let table = ScrollTable::new(histogram.title(), "data").texts([visible(&histogram.field.name)]);
+                (table.numbers(["count", "share"]).show(html! { @for bin in &bins { tr {
+                    th scope="row" { (link_to(link(bin), html! { (bin.bounds(unit)) })) }
+                    td.n title=(bin.count) { (with_unit(bin.count, "")) }
+                    td.n { (share(bin)) }
+                } } }))
             }
         }
         (block::footnotes(html! {

@@ -4,6 +4,7 @@ use super::points::{self, Point, Survey};
 use super::table::{Buckets, CURRENT, ChartTable, Line};
 use crate::part::block;
 use crate::part::chart::SERIES_MAX;
+use crate::part::scroll::ScrollTable;
 use crate::part::search::names;
 use crate::part::source::in_explore;
 use crate::part::style::promql_label;
@@ -34,22 +35,24 @@ pub(crate) async fn columns(request: &RequestContext, chart: &Description) -> Re
     Ok(metric.columns(&survey.unit(metric, &metric.names).unwrap_or_default()))
 }
 
-/// Draws the chart of `metric`. `shift` maps the time range to the previous period.
-pub(super) async fn draw(
-    request: &RequestContext,
-    chart: &Description,
-    metric: &Metric,
-    look: &Look,
-    shift: Shift,
-) -> Result<Markup, ViewError> {
+/// The chart of a metric, as one request reads it.
+#[derive(Clone, Copy)]
+pub(super) struct Reader<'r> {
+    pub(super) request: &'r RequestContext,
+    pub(super) chart: &'r Description,
+    pub(super) metric: &'r Metric,
+    /// Maps the time range to the previous period.
+    pub(super) shift: Shift,
+}
+
+pub(super) async fn draw(reader: Reader<'_>, look: &Look) -> Result<Markup, ViewError> {
+    let Reader { request, chart, metric, .. } = reader;
     let survey = Survey::read(request, chart).await?;
     let every = survey.buckets(metric, &request.range);
     let is_sent = matches!(chart.kind, Kind::Metric(_));
     let has_ends = is_sent && every.is_some() && look.form == Form::Auto;
-    let of_range =
-        async { if has_ends { read(request, chart, metric, None, shift).await.map(Some) } else { Ok(None) } };
-    let (Read { mut table, is_truncated, warnings }, whole) =
-        futures::try_join!(read(request, chart, metric, every, shift), of_range)?;
+    let of_range = async { if has_ends { read(reader, None).await.map(Some) } else { Ok(None) } };
+    let (Read { mut table, is_truncated, warnings }, whole) = futures::try_join!(read(reader, every), of_range)?;
     set_units(&mut table, chart, &survey, &look.style.unit);
     let drawing = Drawing::new(request, &table, look, 0..table.columns.len())?;
     let warnings = html! { @for warning in warnings { p.banner.warn { (visible(&warning)) } } };
@@ -128,14 +131,10 @@ fn set_units(table: &mut ChartTable, chart: &Description, survey: &Survey, chose
 }
 
 /// Reads the table for a download. Fails if there are too many rows, because a file cannot carry a warning.
-pub(super) async fn all(
-    request: &RequestContext,
-    chart: &Description,
-    metric: &Metric,
-    shift: Shift,
-) -> Result<ChartTable, ViewError> {
+pub(super) async fn all(reader: Reader<'_>) -> Result<ChartTable, ViewError> {
+    let Reader { request, chart, metric, .. } = reader;
     let every = Survey::read(request, chart).await?.buckets(metric, &request.range);
-    let read = read(request, chart, metric, every, shift).await?;
+    let read = read(reader, every).await?;
     if read.is_truncated {
         return Err(ViewError::new(format!("The chart has {ROWS_MAX} points or more. Choose longer buckets.")));
     }
@@ -149,13 +148,7 @@ struct Read {
 }
 
 /// Reads the table, in buckets of `every` seconds if given.
-async fn read(
-    request: &RequestContext,
-    chart: &Description,
-    metric: &Metric,
-    every: Option<i64>,
-    shift: Shift,
-) -> Result<Read, ViewError> {
+async fn read(Reader { request, chart, metric, shift }: Reader<'_>, every: Option<i64>) -> Result<Read, ViewError> {
     let scraped = if let Kind::Scraped(scraped) = &chart.kind { Some(scraped) } else { None };
     let link = |series: Option<&str>| match scraped {
         Some(_) => request.link_with_range("/explore", &[chart.statement(&request.range, request.now).pair()]),
@@ -226,17 +219,14 @@ fn ends(drawing: &Drawing<'_>, table: &ChartTable, buckets: &Buckets, whole: &Ch
         let (chart, links) = drawing.plot(buckets, &pairs, false);
         chart.colours(pairs.len(), &links).into_iter().zip(pairs)
     });
-    html! { div.scroll tabindex="0" role="group" aria-label="Series" { table.data.ends {
-        thead { tr {
-            th scope="col" { "series" }
-            @for head in ["whole range", "last point", "lowest point", "highest point"] { th.n scope="col" { (head) } }
-        } }
-        tbody { @for (colour, (line, column)) in rows { tr {
+    let headings = ["whole range", "last point", "lowest point", "highest point"];
+    ScrollTable::new("Series", "data ends").texts(["series"]).numbers(headings).show(
+        html! { @for (colour, (line, column)) in rows { tr {
             th scope="row" class=(colour) { i.swatch {} (visible(&drawing.name(line, column))) }
             @for number in numbers(line, column) { td.n title=[number] { @match number {
                 Some(number) => { (with_unit(number, table.unit(line, column))) }
                 None => { span.null { "–" } }
             } } }
-        } } }
-    } } }
+        } } },
+    )
 }

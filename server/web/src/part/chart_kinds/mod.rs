@@ -35,12 +35,12 @@ pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &L
     let request = &with_its_range(request, chart);
     match &chart.kind {
         _ if chart.is_heat_map() => heat_map::draw(request, chart, &look.style).await,
-        Kind::Grouped(grouped) => grouped::draw(request, grouped, &chart.keys, look, shift).await,
+        Kind::Grouped(it) => grouped::draw(groups::Reader { request, chart: it, shift }, &chart.keys, look).await,
         Kind::Histogram(it) => histogram::draw(request, chart, it, &look.style.or_unit(&it.unit).unit).await,
-        Kind::Funnel(funnel) => funnel::draw(request, chart, funnel, shift).await,
+        Kind::Funnel(funnel) => funnel::Drawing { request, chart, funnel, shift }.draw().await,
         Kind::Retention(retention) => retention::draw(request, retention).await,
-        Kind::Metric(metric) => metric::draw(request, chart, metric, look, shift).await,
-        Kind::Scraped(scraped) => metric::draw(request, chart, &scraped.metric, look, shift).await,
+        Kind::Metric(metric) => metric::draw(metric::Reader { request, chart, metric, shift }, look).await,
+        Kind::Scraped(it) => metric::draw(metric::Reader { request, chart, metric: &it.metric, shift }, look).await,
         Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => {
             let rows = request.run(&prepared(request, chart)).await?;
             Ok(Table::new(&rows, chart.title()).show())
@@ -65,10 +65,10 @@ pub(crate) async fn numbers(request: &RequestContext, chart: &Description) -> Re
         Kind::Metric(_) | Kind::Scraped(_) if chart.is_heat_map() => {
             return heat_map::rows(request, chart).await.map(Numbers::Read);
         }
-        Kind::Metric(metric) => metric::all(request, chart, metric, shift).await?,
-        Kind::Scraped(scraped) => metric::all(request, chart, &scraped.metric, shift).await?,
+        Kind::Metric(metric) => metric::all(metric::Reader { request, chart, metric, shift }).await?,
+        Kind::Scraped(it) => metric::all(metric::Reader { request, chart, metric: &it.metric, shift }).await?,
         Kind::Funnel(it) if it.previous.is_some() && it.left.is_none() => {
-            return funnel::compared(request, chart, it, shift).await.map(Numbers::Read);
+            return funnel::Drawing { request, chart, funnel: it, shift }.compared().await.map(Numbers::Read);
         }
         // With no empty buckets to fill and no periods to join, reading the rows into memory would gain nothing.
         _ => return Ok(Numbers::Query(prepared(request, chart).into())),

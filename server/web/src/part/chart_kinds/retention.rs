@@ -3,6 +3,7 @@
 use super::ONLY_STORED;
 use crate::part::block;
 use crate::part::measure::percent;
+use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -72,23 +73,18 @@ pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Res
     let mark = |start: Micros, end: Micros| if is_cut(start, end) { "*" } else { "" };
     let end_of_cohorts = range.end.min(end);
     Ok(html! { div.grouped {
-        div.scroll tabindex="0" role="group" aria-label="Retention" { table.heat.retention {
-            thead { tr {
-                th scope="col" { "first " (period) }
-                th scope="col" { "users" }
-                @for later in 0..starts.len() { th scope="col" { (period) " " (later) } }
-            } }
-            tbody { @for (at, &cohort) in starts.iter().enumerate() { @if let Some(all) = size(cohort) { tr {
-                th scope="row" { (calendar.date(cohort)) (mark(cohort, end_of_cohorts)) }
-                td.n { (grouped(all)) }
-                @for &start in &starts[at..] {
-                    @let back = cells.get(&[cohort, start]).map_or(0, |cell| cell.returned);
-                    td class={ "n h" (shade(back, all) as u8) } {
-                        (percent(back, all)) (mark(start, end)) " " small { (grouped(back)) }
-                    }
+        @let table = ScrollTable::new("Retention", "heat retention").texts([format!("first {period}")]).texts(["users"])
+            .texts((0..starts.len()).map(|later| format!("{period} {later}")));
+        (table.show(html! { @for (at, &cohort) in starts.iter().enumerate() { @if let Some(all) = size(cohort) { tr {
+            th scope="row" { (calendar.date(cohort)) (mark(cohort, end_of_cohorts)) }
+            td.n { (grouped(all)) }
+            @for &start in &starts[at..] {
+                @let back = cells.get(&[cohort, start]).map_or(0, |cell| cell.returned);
+                td class={ "n h" (shade(back, all) as u8) } {
+                    (percent(back, all)) (mark(start, end)) " " small { (grouped(back)) }
                 }
-            } } } }
-        } }
+            }
+        } } } }))
         (block::footnotes(html! {
             p.note {
                 "Each value of " code { (visible(&retention.user.name)) } " counts for its first " (period)

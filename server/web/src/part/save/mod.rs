@@ -34,12 +34,6 @@ pub(crate) fn links(request: &RequestContext, fields: &[(&str, &str)]) -> Markup
     html! { (alert_link(request, fields)) (report_links(request, fields)) }
 }
 
-/// The fields of the forms for a panel or a report, and for an alert.
-pub(crate) struct Forms<'f> {
-    pub(crate) panel: &'f [(&'f str, &'f str)],
-    pub(crate) alert: &'f [(&'f str, &'f str)],
-}
-
 /// Renders the links to the forms for a panel and for a report.
 pub(crate) fn report_links(request: &RequestContext, fields: &[(&str, &str)]) -> Markup {
     html! { (panel_link(request, fields)) (link(request, "Save as report", fields)) }

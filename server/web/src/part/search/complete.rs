@@ -3,8 +3,6 @@
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::Json;
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
@@ -64,20 +62,15 @@ pub(super) async fn fields_where(
 
 /// Serves completions in filter syntax. `?table=messages&prefix=ser` lists field names, and adding `field=service`
 /// lists that field's values.
-pub(crate) async fn offer(request: RequestContext) -> Response {
+pub(crate) async fn offer(request: RequestContext) -> Result<Json<Vec<String>>, ViewError> {
     let table = Table::from_name(request.get("table").unwrap_or_default()).filter(|table| !maps(*table).is_empty());
-    let Some(table) = table else {
-        return (StatusCode::BAD_REQUEST, "table must be messages, spans or metrics\n").into_response();
-    };
+    let table = table.ok_or_else(|| ViewError::new("table must be messages, spans or metrics\n"))?;
     let prefix = request.get("prefix").unwrap_or_default().to_lowercase();
     let offered = match request.get("field") {
         Some(field) => values(&request, table, field, &prefix).await,
         None => names(&request, table, &prefix).await,
     };
-    match offered {
-        Ok(offered) => Json(Vec::from_iter(offered.into_iter().take(OFFERED_MAX))).into_response(),
-        Err(error) => (error.status(), error.message).into_response(),
-    }
+    Ok(Json(offered?.into_iter().take(OFFERED_MAX).collect()))
 }
 
 /// Returns the names of the columns and fields in which a dot-separated part starts with `prefix`. For example, `sta`

@@ -4,14 +4,17 @@ use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::number::grouped;
 use metlog_reports::range::Micros;
+use serde::Deserialize;
 
 /// Counting stops after this many rows.
 const COUNT_MAX: u64 = 1_000;
 
 /// The number of matching rows, and the earliest and latest of their times.
+#[derive(Deserialize)]
 pub(super) struct MatchingRows {
     pub(super) count: u64,
-    pub(super) times: [Micros; 2],
+    pub(super) earliest: Micros,
+    pub(super) latest: Micros,
 }
 
 impl MatchingRows {
@@ -33,16 +36,11 @@ pub(super) async fn count(
 ) -> Option<MatchingRows> {
     let filter = Filter::parse(table, filter).ok()?.to_sql();
     let sql = format!(
-        "select count(*) as n, min(timestamp) as earliest, max(timestamp) as latest \
+        "select count(*) as count, min(timestamp) as earliest, max(timestamp) as latest \
          from (select timestamp from {} where {condition} and ({filter}) limit {})",
         table.name(),
         COUNT_MAX + 1
     );
-    let rows = request.query(&sql).await.ok()?;
-    let row = rows.iter().next()?;
-    let cell = |name: &str| row.get(rows.column(name)?);
-    Some(MatchingRows {
-        count: cell("n")?.number()? as u64,
-        times: [cell("earliest")?.time()?, cell("latest")?.time()?],
-    })
+    // Without a match the times are null, and so the row does not parse.
+    request.query(&sql).await.ok()?.parse().ok()?.pop()
 }

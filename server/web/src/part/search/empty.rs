@@ -146,12 +146,11 @@ impl Searched {
         // The range itself has no matches, so these conditions need not exclude it.
         for (condition, how) in [(&near, "within a day of this range"), (others, "outside this range")] {
             let Some(found) = count(&self.request, self.table, self.text(), condition).await else { continue };
-            let [first, last] = found.times;
             // The matches are inside the range, so they arrived after the original search.
-            if range.start <= first && last < range.end {
+            if range.start <= found.earliest && found.latest < range.end {
                 return;
             }
-            let [from, to] = [first - SECOND, last + SECOND].map(|time| iso(time - time.rem_euclid(SECOND)));
+            let [from, to] = [found.earliest - SECOND, found.latest + SECOND].map(|at| iso(at - at.rem_euclid(SECOND)));
             let link = self.request.here_with(&[("from", &from), ("to", &to)]);
             items.truncate(before);
             items.push(html! { a href=(link) { (found.words(self.table)) " " (how) } });

@@ -104,22 +104,12 @@ impl Search {
         }
     }
 
-    /// Returns the keys that describe the chart above the rows. The chart is grouped only if the user chose a grouping,
-    /// since a threshold would apply to each group separately.
-    fn histogram(&self, request: &RequestContext) -> Keys {
-        let by = request.get("by").filter(|by| matches!(*by, "type" | "severity")).unwrap_or_default();
-        Keys::new([("filter", self.text.as_str()), ("by", by)])
-    }
-
-    /// Returns the keys that describe the rows of a download.
-    fn list(&self, request: &RequestContext) -> Keys {
-        Keys::new([("kind", "list"), ("filter", &self.text), ("columns", request.get("columns").unwrap_or(DOWNLOADED))])
-    }
-
     /// Renders links that save the search as a count over time. The links include the columns, so that the form can
     /// also offer a list of the newest messages.
     fn save_links(&self, request: &RequestContext) -> Markup {
-        let histogram = self.histogram(request);
+        // Group the chart only if the user chose a grouping, since a threshold would apply to each group separately.
+        let by = request.get("by").filter(|by| matches!(*by, "type" | "severity")).unwrap_or_default();
+        let histogram = Keys::new([("filter", self.text.as_str()), ("by", by)]);
         // An alert counts all matches, however the chart is grouped.
         let Ok(count) = Description::from_keys(&histogram.clone().with("by", "")) else { return html! {} };
         let columns = request.get("columns").unwrap_or(List::USUAL_COLUMNS);
@@ -128,7 +118,9 @@ impl Search {
 
     /// Renders links that download the matching messages.
     fn downloads(&self, request: &RequestContext) -> Markup {
-        let Ok(list) = List::from_keys(&self.list(request)) else { return html! {} };
+        let columns = request.get("columns").unwrap_or(DOWNLOADED);
+        let keys = Keys::new([("kind", "list"), ("filter", &self.text), ("columns", columns)]);
+        let Ok(list) = List::from_keys(&keys) else { return html! {} };
         let sql = list.sql(DOWNLOAD_MAX);
         html! { span.files { @for (format, title) in [("spreadsheet", "CSV"), ("ndjson", "JSON lines")] {
             a href=(request.link_with_range("/explore/export", &[("format", format), ("sql", &sql)])) download { (title) }

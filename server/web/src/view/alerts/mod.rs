@@ -4,9 +4,10 @@ pub(super) mod active;
 mod receivers;
 mod silences;
 
-use crate::cell::time;
+use crate::cell::to_the_second;
 use crate::part::alert::{badge, labels, report_link};
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
@@ -104,42 +105,34 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
     html! {
         section.card #rules {
             div.card-head { h2 { "Rules" } span.note { "The value is the worst of a rule's rows." } }
-            div.scroll tabindex="0" role="group" aria-label="Rules" { table.data {
-                thead { tr {
-                    th scope="col" { "state" } th scope="col" { "rule" } th.n scope="col" { "value" }
-                    th scope="col" { "condition" } th.n scope="col" { "interval" } th scope="col" { "last evaluation" }
-                    th scope="col" { "receiver" } @if request.rights.can_edit() { td {} }
-                } }
-                tbody { @for (name, state, rule) in rows { tr {
-                    td.t { (state_badge(state, rule.is_some() || name == OUTAGE)) @if is_silenced(name) { " " span.badge { "silenced" } } }
-                    td.wide {
-                        a href=(report_link(request, name)) { (visible(&state.title)) }
-                        @for remark in state.error.iter().chain(&state.gap).chain(&state.notes) {
-                            br; span.note { (visible(remark)) }
-                        }
+            @let table = ScrollTable::new("Rules", "data").texts(["state", "rule"]).numbers(["value"])
+                .texts(["condition"]).numbers(["interval"]).texts(["last evaluation", "receiver"]);
+            (table.actions(request.rights.can_edit()).show(html! { @for (name, state, rule) in rows { tr {
+                td.t { (state_badge(state, rule.is_some() || name == OUTAGE)) @if is_silenced(name) { " " span.badge { "silenced" } } }
+                td.wide {
+                    a href=(report_link(request, name)) { (visible(&state.title)) }
+                    @for remark in state.error.iter().chain(&state.gap).chain(&state.notes) {
+                        br; span.note { (visible(remark)) }
                     }
-                    td.n { @match state.value {
-                        Some(value) => { span title=(value) {
-                            (rule.as_ref().map_or_else(|| rounded(value), |rule| rule.format_value(value)))
-                        } }
-                        None => { span.null { @if is_unknown(state) { "unknown" } @else { "no rows" } } }
+                }
+                td.n { @match state.value {
+                    Some(value) => { span title=(value) {
+                        (rule.as_ref().map_or_else(|| rounded(value), |rule| rule.format_value(value)))
                     } }
-                    td.t { @if let Some(rule) = rule {
-                        code { (rule.condition()) }
-                        @if rule.hold > 0 { " for " (span(rule.hold as f64 / 1e6)) }
-                    } }
-                    td.n { @if let Some(rule) = rule { (span(rule.every as f64 / 1e6)) } }
-                    td.t { @if let Some(at) = state.evaluated { (to_the_second(at)) } }
-                    td.t { (receivers::of_rule(&state.route, has_default)) }
-                    @if request.rights.can_edit() { td.t.action { (silences::link(request, name, &Labels::new())) } }
-                } } }
-            } }
+                    None if state.error.is_some() || state.gap.is_some() => { span.null { "unknown" } }
+                    None => { span.null { "no rows" } }
+                } }
+                td.t { @if let Some(rule) = rule {
+                    code { (rule.condition()) }
+                    @if rule.hold > 0 { " for " (span(rule.hold as f64 / 1e6)) }
+                } }
+                td.n { @if let Some(rule) = rule { (span(rule.every as f64 / 1e6)) } }
+                td.t { @if let Some(at) = state.evaluated { (to_the_second(at)) } }
+                td.t { (receivers::of_rule(&state.route, has_default)) }
+                @if request.rights.can_edit() { td.t.action { (silences::link(request, name, &Labels::new())) } }
+            } } }))
         }
     }
-}
-
-fn is_unknown(state: &RuleState) -> bool {
-    state.error.is_some() || state.gap.is_some()
 }
 
 fn state_badge(state: &RuleState, is_defined: bool) -> Markup {
@@ -164,20 +157,14 @@ fn history(request: &RequestContext, rows: &[Row]) -> Markup {
         section.card #history {
             div.card-head { h2 { "Recent history" } }
             @if transitions.is_empty() { p.note { "No alert has fired yet." } } @else {
-                div.scroll tabindex="0" role="group" aria-label="Recent history" { table.data {
-                    thead { tr { th scope="col" { "time" } th scope="col" { "state" } th scope="col" { "alert" } th scope="col" { "labels" } } }
-                    tbody { @for (rule, transition) in transitions { tr {
-                        td.t { (to_the_second(transition.at)) }
-                        td.t { (badge(transition.phase)) }
-                        td.wide { a href=(report_link(request, rule)) { (visible(&transition.summary)) } }
-                        td.wide { (labels(&transition.labels)) }
-                    } } }
-                } }
+                @let table = ScrollTable::new("Recent history", "data").texts(["time", "state", "alert", "labels"]);
+                (table.show(html! { @for (rule, transition) in transitions { tr {
+                    td.t { (to_the_second(transition.at)) }
+                    td.t { (badge(transition.phase)) }
+                    td.wide { a href=(report_link(request, rule)) { (visible(&transition.summary)) } }
+                    td.wide { (labels(&transition.labels)) }
+                } } }))
             }
         }
     }
-}
-
-fn to_the_second(micros: i64) -> Markup {
-    time(micros - micros.rem_euclid(1_000_000))
 }

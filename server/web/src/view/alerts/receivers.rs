@@ -1,5 +1,6 @@
 //! The card of configured receivers, and the handler that sends a test notification.
 use super::{notice, to_the_second};
+use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::draft::Fields;
@@ -17,31 +18,27 @@ pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
         @if receivers.is_empty() {
             p.note { "This server notifies nobody. Add " code { "[[alert.receivers]]" } " to its configuration." }
         } @else {
-            div.scroll tabindex="0" role="group" aria-label="Receivers" { table.data {
-                thead { tr {
-                    @for column in ["receiver", "type", "notifications", "last test"] { th scope="col" { (column) } }
-                    @if request.rights.can_edit() { td {} }
+            @let table = ScrollTable::new("Receivers", "data")
+                .texts(["receiver", "type", "notifications", "last test"]);
+            (table.actions(request.rights.can_edit()).show(html! { @for receiver in &receivers { tr {
+                td.t { (visible(&receiver.name)) }
+                td.t { @match receiver.kind {
+                    ReceiverKind::Webhook => "webhook",
+                    ReceiverKind::Alertmanager => "Alertmanager",
+                    ReceiverKind::Slack => "Slack",
+                    ReceiverKind::PagerDuty => "PagerDuty",
+                    ReceiverKind::Teams => "Teams",
+                    ReceiverKind::Email => "mail",
                 } }
-                tbody { @for receiver in &receivers { tr {
-                    td.t { (visible(&receiver.name)) }
-                    td.t { @match receiver.kind {
-                        ReceiverKind::Webhook => "webhook",
-                        ReceiverKind::Alertmanager => "Alertmanager",
-                        ReceiverKind::Slack => "Slack",
-                        ReceiverKind::PagerDuty => "PagerDuty",
-                        ReceiverKind::Teams => "Teams",
-                        ReceiverKind::Email => "mail",
-                    } }
-                    td.wide { (outcome(receiver.error.as_deref(), "none waiting")) }
-                    td.wide { @match &receiver.test {
-                        Some((at, error)) => { (to_the_second(*at)) " " (outcome(error.as_deref(), "accepted")) }
-                        None => { span.null { "none" } }
-                    } }
-                    @if request.rights.can_edit() { td.t.action { form method="post" action=(request.link(TEST, &[])) {
-                        button.button.save type="submit" name="receiver" value=(receiver.name) { "Send a test" }
-                    } } }
+                td.wide { (outcome(receiver.error.as_deref(), "none waiting")) }
+                td.wide { @match &receiver.test {
+                    Some((at, error)) => { (to_the_second(*at)) " " (outcome(error.as_deref(), "accepted")) }
+                    None => { span.null { "none" } }
+                } }
+                @if request.rights.can_edit() { td.t.action { form method="post" action=(request.link(TEST, &[])) {
+                    button.button.save type="submit" name="receiver" value=(receiver.name) { "Send a test" }
                 } } }
-            } }
+            } } }))
         }
     } }
 }

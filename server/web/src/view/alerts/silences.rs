@@ -3,6 +3,7 @@
 use super::{Row, notice, to_the_second};
 use crate::part::alert::labels;
 use crate::part::alert::report_link;
+use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::draft::{Fields, status};
@@ -36,27 +37,23 @@ pub(super) fn card(request: &RequestContext, rules: &[Row], silences: &[SavedSil
         section.card #silences {
             div.card-head { h2 { "Silences" } }
             @if let Some(why) = error { p.banner.warn { "Silences may be missing. " (visible(why)) } }
-            div.scroll tabindex="0" role="group" aria-label="Silences" { table.data {
-                thead { tr {
-                    @for column in ["rule", "alerts", "until", "author", "reason"] { th scope="col" { (column) } }
-                    @if request.rights.can_edit() { td {} }
+            @let table = ScrollTable::new("Silences", "data").texts(["rule", "alerts", "until", "author", "reason"])
+                .actions(request.rights.can_edit());
+            (table.show(html! { @for SavedSilence { silence, item, .. } in silences { tr {
+                td.wide { @match title(&silence.rule) {
+                    Some(title) => { a href=(report_link(request, &silence.rule)) { (visible(&title)) } }
+                    None => { (visible(&silence.rule)) }
                 } }
-                tbody { @for SavedSilence { silence, item, .. } in silences { tr {
-                    td.wide { @match title(&silence.rule) {
-                        Some(title) => { a href=(report_link(request, &silence.rule)) { (visible(&title)) } }
-                        None => { (visible(&silence.rule)) }
-                    } }
-                    td.wide { @if silence.labels.is_empty() { "all" } @else { (labels(&silence.labels)) } }
-                    td.t { (to_the_second(silence.until)) }
-                    td.t { (visible(&silence.author)) }
-                    td.wide { (visible(&silence.reason)) }
-                    @if request.rights.can_edit() { td.t.action { @if item.can_be_changed_by(&request.rights) {
-                        form method="post" action=(request.link(END, &[])) {
-                            button.button.save type="submit" name="name" value=(item.name) { "End now" }
-                        }
-                    } } }
+                td.wide { @if silence.labels.is_empty() { "all" } @else { (labels(&silence.labels)) } }
+                td.t { (to_the_second(silence.until)) }
+                td.t { (visible(&silence.author)) }
+                td.wide { (visible(&silence.reason)) }
+                @if request.rights.can_edit() { td.t.action { @if item.can_be_changed_by(&request.rights) {
+                    form method="post" action=(request.link(END, &[])) {
+                        button.button.save type="submit" name="name" value=(item.name) { "End now" }
+                    }
                 } } }
-            } }
+            } } }))
         }
     } }
 }

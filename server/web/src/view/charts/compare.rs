@@ -5,6 +5,7 @@ use crate::part::bars::track;
 use crate::part::block;
 use crate::part::measure::percent;
 use crate::part::save::described;
+use crate::part::scroll::ScrollTable;
 use crate::part::search::typed;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -59,6 +60,7 @@ async fn table(request: &RequestContext, source: Source) -> Result<Markup, ViewE
     if all.selected == 0 {
         return Ok(block::empty(&format!("No such {plural} in this time range."), ""));
     }
+    let key = if source == Source::Spans { "attribute" } else { "field" };
     let share = |part: u64, of: u64| html! { td.n { (percent(part, of)) (track(part as f64 / of.max(1) as f64)) } };
     Ok(html! {
         p.note {
@@ -69,23 +71,15 @@ async fn table(request: &RequestContext, source: Source) -> Result<Markup, ViewE
                 " Shares come from random samples of " (grouped(seen.selected)) " and " (grouped(seen.rest)) "."
             }
         }
-        div.scroll tabindex="0" role="group" aria-label="Differences" { table.data.compare {
-            thead { tr {
-                th scope="col" { @if source == Source::Spans { "attribute" } @else { "field" } }
-                th scope="col" { "value" }
-                th.n scope="col" { "selected" }
-                th.n scope="col" { "the rest" }
-                td {}
-            } }
-            tbody { @for it in &listed { tr {
-                th scope="row" { (visible(&it.key)) }
-                td { (cell(&it.value)) }
-                (share(it.rows.selected, seen.selected))
-                (share(it.rows.rest, seen.rest))
-                @let link = described::rows(request, source, &all_of([among.to_string(), search(source, it)]));
-                td { @if let Some(link) = link { a href=(link) { (plural) } } }
-            } } }
-        } }
+        @let table = ScrollTable::new("Differences", "data compare").texts([key, "value"]);
+        (table.numbers(["selected", "the rest"]).actions(true).show(html! { @for it in &listed { tr {
+            th scope="row" { (visible(&it.key)) }
+            td { (cell(&it.value)) }
+            (share(it.rows.selected, seen.selected))
+            (share(it.rows.rest, seen.rest))
+            @let link = described::rows(request, source, &all_of([among.to_string(), search(source, it)]));
+            td { @if let Some(link) = link { a href=(link) { (plural) } } }
+        } } }))
     })
 }
 

@@ -5,9 +5,10 @@ pub(super) mod news;
 mod one;
 
 use super::reports::edit::NEW_ALERT;
-use crate::cell::{ago, time};
+use crate::cell::{ago, time, to_the_second};
 use crate::part::block;
 use crate::part::save::described;
+use crate::part::scroll::ScrollTable;
 use crate::part::spark::spark;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -18,7 +19,7 @@ use maud::{Markup, html};
 use metlog_reports::chart::Keys;
 use metlog_reports::exceptions::{self, Decision, Exception, MarkError, PAGE, Status};
 use metlog_reports::number::{grouped, span};
-use metlog_reports::range::{Micros, Range};
+use metlog_reports::range::Range;
 use metlog_reports::saved::Library;
 
 pub(super) const PATH: &str = "/exceptions";
@@ -52,16 +53,13 @@ struct Inbox {
 }
 
 impl Inbox {
-    async fn read(
-        request: &RequestContext,
-        library: &Library,
-        is_wanted: impl Fn(&Exception) -> bool,
-    ) -> Result<Inbox, ViewError> {
+    /// Reads the exceptions of one service, or of all.
+    async fn read(request: &RequestContext, library: &Library, service: Option<&str>) -> Result<Inbox, ViewError> {
         let range = request.range.clone();
         let run = request.runner();
         let bucket = request.calendar().bucket_sql(range.bucket_seconds(BUCKETS), "timestamp");
         let mut all = exceptions::find(&run, &range, Some(&bucket)).await?;
-        all.retain(is_wanted);
+        all.retain(|exception| service.is_none_or(|service| exception.service == service));
         let history = exceptions::add_history(&run, &mut all, exceptions::history_start(&range)..range.start).await;
         let marks = exceptions::add_marks(library, &mut all).await;
         let warnings = html! {
@@ -91,9 +89,7 @@ async fn show(library: Library, request: RequestContext) -> Page {
             input name="search" type="search" value=[request.get("search")] aria-label="Search exceptions"
                 placeholder="words in the type, place, message, service or version"
                 autocomplete="off" spellcheck="false";
-            @for (key, value) in request.parameters.iter().filter(|(key, _)| key != "search") {
-                input type="hidden" name=(key) value=(value);
-            }
+            (request.hidden(|key| key != "search"))
             button.primary type="submit" { "Search" }
         }
         div.chips {
@@ -134,8 +130,7 @@ fn matches(exception: &Exception, search: &str) -> bool {
 
 async fn list(request: &RequestContext, library: &Library) -> Result<Markup, ViewError> {
     let search = request.get("search").unwrap_or_default();
-    let is_wanted = |it: &Exception| request.get("service").is_none_or(|service| it.service == service);
-    let mut inbox = Inbox::read(request, library, is_wanted).await?;
+    let mut inbox = Inbox::read(request, library, request.get("service")).await?;
     inbox.all.retain(|exception| matches(exception, search));
     let status = |exception: &Exception| inbox.status(exception);
     let chosen = TABS.into_iter().find(|(name, _)| request.get("status") == Some(name)).unwrap_or(TABS[0]);
@@ -156,26 +151,22 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Markup, Vie
             (block::empty(&format!("No {} exceptions in this time range.", chosen.0), advice))
         } @else {
             @if request.rights.can_edit() { (decisions::bulk_form(request, chosen.1[0])) }
-            div.scroll tabindex="0" role="group" aria-label="Exceptions" { table.data.exceptions {
-                thead { tr {
-                    th scope="col" { "exception" } th scope="col" { "service" } th.n scope="col" { "count" } th.course scope="col" { "trend" }
-                    @for head in ["first seen", "in version", "last seen"] { th scope="col" { (head) } }
-                    @if request.rights.can_edit() { td {} }
-                } }
-                tbody { @for exception in listed.iter().take(LISTED_MAX) { tr {
-                    @let trend: Vec<f64> = starts.iter().map(|at| exception.trend.get(at).map_or(0.0, |count| *count as f64)).collect();
-                    (name_cell(request, exception, status(exception)))
-                    (service_cell(request, exception))
-                    td.n data-label="count" { (grouped(exception.count.unsigned_abs())) }
-                    td.course { (spark(&trend, &format!("Occurrences per {}", span(bucket as f64)))) }
-                    td.t data-label="first seen" { (ago(exception.first)) }
-                    td.version data-label="in version" { @if exception.version.is_empty() { span.null { "–" } } @else { (visible(&exception.version)) } }
-                    td.t data-label="last seen" { (ago(exception.last)) }
-                    @if request.rights.can_edit() {
-                        td.t.action { (decisions::buttons(request, exception, status(exception))) }
-                    }
-                } } }
-            } }
+            @let table = ScrollTable::new("Exceptions", "data exceptions").texts(["exception", "service"])
+                .numbers(["count"]).cells(html! { th.course scope="col" { "trend" } })
+                .texts(["first seen", "in version", "last seen"]).actions(request.rights.can_edit());
+            (table.show(html! { @for exception in listed.iter().take(LISTED_MAX) { tr {
+                @let trend: Vec<f64> = starts.iter().map(|at| exception.trend.get(at).map_or(0.0, |count| *count as f64)).collect();
+                (name_cell(request, exception, status(exception)))
+                td.t { (service_link(request, exception)) }
+                td.n data-label="count" { (grouped(exception.count.unsigned_abs())) }
+                td.course { (spark(&trend, &format!("Occurrences per {}", span(bucket as f64)))) }
+                td.t data-label="first seen" { (ago(exception.first)) }
+                td.version data-label="in version" { @if exception.version.is_empty() { span.null { "–" } } @else { (visible(&exception.version)) } }
+                td.t data-label="last seen" { (ago(exception.last)) }
+                @if request.rights.can_edit() {
+                    td.t.action { (decisions::buttons(request, exception, status(exception))) }
+                }
+            } } }))
             @if listed.len() > LISTED_MAX { (block::truncated(LISTED_MAX, Some(listed.len() as u64))) }
             @if inbox.has_history { p.note {
                 "First occurrences are searched back to " (time(exceptions::history_start(&request.range))) "."
@@ -190,10 +181,6 @@ fn unknown_marks(request: &RequestContext, read: Result<(), MarkError>) -> Marku
         // The error contains the store's address, which restricted users must not see.
         @if !request.rights.is_restricted() { (visible(&error.to_string())) }
     } } }
-}
-
-fn to_the_second(at: Micros) -> Markup {
-    time(at - at.rem_euclid(1_000_000))
 }
 
 /// Returns the URL of an exception's page.
@@ -233,8 +220,4 @@ fn service_link(request: &RequestContext, exception: &Exception) -> Markup {
     let name = &exception.service;
     let label = visible(if name.is_empty() { "(no name)" } else { name });
     html! { a href=(request.link("/services", &[("service", name)])) { (label) } }
-}
-
-fn service_cell(request: &RequestContext, exception: &Exception) -> Markup {
-    html! { td.t { (service_link(request, exception)) } }
 }

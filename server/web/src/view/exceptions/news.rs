@@ -1,9 +1,10 @@
 //! The overview's card of exceptions that have regressed (come back after being resolved), or that did not occur in the
 //! period before the time range.
-use super::{name_cell, service_cell, unknown_marks};
+use super::{name_cell, service_link, unknown_marks};
 use crate::cell::ago;
 use crate::part::block;
 use crate::part::measure::with_lead_up;
+use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -25,18 +26,17 @@ pub(in crate::view) async fn card(request: RequestContext, library: Library) -> 
     Ok(html! {
         (unknown_marks(&request, marks))
         @if all.is_empty() { (block::empty("No new exceptions.", "")) } @else {
-            div.scroll tabindex="0" role="group" aria-label="New exceptions" { table.data.exceptions {
-                thead { tr { th scope="col" { "exception" } th scope="col" { "service" } th.n scope="col" { "count" } th scope="col" { "seen since" } } }
-                tbody { @for exception in all.iter().take(LISTED_MAX) { tr {
-                    (name_cell(&request, exception, exception.status(&range)))
-                    (service_cell(&request, exception))
-                    td.n data-label="count" { (grouped(exception.count.unsigned_abs())) }
-                    td.t data-label="seen since" {
-                        (ago(exception.first))
-                        @if !exception.version.is_empty() { div.note { "in " (visible(&exception.version)) } }
-                    }
-                } } }
-            } }
+            @let table = ScrollTable::new("New exceptions", "data exceptions").texts(["exception", "service"])
+                .numbers(["count"]).texts(["seen since"]);
+            (table.show(html! { @for exception in all.iter().take(LISTED_MAX) { tr {
+                (name_cell(&request, exception, exception.status(&range)))
+                td.t { (service_link(&request, exception)) }
+                td.n data-label="count" { (grouped(exception.count.unsigned_abs())) }
+                td.t data-label="seen since" {
+                    (ago(exception.first))
+                    @if !exception.version.is_empty() { div.note { "in " (visible(&exception.version)) } }
+                }
+            } } }))
             @if all.len() > LISTED_MAX { p.note { "The " (LISTED_MAX) " most frequent of " (all.len()) "." } }
         }
     })

@@ -72,7 +72,7 @@ pub(super) async fn show(library: Library, mut request: RequestContext) -> Page 
 /// Finds the exceptions that the URL names. An ID matches one exception, but a name can match several.
 async fn look_up(request: &RequestContext, library: &Library) -> Result<Inbox, ViewError> {
     let service = request.get("service").unwrap_or_default();
-    let mut inbox = Inbox::read(request, library, |exception| exception.service == service).await?;
+    let mut inbox = Inbox::read(request, library, Some(service)).await?;
     inbox.all.retain(|exception| request.get("id").is_some_and(|id| exception.is_called(id)));
     Ok(inbox)
 }
@@ -186,11 +186,7 @@ fn trend(request: &RequestContext, exception: &Exception) -> Markup {
 async fn shares(request: RequestContext, exception: Exception, column: &'static str) -> Result<Markup, ViewError> {
     let found = read::shares(&request, &exception, column, LISTED_MAX + 1).await?;
     let listed = found.iter().take(LISTED_MAX).map(|read::Share { name, n }| {
-        let label = if name.is_empty() {
-            html! { span.null { "not given" } }
-        } else {
-            visible(name)
-        };
+        let label = html! { @if name.is_empty() { span.null { "not given" } } @else { (visible(name)) } };
         Bar { label, value: *n as f64, shown: grouped(*n) }
     });
     Ok(html! {

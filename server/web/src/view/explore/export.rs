@@ -7,7 +7,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::error::ArrowError;
 use axum::body::Bytes;
-use axum::http::{StatusCode, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use metlog_engine::api::responses::explained;
 use metlog_engine::output::{Format, Writer};
@@ -27,21 +27,8 @@ pub(super) const FORMATS: [(&str, &str); 5] =
 
 /// Serves `GET /explore/export?format=csv&sql=…`. In place of `sql`, the URL can have `promql`, or a chart's keys with
 /// the prefix `query.`.
-pub(super) async fn download(request: RequestContext) -> Response {
-    let refused = |status: StatusCode, why: String| {
-        (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], why).into_response()
-    };
-    let name = request.get("format").unwrap_or("csv");
-    let Some(format) = format_of(name) else {
-        return refused(
-            StatusCode::BAD_REQUEST,
-            "format must be csv, spreadsheet, json, ndjson, arrow or parquet\n".to_owned(),
-        );
-    };
-    match file(&request, name, format).await {
-        Ok(response) => response,
-        Err(error) => refused(error.status(), format!("{}\n", error.message)),
-    }
+pub(super) async fn download(request: RequestContext) -> Result<Response, ViewError> {
+    file(&request).await.map_err(|error| ViewError { message: format!("{}\n", error.message), ..error })
 }
 
 /// Looks up a format by the name used in URLs.
@@ -92,7 +79,10 @@ fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, A
     RecordBatch::try_new(Arc::clone(schema), columns.collect::<Result<_, _>>()?)
 }
 
-async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Response, ViewError> {
+async fn file(request: &RequestContext) -> Result<Response, ViewError> {
+    let name = request.get("format").unwrap_or("csv");
+    let unknown = || ViewError::new("format must be csv, spreadsheet, json, ndjson, arrow or parquet");
+    let format = format_of(name).ok_or_else(unknown)?;
     let (rows, schema) = rows(request).await?;
     let zone = request.calendar().name();
     let local = (name == SPREADSHEET && zone != "UTC").then(|| in_zone(&schema, &zone));
@@ -100,15 +90,10 @@ async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Re
     let (start, extension) = if name == SPREADSHEET { ("\u{feff}", "csv") } else { ("", name) };
     let out = Shared(Arc::new(Mutex::new(start.into())));
     let writer = Writer::new(format, &schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
-    let state = Some(State { rows, schema, is_local: local.is_some(), writer, out, format });
-    let chunks = futures::stream::unfold(state, |state| async {
-        let mut state = state?;
-        match state.next().await {
-            Ok((bytes, false)) => Some((Ok(bytes), Some(state))),
-            Ok((bytes, true)) => Some((Ok(bytes), None)),
-            // Abort the transfer, so that a partial file is not mistaken for a complete one.
-            Err(error) => Some((Err(error), None)),
-        }
+    // An error aborts the transfer, so that a partial file is not mistaken for a complete one.
+    let chunks = futures::stream::try_unfold(Some(State { rows, local, writer, out }), |state| async move {
+        let Some(state) = state else { return Ok(None) };
+        state.next().await.map(Some)
     });
     let name = format!("attachment; filename=\"metlog.{extension}\"");
     let headers = [
@@ -122,34 +107,27 @@ async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Re
 
 struct State {
     rows: Rows,
-    schema: SchemaRef,
-    /// True if the rows' timestamps must be converted to the zone in `schema`.
-    is_local: bool,
+    /// The schema in the user's time zone, if the rows' timestamps must be converted.
+    local: Option<SchemaRef>,
     writer: Writer<Shared>,
     out: Shared,
-    format: Format,
 }
 
 impl State {
-    /// Returns the file's next chunk, and whether that chunk is the last.
-    async fn next(&mut self) -> Result<(Bytes, bool), Error> {
-        let unwritable = |error| Error::new(ErrorKind::Sql, format!("the result cannot be written: {error}"));
+    /// Returns the file's next chunk, and the state unless that chunk is the last.
+    async fn next(mut self) -> Result<(Bytes, Option<State>), Error> {
+        let unwritable =
+            |error: ArrowError| Error::new(ErrorKind::Sql, format!("the result cannot be written: {error}"));
         let next = match &mut self.rows {
             Rows::Streamed(streamed) => streamed.next().await?,
             Rows::Read(batches) => batches.next(),
         };
-        match next {
-            Some(batch) => {
-                let batch = if self.is_local { with_schema(&batch, &self.schema).map_err(unwritable)? } else { batch };
-                self.writer.write(&batch).map_err(unwritable)?;
-                Ok((self.out.take(), false))
-            }
-            None => {
-                let empty = Writer::new(self.format, &self.schema, Shared::default()).map_err(unwritable)?;
-                std::mem::replace(&mut self.writer, empty).finish().map_err(unwritable)?;
-                Ok((self.out.take(), true))
-            }
+        let Some(mut batch) = next else { return Ok((self.writer.finish().map_err(unwritable)?.take(), None)) };
+        if let Some(schema) = &self.local {
+            batch = with_schema(&batch, schema).map_err(unwritable)?;
         }
+        self.writer.write(&batch).map_err(unwritable)?;
+        Ok((self.out.take(), Some(self)))
     }
 }
 

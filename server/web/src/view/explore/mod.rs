@@ -50,8 +50,7 @@ async fn show(request: RequestContext) -> Page {
     page.begin("side");
     if statement.language == Language::Sql {
         page.now(panels::tables(&request));
-        let asking = request.clone();
-        page.later("Functions", async move { panels::functions(&asking).await });
+        page.later("Functions", panels::functions(request.clone()));
     } else {
         page.now(panels::promql_functions());
     }

@@ -25,7 +25,7 @@ pub(super) fn tables(request: &RequestContext) -> Markup {
 }
 
 /// Renders the panel that lists the SQL functions.
-pub(super) async fn functions(request: &RequestContext) -> Result<Markup, ViewError> {
+pub(super) async fn functions(request: RequestContext) -> Result<Markup, ViewError> {
     let rows = request.query(FUNCTIONS).await?;
     Ok(html! {
         p { input.find type="search" placeholder="Find a function" aria-label="Find a function"; }

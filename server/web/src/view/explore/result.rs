@@ -70,14 +70,10 @@ async fn run(request: &RequestContext, statement: &Statement, pieces: &Pieces) {
     }
 }
 
-async fn say(pieces: &Pieces, markup: Markup) {
-    say_text(pieces, markup.into_string()).await;
-}
-
 /// Sends a piece of HTML. A failure is ignored, since it means that the client has left and the query is about to be
 /// dropped.
-async fn say_text(pieces: &Pieces, text: String) {
-    let _ = pieces.send(text).await;
+async fn say(pieces: &Pieces, html: impl Into<String>) {
+    let _ = pieces.send(html.into()).await;
 }
 
 async fn try_run(
@@ -87,9 +83,7 @@ async fn try_run(
     began: Instant,
     pieces: &Pieces,
 ) -> Result<(), ViewError> {
-    let Some(pool) = &request.site.pool else {
-        return Err(ViewError::new("SQL is not available: this server was started with `metlog listen`"));
-    };
+    let pool = request.pool()?;
     let (told, progress) = watch::channel(Scanned::default());
     let mut ticks = tokio::time::interval(TELL_INTERVAL);
     ticks.tick().await;
@@ -110,18 +104,10 @@ async fn try_run(
     let mut count = 0;
     let mut kept_bytes = 0;
     let mut shown = Shown::default();
-    say_text(pieces, head(&streamed.schema)).await;
-    loop {
-        let batch = tokio::select! {
-            next = streamed.next() => match next {
-                Ok(batch) => batch,
-                Err(error) => {
-                    if shown.has_room() {
-                        say_text(pieces, FOOT.to_owned()).await;
-                    }
-                    return Err(error.into());
-                }
-            },
+    say(pieces, head(&streamed.schema)).await;
+    let ended = loop {
+        let next = tokio::select! {
+            next = streamed.next() => next,
             _ = ticks.tick() => {
                 let scanned = *progress.borrow();
                 let so_far = running(began, scanned, count);
@@ -131,9 +117,9 @@ async fn try_run(
                 continue;
             }
         };
-        let Some(batch) = batch else { break };
+        let Ok(Some(batch)) = next else { break next };
         if shown.has_room() {
-            say_text(pieces, shown.add(&batch)).await;
+            say(pieces, shown.add(&batch)).await;
         }
         if count < DRAWN_MAX && kept_bytes < BYTES_MAX {
             kept_bytes +=
@@ -141,10 +127,11 @@ async fn try_run(
             kept.batches.push(batch.clone());
         }
         count += batch.num_rows();
-    }
+    };
     if shown.has_room() {
-        say_text(pieces, FOOT.to_owned()).await;
+        say(pieces, FOOT).await;
     }
+    ended?;
     let scanned = *progress.borrow();
     say(pieces, done(request, statement, &kept, count, shown.rows, began.elapsed(), scanned)).await;
     Ok(())

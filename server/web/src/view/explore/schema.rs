@@ -1,6 +1,5 @@
 //! Lists what can be queried: tables with their columns, types and descriptions, and functions.
 use crate::part::table::kind;
-use crate::query::ResultSet;
 use crate::request::RequestContext;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -74,22 +73,11 @@ pub(super) fn plain(markdown: &str) -> String {
 
 /// Serves the tables and SQL functions as JSON, for completion in the editor.
 pub(super) async fn as_json(request: RequestContext) -> Response {
-    let tables: Vec<_> = listed(&request)
-        .into_iter()
-        .map(|table| {
-            let columns: Vec<_> = table
-                .columns
-                .iter()
-                .map(|(name, kind, meaning)| json!({"name": name, "type": kind, "meaning": meaning}))
-                .collect();
-            json!({"name": table.name, "columns": columns})
-        })
-        .collect();
-    let functions = request.query(FUNCTIONS).await.map(|rows| names(&rows)).unwrap_or_default();
+    let column =
+        |(name, kind, meaning): &(String, String, String)| json!({"name": name, "type": kind, "meaning": meaning});
+    let table = |it: &Listed| json!({"name": it.name, "columns": Vec::from_iter(it.columns.iter().map(column))});
+    let tables = Vec::from_iter(listed(&request).iter().map(table));
+    let mut functions = request.query(FUNCTIONS).await.map(|rows| rows.texts()).unwrap_or_default();
+    functions.retain(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'));
     Json(json!({"tables": tables, "functions": functions})).into_response()
-}
-
-fn names(rows: &ResultSet) -> Vec<String> {
-    let is_name = |name: &String| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    rows.rows().map(|row| row["name"].text()).filter(is_name).collect()
 }

@@ -2,6 +2,7 @@
 //!
 //! The server renders only an empty table. A script reads `/api/tail`, and keeps at most [`ROWS`] rows.
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::part::search::Search;
 use crate::request::RequestContext;
 use crate::view::page::Page;
@@ -38,11 +39,8 @@ async fn show(request: RequestContext) -> Page {
 }
 
 fn stream(request: &RequestContext, search: &Search) -> Markup {
-    let rate = request
-        .get("rate")
-        .and_then(|rate| rate.parse().ok())
-        .filter(|rate| RATES.contains(rate))
-        .unwrap_or(DEFAULT_RATE);
+    let asked = request.get("rate").and_then(|rate| rate.parse().ok());
+    let rate = asked.filter(|rate| RATES.contains(rate)).unwrap_or(DEFAULT_RATE);
     html! {
         section.card.live #live data-filter=(search.text) data-rate=(rate) data-rows=(ROWS) {
             div.live-head {
@@ -55,13 +53,9 @@ fn stream(request: &RequestContext, search: &Search) -> Markup {
                 } }
             }
             noscript { p.banner.warn { "This view needs JavaScript. In a terminal, " code { "metlog tail" } " shows the same." } }
-            div.scroll tabindex="0" role="group" aria-label="Messages as they arrive" {
-                table.data.list {
-                    caption.sr { "Messages as they arrive, newest first" }
-                    thead { tr { @for head in ["time", "severity", "type", "logger", "payload"] { th scope="col" { (head) } } } }
-                    tbody {}
-                }
-            }
+            @let table = ScrollTable::new("Messages as they arrive", "data list")
+                .caption("Messages as they arrive, newest first");
+            (table.texts(["time", "severity", "type", "logger", "payload"]).show(html! {}))
             p.note { "The newest " (ROWS) " rows are kept here; " a href=(request.link("/messages", &[("filter", &search.text)])) { "Logs" } " has the rest." }
         }
     }

@@ -7,12 +7,12 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use maud::{Markup, html};
 
-pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
-    let rows = request.query(&queries::traffic(request)).await?;
+pub(super) async fn part(request: RequestContext) -> Result<Markup, ViewError> {
+    let rows = request.query(&queries::traffic(&request)).await?;
     if rows.is_empty() {
         return Ok(block::empty("No prober has reported in this time range.", ""));
     }
-    let usage = request.query(&queries::usage(request)).await?;
+    let usage = request.query(&queries::usage(&request)).await?;
     Ok(html! {
         @if !usage.is_empty() {
             p.note { "CPU and memory of the whole process, which under " code { "metlog up" } " includes the listener." }

@@ -5,6 +5,7 @@ use super::pattern::patterns;
 use super::queries::{self, LEVELS, level, selection};
 use super::{PAIR, PATH};
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -41,11 +42,11 @@ pub(super) fn form(request: &RequestContext) -> Markup {
 }
 
 /// Renders the heat map, with the recognized patterns above and a legend below.
-pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
-    let (by, plural, group) = level(request);
+pub(super) async fn part(request: RequestContext) -> Result<Markup, ViewError> {
+    let (by, plural, group) = level(&request);
     let measure = Measure::from_name(request.get("show").unwrap_or_default());
     let (_, title, unit) = measure.named();
-    let rows = request.query(&queries::heat_map(request, group, measure)).await?;
+    let rows = request.query(&queries::heat_map(&request, group, measure)).await?;
     if rows.is_empty() {
         return Ok(block::empty(
             "No node has measured anything in this time range.",
@@ -65,37 +66,26 @@ pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> 
     let matrix = Matrix::new(&measured, request.range.end);
     let caption = format!("{title} between {plural} ({unit})");
     Ok(html! {
-        (block::partial(rows.partial.as_deref()))
         @for pattern in patterns(&matrix, measure, by) { p.banner { (visible(&pattern)) } }
         @if matrix.names.len() > GROUPS_MAX { p.banner.warn { "Showing " (GROUPS_MAX) " of " (matrix.names.len()) " " (plural) ". Group by a coarser level, then select a cell." } }
-        (table(request, &matrix, measure, by, &caption))
+        (table(&request, &matrix, measure, &caption))
         (legend(measure))
     })
 }
 
-fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, by: &str, caption: &str) -> Markup {
+fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, caption: &str) -> Markup {
     let names = &matrix.names[..matrix.names.len().min(GROUPS_MAX)];
-    html! {
-        div.scroll tabindex="0" role="group" aria-label=(caption) {
-            table.heat.mesh {
-                caption.sr { (caption) }
-                thead { tr { th scope="col" { "source \\ destination" } @for name in names { th scope="col" { (visible(name)) } } } }
-                tbody { @for (source, row) in names.iter().zip(&matrix.cells) { tr {
-                    th scope="row" { (visible(source)) }
-                    @for (target, cell) in names.iter().zip(row) { (drawn(request, (source, target), *cell, measure, by)) }
-                } } }
-            }
-        }
-    }
+    let table = ScrollTable::new(caption, "heat mesh").caption(caption).texts(["source \\ destination"]);
+    table.texts(names.iter().map(|name| visible(name))).show(
+        html! { @for (source, row) in names.iter().zip(&matrix.cells) { tr {
+            th scope="row" { (visible(source)) }
+            @for (target, cell) in names.iter().zip(row) { (drawn(request, (source, target), *cell, measure)) }
+        } } },
+    )
 }
 
-fn drawn(
-    request: &RequestContext,
-    (source, target): (&String, &String),
-    cell: Cell,
-    measure: Measure,
-    by: &str,
-) -> Markup {
+fn drawn(request: &RequestContext, (source, target): (&String, &String), cell: Cell, measure: Measure) -> Markup {
+    let (by, ..) = level(request);
     let (_, title, unit) = measure.named();
     let link = match by {
         "node" => request.link(PAIR, &[("source", source), ("target", target)]),

@@ -32,19 +32,11 @@ pub(crate) fn routes() -> Vec<Route> {
 async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Mesh");
     page.now(heat::form(&request));
-    let asking = request.clone();
-    page.later("Heat map", async move { heat::part(&asking).await });
-    let asking = request.clone();
-    page.later("Verdicts", async move { verdicts::part(&asking, None).await });
-    let asking = request.clone();
-    page.later("Membership", async move { members::part(&asking).await });
-    page.later("Prober overhead", async move { cost::part(&request).await });
-    page.now(
-        html! { p.note { "Query the raw " code { "pings" } " table in " a href=(explore_link()) { "Explore" } "." } },
-    );
+    page.later("Heat map", heat::part(request.clone()));
+    page.later("Verdicts", verdicts::part(request.clone(), None));
+    page.later("Membership", members::part(request.clone()));
+    page.later("Prober overhead", cost::part(request));
+    let explore = crate::request::address("/explore", [("sql", queries::NEWEST_PINGS)].into_iter());
+    page.now(html! { p.note { "Query the raw " code { "pings" } " table in " a href=(explore) { "Explore" } "." } });
     page
-}
-
-fn explore_link() -> String {
-    crate::request::address("/explore", [("sql", queries::NEWEST_PINGS)].into_iter())
 }

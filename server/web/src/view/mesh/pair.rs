@@ -16,7 +16,7 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 use metlog_model::table::Table::Pings;
 use metlog_read::filter::term;
-use read::{ROWS_MAX, both};
+use read::{ROWS_MAX, Trend, both};
 
 pub(super) async fn show(request: RequestContext) -> Page {
     let named = |name: &str| request.get(name).map(str::to_owned);
@@ -28,22 +28,15 @@ pub(super) async fn show(request: RequestContext) -> Page {
     };
     let mut page = request.page(format!("{source} and {target}"));
     page.now(links(&request, &source, &target));
+    let pair = both(&source, &target);
     page.begin("grid");
-    for (title, value, unit) in read::TRENDS {
-        let asking = request.clone();
-        let pair = both(&source, &target);
-        page.later(title, async move { course(&asking, &pair, title, value, unit).await });
+    for trend @ (title, ..) in read::TRENDS {
+        page.later(title, course(request.clone(), pair.clone(), trend));
     }
     page.end();
-    let asking = request.clone();
-    let pair = (source.clone(), target.clone());
-    page.later("Verdicts", async move { verdicts::part(&asking, Some((&pair.0, &pair.1))).await });
-    let asking = request.clone();
-    let pair = both(&source, &target);
-    page.later("In each direction", async move { directions(&asking, &pair).await });
-    let asking = request.clone();
-    let pair = both(&source, &target);
-    page.later("Probes", async move { probes(&asking, &pair).await });
+    page.later("Verdicts", verdicts::part(request.clone(), Some((source.clone(), target.clone()))));
+    page.later("In each direction", directions(request.clone(), pair.clone()));
+    page.later("Probes", probes(request.clone(), pair));
     page.begin("grid");
     for (title, sql) in read::host_lists(&request, &source, &target) {
         let asking = request.clone();
@@ -65,30 +58,24 @@ fn links(request: &RequestContext, source: &str, target: &str) -> Markup {
     }
 }
 
-async fn course(
-    request: &RequestContext,
-    pair: &str,
-    title: &str,
-    value: &str,
-    unit: &str,
-) -> Result<Markup, ViewError> {
-    let (rows, bucket) = read::trend(request, pair, value).await?;
+async fn course(request: RequestContext, pair: String, (title, value, unit): Trend) -> Result<Markup, ViewError> {
+    let (rows, bucket) = read::trend(&request, &pair, value).await?;
     // Leave gaps where nothing was measured: an outage must not look like a straight line.
     let pivot =
         Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing: Missing::Gap };
-    let mut chart = pivot.chart_for(&rows, request)?;
+    let mut chart = pivot.chart_for(&rows, &request)?;
     chart.caption = title.to_owned();
     chart.unit = unit.to_owned();
-    let links = Links::by_name(&chart, bucket, |name| in_explore(request, Pings, &read::line_condition(pair, name)));
-    Ok(html! { (block::partial(rows.partial.as_deref())) (chart.show_linked(&links)) })
+    let links = Links::by_name(&chart, bucket, |name| in_explore(&request, Pings, &read::line_condition(&pair, name)));
+    Ok(chart.show_linked(&links))
 }
 
-async fn directions(request: &RequestContext, pair: &str) -> Result<Markup, ViewError> {
-    Ok(Table::new(&read::directions(request, pair).await?, "Totals in each direction").show())
+async fn directions(request: RequestContext, pair: String) -> Result<Markup, ViewError> {
+    Ok(Table::new(&read::directions(&request, &pair).await?, "Totals in each direction").show())
 }
 
-async fn probes(request: &RequestContext, pair: &str) -> Result<Markup, ViewError> {
-    let rows = read::probes(request, pair).await?;
+async fn probes(request: RequestContext, pair: String) -> Result<Markup, ViewError> {
+    let rows = read::probes(&request, &pair).await?;
     Ok(html! {
         p.note { "Every lost, refused or late probe, and a sample of the others; the newest " (ROWS_MAX) "." }
         (Table::new(&rows, "Single probes").show())

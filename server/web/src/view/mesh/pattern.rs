@@ -31,15 +31,12 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
         Measure::Loss => ["packet loss", "outbound packet loss", "inbound packet loss"],
         Measure::Median | Measure::P99 => ["high latency"; 3],
     };
+    let others = |at: usize| (0..count).filter(move |other| *other != at);
+    let row_of = |at: usize| Vec::from_iter(others(at).map(|other| matrix.cells[at][other]));
     let mut found = Vec::new();
     for (at, name) in matrix.names.iter().enumerate() {
-        let others = (0..count).filter(|other| *other != at);
-        let mut row = Vec::new();
-        let mut column = Vec::new();
-        for other in others {
-            row.push(matrix.cells[at][other]);
-            column.push(matrix.cells[other][at]);
-        }
+        let row = row_of(at);
+        let column = Vec::from_iter(others(at).map(|other| matrix.cells[other][at]));
         if share(&row, is_white) >= MOST && share(&column, is_bad) >= MOST {
             found.push(format!("White row and red column: {level} {name} is down."));
         } else if share(&row, is_white) >= MOST && !row.is_empty() {
@@ -54,13 +51,8 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
             found.push(format!("Red column: {inbound} to {level} {name}."));
         }
     }
-    let mut own = Vec::new();
-    let mut other = Vec::new();
-    for (source, row) in matrix.cells.iter().enumerate() {
-        for (target, cell) in row.iter().enumerate() {
-            if source == target { own.push(*cell) } else { other.push(*cell) }
-        }
-    }
+    let own = Vec::from_iter((0..count).map(|at| matrix.cells[at][at]));
+    let other = Vec::from_iter((0..count).flat_map(row_of));
     let is_good = |cell: Cell| matches!(cell, Cell::Value(value) if measure.grade(value) == Grade::Good);
     if share(&other, is_bad) >= MOST {
         // Every group also forms a red cross, but a single sentence is clearer than one per group.
@@ -71,9 +63,8 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
             false => vec!["Red everywhere.".to_owned()],
         };
     }
-    let known: Vec<Cell> =
-        matrix.cells.iter().flatten().copied().filter(|cell| matches!(cell, Cell::Value(_))).collect();
-    if found.is_empty() && !known.is_empty() && known.iter().all(|cell| is_good(*cell)) {
+    let mut known = matrix.cells.iter().flatten().copied().filter(|cell| matches!(cell, Cell::Value(_))).peekable();
+    if found.is_empty() && known.peek().is_some() && known.all(is_good) {
         found.push("All green.".to_owned());
     }
     found
@@ -82,10 +73,7 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
 /// Returns the fraction of probed cells that match, or zero if no cell is probed.
 fn share(cells: &[Cell], is_so: impl Fn(Cell) -> bool) -> f64 {
     let probed: Vec<&Cell> = cells.iter().filter(|cell| !matches!(cell, Cell::NotProbed | Cell::Leaving)).collect();
-    if probed.is_empty() {
-        return 0.0;
-    }
-    probed.iter().filter(|cell| is_so(***cell)).count() as f64 / probed.len() as f64
+    probed.iter().filter(|cell| is_so(***cell)).count() as f64 / probed.len().max(1) as f64
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! one row for all windows with the same verdict and subject.
 use crate::cell::time;
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -36,15 +37,16 @@ struct Blamed {
 
 /// Renders all verdicts in the time range. If a pair is given, verdicts on pairs and nodes are limited to these two
 /// nodes.
-pub(super) async fn part(request: &RequestContext, pair: Option<(&str, &str)>) -> Result<Markup, ViewError> {
+pub(super) async fn part(request: RequestContext, pair: Option<(String, String)>) -> Result<Markup, ViewError> {
+    let pair = pair.as_ref().map(|(source, target)| (source.as_str(), target.as_str()));
     let seconds = (request.range.end - request.range.start) / 1_000_000;
     let window = WINDOWS.into_iter().find(|(most, _)| seconds <= *most).map_or(60, |(_, window)| window);
-    let whole = timeline(request, pair, request.range.start, window).await;
+    let whole = timeline(&request, pair, request.range.start, window).await;
     let start = request.range.end - RECENT_MINUTES * 60_000_000;
     match whole {
         // A long fault on all pairs can exceed a query's limits, just when the verdict is needed most.
         Err(error) if start > request.range.start => {
-            let recent = timeline(request, pair, start, 60).await?;
+            let recent = timeline(&request, pair, start, 60).await?;
             Ok(html! {
                 p.banner.warn { "Showing only the last " (RECENT_MINUTES) " minutes. The whole time range failed: " (visible(&error.message)) }
                 (recent)
@@ -92,22 +94,17 @@ async fn timeline(
     blamed.sort_by(|(_, a), (_, b)| b.last.cmp(&a.last).then(b.confidence.total_cmp(&a.confidence)));
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
-        div.scroll tabindex="0" role="group" aria-label="Verdicts" { table.data {
-            caption.sr { "Faults, from their first window to their last" }
-            thead { tr {
-                th scope="col" { "from" } th scope="col" { "to" } th scope="col" { "verdict" } th scope="col" { "subject" }
-                th.n scope="col" { "confidence" } th.n scope="col" { "affected (%)" } th scope="col" { "evidence" }
-            } }
-            tbody { @for ((verdict, level, subject), found) in &blamed { tr {
-                td.t { (time(found.first)) (course(request, found, window)) }
-                td.t { (time(found.last + window * 1_000_000)) }
-                td.t { span.badge.bad[verdict != "host"].warn[verdict == "host"] { (visible(&describe(verdict))) } }
-                td { @if level != "spine" { (visible(level)) " " } strong { (visible(subject)) } }
-                td.n { (rounded(found.confidence)) }
-                td.n { (rounded(100.0 * found.lost / found.sent.max(1.0))) }
-                td { (visible(&found.evidence)) }
-            } } }
-        } }
+        @let table = ScrollTable::new("Verdicts", "data").caption("Faults, from their first window to their last")
+            .texts(["from", "to", "verdict", "subject"]).numbers(["confidence", "affected (%)"]).texts(["evidence"]);
+        (table.show(html! { @for ((verdict, level, subject), found) in &blamed { tr {
+            td.t { (time(found.first)) (course(request, found, window)) }
+            td.t { (time(found.last + window * 1_000_000)) }
+            td.t { span.badge.bad[verdict != "host"].warn[verdict == "host"] { (visible(&describe(verdict))) } }
+            td { @if level != "spine" { (visible(level)) " " } strong { (visible(subject)) } }
+            td.n { (rounded(found.confidence)) }
+            td.n { (rounded(100.0 * found.lost / found.sent.max(1.0))) }
+            td { (visible(&found.evidence)) }
+        } } }))
         p.note { "Computed by the report " a href=(report) { "Verdicts of the mesh" } ", in windows of " (window) " seconds." }
     })
 }

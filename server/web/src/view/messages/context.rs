@@ -3,7 +3,6 @@
 use super::lookup::{self, Stretch};
 use super::message::{self, Message};
 use super::rows;
-use crate::part::block;
 use crate::part::search::Search;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -97,7 +96,6 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
     let shown = &messages[newer.saturating_sub(after.count)..messages.len() - older.saturating_sub(before.count)];
     let plain = Search { filter: Filter::all(Table::Messages), ..search.clone() };
     Ok(html! {
-        (block::partial(rows.partial.as_deref()))
         @if has_no_process { p.note { "This message has no process ID, so these are from its logger on the same host." } }
         (after.more(request, newer, "newer"))
         (rows::table(request, &plain, shown, Some(&message.id())))

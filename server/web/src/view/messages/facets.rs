@@ -33,12 +33,6 @@ pub(super) struct Facet {
     pub(super) is_cut: bool,
 }
 
-/// The count in one result row.
-#[derive(Deserialize)]
-struct Count {
-    n: u64,
-}
-
 /// A result row with the totals of the field `k`.
 #[derive(Deserialize)]
 struct FieldTotals {
@@ -50,17 +44,17 @@ struct FieldTotals {
 
 impl Facet {
     /// Builds a facet by summing the counts `n` for each value of `column`.
-    fn from_rows(rows: &ResultSet, column: &str) -> Result<Facet, ViewError> {
+    fn from_rows(rows: &ResultSet, column: &str) -> Facet {
         let mut sums: HashMap<String, u64> = HashMap::new();
-        for (row, Count { n }) in rows.rows().zip(rows.parse::<Count>()?) {
-            *sums.entry(row[column].text()).or_default() += n;
+        for row in rows.rows() {
+            *sums.entry(row[column].text()).or_default() += row["n"].count();
         }
         let distinct = sums.len() as u64;
         let total = sums.values().sum();
         let mut values: Vec<_> = sums.into_iter().collect();
         values.sort_by(|(one, n), (two, m)| m.cmp(n).then_with(|| one.cmp(two)));
         values.truncate(VALUES_MAX);
-        Ok(Facet { column: column.to_owned(), values, distinct, total, is_cut: rows.len() == GROUPS_MAX })
+        Facet { column: column.to_owned(), values, distinct, total, is_cut: rows.len() == GROUPS_MAX }
     }
 }
 
@@ -69,7 +63,7 @@ async fn count(request: &RequestContext, column: &str, value: &str, from: &str) 
     let sql = format!(
         "select {value} as {column}, count(*) as n from {from} group by 1 order by n desc, 1 limit {GROUPS_MAX}"
     );
-    Facet::from_rows(&request.query(&sql).await?, column)
+    Ok(Facet::from_rows(&request.query(&sql).await?, column))
 }
 
 /// Counts messages by service. This is a separate query because the service needs the fields, which the other columns
@@ -85,7 +79,7 @@ pub(super) async fn columns(request: &RequestContext, condition: &str) -> Result
     let rows =
         request.query(&format!("select {list}, count(*) as n from {from} group by {list} limit {GROUPS_MAX}")).await?;
     if rows.len() < GROUPS_MAX {
-        return COLUMNS.iter().map(|column| Facet::from_rows(&rows, column)).collect();
+        return Ok(COLUMNS.iter().map(|column| Facet::from_rows(&rows, column)).collect());
     }
     let each = COLUMNS.map(|column| count(request, column, column, &from));
     try_join_all(each).await
@@ -141,6 +135,6 @@ pub(super) async fn over_time(
     let at = request.calendar().bucket_sql(bucket_seconds, "timestamp");
     let sql = format!("select {at} as at, {column}, count(*) as n from messages where {condition} group by 1, 2");
     let rows = request.query(&sql).await?;
-    let total = rows.parse::<Count>()?.iter().map(|count| count.n).sum();
+    let total = rows.rows().map(|row| row["n"].count()).sum();
     Ok((rows, total))
 }

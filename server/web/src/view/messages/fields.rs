@@ -7,9 +7,9 @@ use crate::part::block;
 use crate::part::colour::severity_label;
 use crate::part::save::described;
 use crate::part::search::Search;
+use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain, without_colours};
-use crate::view::page::Page;
 use futures::join;
 use maud::{Markup, html};
 use metlog_reports::chart::Keys;
@@ -20,19 +20,13 @@ const FIELDS_MAX: usize = 60;
 /// The most characters that are shown of one value.
 const VALUE_CHARACTERS_MAX: usize = 60;
 
-pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
-    let request = request.clone();
-    let search = search.clone();
-    page.later("Fields", async move { Ok(lists(&request, &search).await) });
-}
-
-async fn lists(request: &RequestContext, search: &Search) -> Markup {
-    let condition = search.condition(request);
+pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Markup, ViewError> {
+    let condition = search.condition(&request);
     let (services, columns, tokens, fields) = join!(
-        facets::services(request, &condition),
-        facets::columns(request, &condition),
-        facets::tokens(request, &condition),
-        facets::fields(request, &condition, FIELDS_MAX)
+        facets::services(&request, &condition),
+        facets::columns(&request, &condition),
+        facets::tokens(&request, &condition),
+        facets::fields(&request, &condition, FIELDS_MAX)
     );
     // Each message has exactly one service, so the total over services is the number of messages.
     let is_sample = !services.as_ref().is_ok_and(|all| !all.is_cut && all.total <= SAMPLE);
@@ -45,21 +39,21 @@ async fn lists(request: &RequestContext, search: &Search) -> Markup {
         fields.sort_by_key(|field| is_added_by_library(&field.column));
         (fields, count - constant as u64)
     });
-    let exact = |facet: &Facet| html! { @if !is_constant(facet, total) { (list_of(request, search, facet, false)) } };
+    let exact = |facet: &Facet| html! { @if !is_constant(facet, total) { (list_of(&request, &search, facet, false)) } };
     let parts = [
         services.map(|services| exact(&services)),
         fields.map(|(fields, count)| html! {
             @if count > 0 { p.note.apart {
                 @if is_sample { "Fields in a sample, the newest " (grouped(SAMPLE)) " messages:" } @else { "Fields:" }
             } }
-            @for field in &fields { (list_of(request, search, field, is_sample)) }
+            @for field in &fields { (list_of(&request, &search, field, is_sample)) }
             @if count > fields.len() as u64 { p.note { (grouped(count - fields.len() as u64)) " more" } }
             @if count > 0 { p.note.apart { "Columns:" } }
         }),
         columns.map(|columns| html! { @for column in &columns { (exact(column)) } }),
         tokens.map(|tokens| html! { @if tokens.distinct > 0 { (exact(&tokens)) } }),
     ];
-    html! { @for part in parts { (part.unwrap_or_else(|error| block::error(&error))) } }
+    Ok(html! { @for part in parts { (part.unwrap_or_else(|error| block::error(&error))) } })
 }
 
 /// Returns true for a field that client libraries add automatically. The application's own fields are listed first.

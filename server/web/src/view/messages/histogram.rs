@@ -1,11 +1,11 @@
 //! The chart of message counts over time, by type or by severity. Dragging across the chart selects a time range.
 use super::facets;
 use crate::part::block;
-use crate::part::chart::{Chart, Links, Series, Shape};
+use crate::part::chart::{Links, Series, Shape};
 use crate::part::colour::severity_label;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::search::Search;
-use crate::query::{ResultSet, ViewError};
+use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::page::Page;
 use maud::{Markup, html};
@@ -22,47 +22,26 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
             a href=(request.here_with(&[("by", other)])) aria-current=[(other == by).then_some("true")] { "by " (other) }
         } }
     };
-    let asking = request.clone();
-    let searching = search.clone();
-    page.card("Over time", choice, async move { over_time(&asking, &searching, by).await });
+    page.card("Over time", choice, over_time(request.clone(), search.clone(), by));
 }
 
 /// Renders the chart of all messages by severity, for the overview.
 pub(in crate::view) async fn by_severity(request: RequestContext) -> Result<Markup, ViewError> {
-    over_time(&request, &Search::new(&request, super::PATH), "severity").await
+    over_time(request.clone(), Search::new(&request, super::PATH), "severity").await
 }
 
-async fn over_time(request: &RequestContext, search: &Search, by: &'static str) -> Result<Markup, ViewError> {
+async fn over_time(request: RequestContext, search: Search, by: &'static str) -> Result<Markup, ViewError> {
     let bucket = request.range.bucket_seconds(BUCKETS);
-    let (rows, total) = facets::over_time(request, &search.condition(request), by, bucket).await?;
-    let (chart, links) = chart(request, search, &rows, bucket, by)?;
-    Ok(html! {
-        (block::partial(rows.partial.as_deref()))
-        @if total > 0 {
-            p.note { strong { (counted(total, "message")) } ", in buckets of " (metlog_reports::number::span(bucket as f64)) ". Click a bar, or drag to zoom." }
-        }
-        @let cut = block::cut_ends(request, request.range.start, &chart.times, bucket);
-        (chart.show_buckets(chart.series.len(), &links, &[], cut))
-        (block::incomplete(request, request.range.start, &chart.times, bucket))
-    })
-}
-
-fn chart(
-    request: &RequestContext,
-    search: &Search,
-    rows: &ResultSet,
-    bucket: i64,
-    by: &'static str,
-) -> Result<(Chart, Links), ViewError> {
+    let (rows, total) = facets::over_time(&request, &search.condition(&request), by, bucket).await?;
     let pivot = Pivot { time: "at", name: Some(by), values: vec!["n"], bucket_seconds: bucket, missing: Missing::Zero };
-    let mut chart = pivot.chart_for(rows, request)?;
+    let mut chart = pivot.chart_for(&rows, &request)?;
     if by == "severity" {
         // Sort by severity number, which puts the most severe first.
         chart.series.sort_by(|one, two| one.name.cmp(&two.name));
     }
     let mut links = Links::by_name(&chart, bucket, |name| match name {
-        Some(name) => search.with(request, by, "=", name),
-        None => format!("{}#rows", super::rows::back(request, search)),
+        Some(name) => search.with(&request, by, "=", name),
+        None => format!("{}#rows", super::rows::back(&request, &search)),
     });
     if by == "severity" {
         chart.series.iter_mut().for_each(|series| series.name = severity_label(&series.name));
@@ -73,7 +52,14 @@ fn chart(
     chart.series = summed_up(std::mem::take(&mut chart.series));
     chart.caption = format!("Messages by {by} per {}", metlog_reports::number::span(bucket as f64));
     chart.shape = Shape::Stack;
-    Ok((chart, links))
+    Ok(html! {
+        @if total > 0 {
+            p.note { strong { (counted(total, "message")) } ", in buckets of " (metlog_reports::number::span(bucket as f64)) ". Click a bar, or drag to zoom." }
+        }
+        @let cut = block::cut_ends(&request, request.range.start, &chart.times, bucket);
+        (chart.show_buckets(chart.series.len(), &links, &[], cut))
+        (block::incomplete(&request, request.range.start, &chart.times, bucket))
+    })
 }
 
 /// Keeps the first [`SERIES_MAX`] series, which are the largest, and merges the rest into one if there are several.

@@ -66,9 +66,13 @@ fn read(batch: &RecordBatch, row: usize) -> Option<Message> {
 }
 
 impl Message {
+    fn column(&self, name: &str) -> Option<&Cell> {
+        self.columns.iter().find(|(other, _)| *other == name).map(|(_, cell)| cell)
+    }
+
     /// Returns the text of a scalar column.
     pub(super) fn text(&self, name: &str) -> String {
-        self.columns.iter().find(|(other, _)| *other == name).map(|(_, cell)| cell.text()).unwrap_or_default()
+        self.column(name).map(Cell::text).unwrap_or_default()
     }
 
     pub(super) fn field(&self, key: &str) -> Option<&str> {
@@ -159,14 +163,8 @@ impl Message {
                 html! { @for (key, value) in &self.fields { span.pair { (visible(key)) "=" b { (headline(value)) } } " " } }
             }
             _ => match column.strip_prefix("fields.") {
-                Some(key) => match self.field(key) {
-                    Some(value) => cell(value),
-                    None => html! { span.null { "–" } },
-                },
-                None => match self.columns.iter().find(|(name, _)| *name == column) {
-                    Some((_, cell)) => cell.show(),
-                    None => html! {},
-                },
+                Some(key) => self.field(key).map_or_else(|| html! { span.null { "–" } }, cell),
+                None => self.column(column).map(Cell::show).unwrap_or_default(),
             },
         }
     }

@@ -72,7 +72,7 @@ async fn show(request: RequestContext) -> Page {
     }
     page.if_empty(Searched::new(&request, Table::Messages, "filter").explain());
     histogram::part(&mut page, &request, &search);
-    fields::part(&mut page, &request, &search);
+    page.later("Fields", fields::lists(request, search));
     page.end();
     page
 }

@@ -1,14 +1,11 @@
 //! The card that groups a search's messages by pattern, and the switch between patterns and rows. A pattern is a
 //! payload with its numbers, IDs and addresses masked, such as `took <*>`.
 use super::{PATH, PATTERNS};
+use crate::part::patterns;
 use crate::part::search::Search;
-use crate::part::{block, patterns};
 use crate::request::RequestContext;
 use crate::view::page::Page;
 use maud::{Markup, html};
-
-/// The most patterns that the card lists.
-const PATTERNS_MAX: usize = 100;
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     let beside = html! {
@@ -17,10 +14,7 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     };
     let request = request.clone();
     let filter = search.filter.clone();
-    page.card("Patterns", beside, async move {
-        let table = patterns::table(&request, &filter, PATTERNS_MAX).await?;
-        Ok(table.unwrap_or_else(|| block::empty("No messages match.", "Change the filter, or choose a longer range.")))
-    });
+    page.card("Patterns", beside, async move { patterns::table(&request, &filter).await });
 }
 
 pub(super) fn switch(request: &RequestContext) -> Markup {

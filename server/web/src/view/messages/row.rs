@@ -6,10 +6,11 @@ use super::{PATH, context, rows};
 use crate::cell::time;
 use crate::part::block;
 use crate::part::search::Search;
+use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{self, visible};
 use crate::view::page::Page;
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::Html;
 use maud::{Markup, html};
 
 pub(super) async fn show(request: RequestContext) -> Page {
@@ -17,9 +18,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.script("messages.js");
     let search = Search::new(&request, PATH);
     page.now(html! { p { a href=(rows::back(&request, &search)) { "← All logs" } } });
-    let asking = request.clone();
-    let searching = search.clone();
-    page.later("Message", async move { Ok(fields(&asking, &searching, &find(&asking).await?)) });
+    page.later("Message", whole(request.clone()));
     page.card("Context", context::switch(&request), async move {
         let message = find(&request).await?;
         context::show(&request, &search, &message).await
@@ -28,15 +27,12 @@ pub(super) async fn show(request: RequestContext) -> Page {
 }
 
 /// Serves the message without the page frame, for expanding a row of the list.
-pub(super) async fn alone(request: RequestContext) -> Response {
-    let search = Search::new(&request, PATH);
-    let shown = async {
-        match find(&request).await {
-            Ok(message) => fields(&request, &search, &message),
-            Err(error) => block::error(&error),
-        }
-    };
-    Html(block::with_partial_banner(shown).await.into_string()).into_response()
+pub(super) async fn alone(request: RequestContext) -> Html<String> {
+    Html(block::build(whole(request)).await.into_string())
+}
+
+async fn whole(request: RequestContext) -> Result<Markup, ViewError> {
+    Ok(fields(&request, &Search::new(&request, PATH), &find(&request).await?))
 }
 
 fn fields(request: &RequestContext, search: &Search, message: &Message) -> Markup {

@@ -3,6 +3,7 @@ use super::message::{self, Message};
 use super::{PATH, ROW, lookup};
 use crate::cell::time;
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::part::search::Search;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -54,11 +55,8 @@ pub(super) fn toggled(request: &RequestContext, column: &str) -> String {
 }
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
-    let asking = request.clone();
-    let searching = search.clone();
-    page.card("Rows", html! { (choice(request)) (super::patterns::switch(request)) }, async move {
-        matching(&asking, &searching, &searching.condition(&asking)).await
-    });
+    let beside = html! { (choice(request)) (super::patterns::switch(request)) };
+    page.card("Rows", beside, matching(request.clone(), search.clone(), search.condition(request)));
 }
 
 fn choice(request: &RequestContext) -> Markup {
@@ -78,36 +76,33 @@ fn choice(request: &RequestContext) -> Markup {
 }
 
 /// Renders one page of the messages that meet an SQL condition.
-pub(super) async fn matching(request: &RequestContext, search: &Search, condition: &str) -> Result<Markup, ViewError> {
+pub(super) async fn matching(request: RequestContext, search: Search, condition: String) -> Result<Markup, ViewError> {
     let skip: usize = request.get("skip").and_then(|skip| skip.parse().ok()).unwrap_or(0).min(SKIP_MAX);
-    let (rows, scanned) = lookup::newest(request, condition, ROWS + 1, skip).await?;
+    let (rows, scanned) = lookup::newest(&request, &condition, ROWS + 1, skip).await?;
     let scanned =
         html! { @if let Some(scanned) = scanned { p.note.scanned { "Rows: " (block::scanned(scanned)) "." } } };
     let mut messages = message::of(&rows)?;
     let has_more = messages.len() > ROWS;
     messages.truncate(ROWS);
     if messages.is_empty() {
-        return Ok(html! { (block::partial(rows.partial.as_deref())) (nothing(skip, search)) (scanned) });
+        return Ok(html! { (nothing(skip, &search)) (scanned) });
     }
     Ok(html! {
-        (block::partial(rows.partial.as_deref()))
-        (table(request, search, &messages, None))
-        (pages(request, skip, messages.len(), has_more))
+        (table(&request, &search, &messages, None))
+        (pages(&request, skip, messages.len(), has_more))
         (scanned)
     })
 }
 
 fn nothing(skip: usize, search: &Search) -> Markup {
-    match (skip, search.filter.is_all()) {
-        (0, true) => block::empty(
-            "No messages in this time range.",
-            "Choose a longer range, or send something: metlog send \"hello\".",
-        ),
-        (0, false) => {
-            block::empty("No messages match.", "Remove a condition from the filter, or choose a longer range.")
+    let (what, advice) = match (skip, search.filter.is_all()) {
+        (0, true) => {
+            ("No messages in this time range.", "Choose a longer range, or send something: metlog send \"hello\".")
         }
-        _ => block::empty("No more messages.", ""),
-    }
+        (0, false) => ("No messages match.", "Remove a condition from the filter, or choose a longer range."),
+        _ => ("No more messages.", ""),
+    };
+    block::empty(what, advice)
 }
 
 /// Renders links to newer and older pages. The links pin the range, so that new messages do not shift the pages.
@@ -135,23 +130,15 @@ pub(super) fn table(request: &RequestContext, search: &Search, messages: &[Messa
     let cell = |message: &Message, column: &str| message.show(column, &search.filter, has_severity);
     // An empty column leaves its room to the message.
     columns.retain(|column| *column == "payload" || messages.iter().any(|message| !cell(message, column).0.is_empty()));
-    html! {
-        div.scroll tabindex="0" role="group" aria-label="Messages" {
-            table.data.list {
-                caption.sr { "Messages, newest first" }
-                thead { tr { th scope="col" { "time" } @for column in &columns {
-                    th scope="col" { (visible(if *column == "payload" { "message" } else { column })) }
-                } } }
-                tbody { @for message in messages {
-                    @let id = message.id();
-                    tr class=[(this == Some(&id)).then_some("this")] {
-                        td.t { a.row href=(address(request, search, message, &id)) { (time(message.timestamp)) } }
-                        @for column in &columns { td class=(class(column)) { (cell(message, column)) } }
-                    }
-                } }
-            }
+    let table = ScrollTable::new("Messages", "data list").caption("Messages, newest first").texts(["time"]);
+    let headings = columns.iter().map(|&column| visible(if column == "payload" { "message" } else { column }));
+    table.texts(headings).show(html! { @for message in messages {
+        @let id = message.id();
+        tr class=[(this == Some(&id)).then_some("this")] {
+            td.t { a.row href=(address(request, search, message, &id)) { (time(message.timestamp)) } }
+            @for column in &columns { td class=(class(column)) { (cell(message, column)) } }
         }
-    }
+    } })
 }
 
 fn class(column: &str) -> &'static str {

@@ -21,8 +21,6 @@ pub(super) fn show(request: &RequestContext, condition: &str) -> Page {
     values.push(time_zone(request.calendar()));
     let condition = fill(condition, &values).sql;
     let condition = format!("{} and ({condition})", request.range.condition("timestamp"));
-    let search = Search::new(request, PATH);
-    let request = request.clone();
-    page.later("Rows", async move { rows::matching(&request, &search, &condition).await });
+    page.later("Rows", rows::matching(request.clone(), Search::new(request, PATH), condition));
     page
 }

@@ -85,12 +85,8 @@ fn examples(status: &Snapshot, host: &str) -> Vec<Example> {
     let mut examples = joined("metlog").map(|to| of_clients(&to, joined("statsd").as_deref())).unwrap_or_default();
     if let Some((host, port)) = address(status, "statsd", host) {
         let code = format!("echo \"hello.hits:1|c\" > /dev/udp/{}/{port}", host.trim_matches(['[', ']']));
-        examples.push(Example {
-            title: "statsd",
-            install: None,
-            code,
-            note: "In bash. Any statsd client can use the same host and port.",
-        });
+        let note = "In bash. Any statsd client can use the same host and port.";
+        examples.push(Example { title: "statsd", install: None, code, note });
     }
     if let Some(to) = joined("otlp_http") {
         let scheme = if status.tls_keys.iter().any(|key| key == "otlp_http") { "https" } else { "http" };

@@ -1,6 +1,7 @@
 //! The card that lists every listener of the warehouse with its ledger, and the sum of the ledgers. A ledger is a
 //! listener's count of the messages that it has received, stored and lost.
 use crate::cell::time;
+use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
 use futures::future::{BoxFuture, FutureExt, Shared};
@@ -45,24 +46,19 @@ fn table(request: &RequestContext, mut status: FleetStatus) -> Markup {
         section.card #listeners {
             div.card-head { h2 { "Listeners" } a.note href=(all) { (counted(status.listeners.len() as u64, "listener")) " in SQL" } }
             @for warning in warnings.iter().take(WARNINGS_MAX) { p { span.badge.warn { "attention" } " " (visible(warning)) } }
-            div.scroll tabindex="0" role="group" aria-label="Listeners and their ledgers" { table.data {
-                thead { tr {
-                    @for head in ["listener", "state", "version", "last contact"] { th scope="col" { (head) } }
-                    th.n scope="col" { "lag" }
-                    @for (name, _) in fleet::counts() { th.n scope="col" { (name.replace('_', " ")) } }
+            @let table = ScrollTable::new("Listeners and their ledgers", "data")
+                .texts(["listener", "state", "version", "last contact"]).numbers(["lag"]);
+            (table.numbers(fleet::counts().into_iter().map(|(name, _)| name.replace('_', " "))).show(html! {
+                @for row in status.listeners.iter().take(LISTENERS_MAX) { tr {
+                    td { (visible(&row.name)) }
+                    td { span class=(badge(row)) { (row.state.name()) } }
+                    td { (visible(&row.report.version)) }
+                    td.t { (time(row.last_contact)) }
+                    td.n { (if row.report.lag_seconds > 0.0 { span(row.report.lag_seconds) } else { "none".to_owned() }) }
+                    (counts(&row.report.ledger))
                 } }
-                tbody {
-                    @for row in status.listeners.iter().take(LISTENERS_MAX) { tr {
-                        td { (visible(&row.name)) }
-                        td { span class=(badge(row)) { (row.state.name()) } }
-                        td { (visible(&row.report.version)) }
-                        td.t { (time(row.last_contact)) }
-                        td.n { (if row.report.lag_seconds > 0.0 { span(row.report.lag_seconds) } else { "none".to_owned() }) }
-                        (counts(&row.report.ledger))
-                    } }
-                    tr { td colspan="5" { strong { "total" } } (counts(&status.total)) }
-                }
-            } }
+                tr { td colspan="5" { strong { "total" } } (counts(&status.total)) }
+            }))
         }
     }
 }

@@ -13,6 +13,7 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
     let ledger = &status.ledger;
     let senders = || request.link("/explore", &[("sql", SENDERS_WITH_LOSSES)]);
     let loss = |name, count, unit, meaning, link: String| Loss { name, count, unit, meaning, link, is_wait: false };
+    let wait = |name, count, meaning, link| Loss { is_wait: true, ..loss(name, count, "messages", meaning, link) };
     let accepted = ledger.received.saturating_sub(ledger.rejected + ledger.filtered() + ledger.dropped);
     let stages = [
         Stage {
@@ -39,16 +40,12 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
             meaning: "messages and statsd values",
             losses: vec![
                 loss("rejected", ledger.rejected, "messages", "invalid or not allowed", request.link(REJECTED, &[])),
-                Loss {
-                    is_wait: true,
-                    ..loss(
-                        "filtered",
-                        ledger.filtered(),
-                        "messages",
-                        "left out by rules; not lost",
-                        request.link(super::volume::PATH, &[]),
-                    )
-                },
+                wait(
+                    "filtered",
+                    ledger.filtered(),
+                    "left out by rules; not lost",
+                    request.link(super::volume::PATH, &[]),
+                ),
                 loss("dropped", ledger.dropped, "messages", "no space in the journal", "#journal".to_owned()),
             ],
         },
@@ -57,10 +54,7 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
             count: Some(accepted),
             meaning: "safe on disk, visible to SQL",
             losses: vec![
-                Loss {
-                    is_wait: true,
-                    ..loss("held", ledger.held, "messages", "waiting to be stored; not lost", "#sinks".to_owned())
-                },
+                wait("held", ledger.held, "waiting to be stored; not lost", "#sinks".to_owned()),
                 loss(
                     "set aside",
                     ledger.set_aside,

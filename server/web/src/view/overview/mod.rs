@@ -22,6 +22,7 @@ use super::services::Health;
 use crate::cell::time;
 use crate::live::Snapshot;
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
@@ -130,16 +131,10 @@ fn add_state(
     let banner = is_allowed.then(|| state::Banner::read(request.clone(), status, listeners).boxed().shared());
     // Show pipeline trouble first and without waiting for a query, because the trouble may be why services look silent.
     if let Some(banner) = banner.clone() {
-        page.when_ready(banner.map(|banner| {
-            if banner.is_urgent() {
-                banner.show(true)
-            } else {
-                html! {}
-            }
-        }));
+        page.when_ready(banner.map(|banner| html! { @if banner.is_urgent() { (banner.show(true)) } }));
     }
     if let Some(health) = health {
-        page.when_ready(health.clone().incidents());
+        page.when_ready(health.clone().incidents(None));
     }
     if let Some(banner) = banner {
         let health = health.cloned();
@@ -183,12 +178,15 @@ fn add_pipeline(page: &mut Page, request: &RequestContext, listeners: fleet::Pen
         }
     }
     if request.site.pool.is_some() {
-        rates::cards(page, request);
+        page.begin("grid");
+        page.later("By type", rates::by(request.clone(), "type"));
+        page.later("By logger", rates::by(request.clone(), "logger"));
+        page.end();
         page.now(html! { p.note { a href=(request.link(volume::PATH, &[])) { "Which loggers and patterns take the most bytes" } } });
     }
     page.begin("grid three");
     if request.site.pool.is_some() {
-        rates::tables(page, request);
+        page.later("By table", rates::by_table(request.clone()));
     }
     if let Some(live) = &live {
         let status = live.snapshot();
@@ -236,15 +234,13 @@ async fn rejected(request: RequestContext) -> Page {
             // Raw input may contain anything, so only admins see the sample, as at /api/rejected.
             @if !request.rights.is_admin() { (block::empty("Only admins can see the sample.", "")) }
             @else if sample.is_empty() { (block::empty("No samples yet.", "The sample is cleared when the server restarts.")) } @else {
-                div.scroll tabindex="0" role="group" aria-label="Sample of rejected input" { table.data {
-                    thead { tr { th scope="col" { "received" } th scope="col" { "reason" } th scope="col" { "from" } th scope="col" { "first bytes" } } }
-                    tbody { @for row in &sample { tr {
-                        td.t { (time(row.received_at)) }
-                        td { code { (visible(&row.reason)) } }
-                        td { (visible(&row.source)) }
-                        td.mono { (visible(&row.text)) }
-                    } } }
-                } }
+                @let table = ScrollTable::new("Sample of rejected input", "data");
+                (table.texts(["received", "reason", "from", "first bytes"]).show(html! { @for row in &sample { tr {
+                    td.t { (time(row.received_at)) }
+                    td { code { (visible(&row.reason)) } }
+                    td { (visible(&row.source)) }
+                    td.mono { (visible(&row.text)) }
+                } } }))
             }
         }
     });

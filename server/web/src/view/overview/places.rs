@@ -1,9 +1,10 @@
 //! The Pipeline page's cards for the sinks (the destinations of stored data), the journal (which keeps data on disk
 //! until the sinks have it), and the senders.
-use crate::cell::time;
+use crate::cell::to_the_second;
 use crate::live::Snapshot;
 use crate::part::bars::track;
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::part::spark::spark;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -22,23 +23,21 @@ pub(super) fn sinks(status: &Snapshot) -> Markup {
     html! {
         section.card #sinks {
             div.card-head { h2 { "Sinks" } span.note { "where batches go" } }
-            div.scroll tabindex="0" role="group" aria-label="Sinks" { table.bars {
-                thead { tr { th scope="col" { "sink" } th scope="col" { "state" } th.n scope="col" { "lag" } th.n scope="col" { "waiting" } th.n scope="col" { "written" } th.n scope="col" { "failures" } } }
-                tbody { @for sink in &status.sinks { tr {
-                    th scope="row" { (sink.sink) }
-                    td {
-                        @match &sink.failing {
-                            Some(why) => { span.badge.bad { "failing" } " " span.note { (visible(why)) } }
-                            None if sink.lag_seconds > LATE_SECONDS => { span.badge.warn { "late" } }
-                            None => { span.badge.good { "good" } }
-                        }
+            @let table = ScrollTable::new("Sinks", "bars").texts(["sink", "state"]);
+            (table.numbers(["lag", "waiting", "written", "failures"]).show(html! { @for sink in &status.sinks { tr {
+                th scope="row" { (sink.sink) }
+                td {
+                    @match &sink.failing {
+                        Some(why) => { span.badge.bad { "failing" } " " span.note { (visible(why)) } }
+                        None if sink.lag_seconds > LATE_SECONDS => { span.badge.warn { "late" } }
+                        None => { span.badge.good { "good" } }
                     }
-                    td.n { (if sink.segments_waiting == 0 { "none".to_owned() } else { span(sink.lag_seconds) }) }
-                    td.n { (grouped(sink.segments_waiting)) }
-                    td.n { (grouped(sink.written)) }
-                    td.n { (grouped(sink.failures)) }
-                } } }
-            } }
+                }
+                td.n { (if sink.segments_waiting == 0 { "none".to_owned() } else { span(sink.lag_seconds) }) }
+                td.n { (grouped(sink.segments_waiting)) }
+                td.n { (grouped(sink.written)) }
+                td.n { (grouped(sink.failures)) }
+            } } }))
             p.note { "Lag is how long the oldest journal segment has waited for the sink. While a sink is unavailable, the journal keeps its undelivered data." }
         }
     }
@@ -77,17 +76,16 @@ pub(super) fn senders(request: &RequestContext, mut senders: Vec<SenderRow>) -> 
             @if senders.is_empty() {
                 (block::empty("No senders with sequence numbers yet.", "The client libraries and `metlog send` number their datagrams. statsd and JSON have no sequence numbers, so their losses cannot be counted per sender."))
             } @else {
-                div.scroll tabindex="0" role="group" aria-label="Senders" { table.data {
-                    thead { tr { th scope="col" { "logger" } th scope="col" { "host" } th.n scope="col" { "pid" } th.n scope="col" { "lost" } th.n scope="col" { "dropped" } th.n scope="col" { "out of order" } th.n scope="col" { "duplicates" } th.n scope="col" { "datagrams" } th scope="col" { "last seen" } } }
-                    tbody { @for sender in &senders { tr {
-                        td { (visible(&sender.logger)) }
-                        td { (visible(&sender.hostname)) }
-                        td.n { (sender.pid) }
-                        (count(sender.lost, true)) (count(sender.dropped, true)) (count(sender.late, false)) (count(sender.duplicates, false))
-                        td.n { (grouped(sender.datagrams)) }
-                        td.t { (time(sender.last_seen / 1_000_000 * 1_000_000)) }
-                    } } }
-                } }
+                @let table = ScrollTable::new("Senders", "data").texts(["logger", "host"])
+                    .numbers(["pid", "lost", "dropped", "out of order", "duplicates", "datagrams"]).texts(["last seen"]);
+                (table.show(html! { @for sender in &senders { tr {
+                    td { (visible(&sender.logger)) }
+                    td { (visible(&sender.hostname)) }
+                    td.n { (sender.pid) }
+                    (count(sender.lost, true)) (count(sender.dropped, true)) (count(sender.late, false)) (count(sender.duplicates, false))
+                    td.n { (grouped(sender.datagrams)) }
+                    td.t { (to_the_second(sender.last_seen)) }
+                } } }))
                 @if total > SENDERS_MAX { (block::truncated(SENDERS_MAX, Some(total as u64))) }
             }
         }

@@ -1,4 +1,5 @@
 //! The card that lists the servers taking part in distributed queries, with each server's share of the work.
+use crate::part::scroll::ScrollTable;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::fleet::{ServerRow, ServersStatus};
@@ -18,13 +19,10 @@ pub(super) fn card(status: &ServersStatus) -> Markup {
             @for warning in status.warnings().iter().take(WARNINGS_MAX) {
                 p { span.badge.warn { "attention" } " " (visible(warning)) }
             }
-            div.scroll tabindex="0" role="group" aria-label="Servers and their work" { table.data {
-                thead { tr {
-                    @for head in ["server", "address", "state", "version"] { th scope="col" { (head) } }
-                    @for head in ["coordinated", "assisted", "objects", "read", "share"] { th.n scope="col" { (head) } }
-                } }
-                tbody { @for server in &status.servers { (row(server, status.share(server))) } }
-            } }
+            @let table = ScrollTable::new("Servers and their work", "data")
+                .texts(["server", "address", "state", "version"])
+                .numbers(["coordinated", "assisted", "objects", "read", "share"]);
+            (table.show(html! { @for server in &status.servers { (row(server, status.share(server))) } }))
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The status banner: one word for the pipeline's state and, for each problem, what is wrong, since when, and where to
 //! read more.
 use super::fleet::PendingStatus;
-use crate::cell::time;
+use crate::cell::{time, to_the_second};
 use crate::live::Snapshot;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -24,14 +24,17 @@ enum State {
     Losing,
 }
 
+/// The anchor of a card with details on a problem, and the text of a link to the card.
+type Card = (&'static str, &'static str);
+
 /// One problem that the banner lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Wrong {
     what: String,
     /// When the problem began, in µs since 1970, if known.
     since: Option<i64>,
-    /// Where to read more: the anchor of a card, and the link's text.
-    read: (String, &'static str),
+    /// Where to read more.
+    read: Card,
 }
 
 /// The anchor for problems with alerts, which is on the Alerts page. All other anchors are on the Pipeline page.
@@ -45,7 +48,7 @@ const FLEET_TIMEOUT: Duration = Duration::from_secs(3);
 /// Returns one problem for all firing alerts, and one for a failing webhook. The card of alerts has the details.
 fn firing(rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wrong> {
     let firing = rules.iter().flat_map(|rule| &rule.alerts).filter(|alert| alert.phase == Phase::Firing);
-    let of_alerts = |what, since| Wrong { what, since, read: (ALERTS.to_owned(), "Alerts") };
+    let of_alerts = |what, since| Wrong { what, since, read: (ALERTS, "Alerts") };
     let count = firing.clone().count() as u64;
     let since = firing.map(|alert| alert.since).min();
     let fires = since.map(|since| of_alerts(format!("{} firing", counted(count, "alert")), Some(since)));
@@ -54,7 +57,7 @@ fn firing(rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wrong> {
 }
 
 fn in_fleet(what: String) -> Wrong {
-    Wrong { what, since: None, read: ("#listeners".to_owned(), "Listeners") }
+    Wrong { what, since: None, read: ("#listeners", "Listeners") }
 }
 
 /// Returns problems for listeners that are down or gone, and for any reason why the list of listeners may be
@@ -69,20 +72,16 @@ fn missing(fleet: &FleetStatus) -> Vec<Wrong> {
     warnings.into_iter().map(in_fleet).collect()
 }
 
-/// Lists each kind of loss as a count, a unit, a description, and the anchor and title of the card with details.
-fn losses(ledger: &Ledger) -> [(u64, &'static str, &'static str, &'static str, &'static str); 5] {
+/// Lists each kind of loss as a count, a unit, a description, and the card with details.
+fn losses(ledger: &Ledger) -> [(u64, &'static str, &'static str, Card); 5] {
+    const LEDGER: Card = ("#ledger", "Ledger");
+    const SENDERS: Card = ("#senders", "Senders");
     [
-        (
-            ledger.dropped_by_kernel,
-            "datagram",
-            "overflowed a receive buffer since the server started",
-            "#ledger",
-            "Ledger",
-        ),
-        (ledger.lost, "datagram", "never arrived, according to sequence numbers", "#senders", "Senders"),
-        (ledger.dropped, "message", "dropped for lack of journal space or memory", "#journal", "Journal"),
-        (ledger.dropped_by_clients, "message", "dropped by clients before sending", "#senders", "Senders"),
-        (ledger.set_aside, "message", "set aside for inspection; run `metlog recover` to retry", "#ledger", "Ledger"),
+        (ledger.dropped_by_kernel, "datagram", "overflowed a receive buffer since the server started", LEDGER),
+        (ledger.lost, "datagram", "never arrived, according to sequence numbers", SENDERS),
+        (ledger.dropped, "message", "dropped for lack of journal space or memory", ("#journal", "Journal")),
+        (ledger.dropped_by_clients, "message", "dropped by clients before sending", SENDERS),
+        (ledger.set_aside, "message", "set aside for inspection; run `metlog recover` to retry", LEDGER),
     ]
 }
 
@@ -95,16 +94,14 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
         .map(|problem| Wrong { what: problem.clone(), since: watch.since(problem), read: place_of(status, problem) })
         .collect();
     wrong.extend(missing(fleet));
-    let of_warehouse = |what| Wrong { what, since: None, read: ("#warehouse".to_owned(), "Warehouse") };
+    let of_warehouse = |what| Wrong { what, since: None, read: ("#warehouse", "Warehouse") };
     wrong.extend(watch.warehouse().borrow().warnings().into_iter().map(of_warehouse));
     wrong.extend(watch.merging().loss_warning().map(of_warehouse));
-    for ((count, noun, what, place, title), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total))
-    {
+    for ((count, noun, what, read), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total)) {
         if total > count && fleet.listeners.len() > usize::from(request.site.live.is_some()) {
             wrong.push(in_fleet(format!("across all listeners, {} {what}", counted(total, noun))));
         } else if count > 0 {
-            let what = format!("{} {what}", counted(count, noun));
-            wrong.push(Wrong { what, since: None, read: (place.to_owned(), title) });
+            wrong.push(Wrong { what: format!("{} {what}", counted(count, noun)), since: None, read });
         }
     }
     if let Some(alerts) = &request.site.alerts {
@@ -120,11 +117,11 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
 
 /// Returns the anchor and title of the card with details on a problem. A sink's problem starts with the sink's name,
 /// and any other problem concerns intake.
-fn place_of(status: &Snapshot, problem: &str) -> (String, &'static str) {
+fn place_of(status: &Snapshot, problem: &str) -> Card {
     let label = problem.split_once(": ").map(|(label, _)| label);
     match status.sinks.iter().any(|sink| label == Some(&sink.sink)) {
-        true => ("#sinks".to_owned(), "Sinks"),
-        false => ("#journal".to_owned(), "Journal and intake"),
+        true => ("#sinks", "Sinks"),
+        false => ("#journal", "Journal and intake"),
     }
 }
 
@@ -191,9 +188,9 @@ impl Banner {
                             li {
                                 (visible(what))
                                 @if let Some(since) = since {
-                                    " " span.note { "since " (time(since - since.rem_euclid(1_000_000))) }
+                                    " " span.note { "since " (to_the_second(*since)) }
                                 }
-                                " " a href=(link(&read.0)) { (read.1) }
+                                " " a href=(link(read.0)) { (read.1) }
                             }
                         } }
                     }
@@ -304,9 +301,9 @@ mod tests {
         let sinks = vec![SinkRow { sink: "graphite".to_owned(), ..SinkRow::default() }];
         let problems = vec!["graphite: connection refused".to_owned()];
         let (state, wrong) = judged(&Snapshot { ok: true, problems, sinks, ..Snapshot::default() });
-        assert_eq!((state, wrong[0].since, wrong[0].read.0.as_str()), (State::Attention, Some(7), "#sinks"));
+        assert_eq!((state, wrong[0].since, wrong[0].read.0), (State::Attention, Some(7), "#sinks"));
         let (state, wrong) =
             judged(&Snapshot { ok: false, problems: vec!["the journal is full".to_owned()], ..Snapshot::default() });
-        assert_eq!((state, wrong[0].read.0.as_str()), (State::Losing, "#journal"));
+        assert_eq!((state, wrong[0].read.0), (State::Losing, "#journal"));
     }
 }

@@ -4,6 +4,7 @@ mod read;
 
 use crate::part::bars::track;
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -50,29 +51,25 @@ async fn largest(request: RequestContext, columns: &'static [&'static str]) -> R
     let Some(total) = groups.rows().next().map(|row| row["total"].count().max(1) as f64) else {
         return Ok(block::empty("No messages in this time range.", ""));
     };
-    Ok(html! {
-        div.scroll tabindex="0" role="group" aria-label=(format!("Bytes by {keys}")) { table.data.volume {
-            thead { tr {
-                th scope="col" { (columns.join(" and ")) } th.n scope="col" { "bytes" } th.n scope="col" { "share" }
-                th.n scope="col" { "messages" } th scope="col" { "rule that would drop them" }
-            } }
-            tbody { @for row in groups.rows() { tr {
-                @let values = Vec::from_iter(columns.iter().map(|column| row[*column].text()));
-                @let filter = Vec::from_iter(columns.iter().zip(&values).map(|(column, value)| term(column, "=", value))).join(" ");
-                @let share = row["bytes"].count() as f64 / total;
-                td.pattern {
-                    a href=(request.link("/messages", &[("filter", &filter)])) {
-                        @for value in &values { div { (visible(if value.is_empty() { "(empty)" } else { value })) } }
-                    }
-                    (track(share))
-                }
-                td.n { (grouped(row["bytes"].count())) }
-                td.n { (with_unit(share, "ratio")) }
-                td.n { (grouped(row["n"].count())) }
-                td { pre { (rule(&values.join(" "), &filter)) } }
-            } } }
-        } }
-    })
+    let table = ScrollTable::new(format!("Bytes by {keys}"), "data volume")
+        .texts([columns.join(" and ")])
+        .numbers(["bytes", "share", "messages"])
+        .texts(["rule that would drop them"]);
+    Ok(table.show(html! { @for row in groups.rows() { tr {
+        @let values = Vec::from_iter(columns.iter().map(|column| row[*column].text()));
+        @let filter = Vec::from_iter(columns.iter().zip(&values).map(|(column, value)| term(column, "=", value))).join(" ");
+        @let share = row["bytes"].count() as f64 / total;
+        td.pattern {
+            a href=(request.link("/messages", &[("filter", &filter)])) {
+                @for value in &values { div { (visible(if value.is_empty() { "(empty)" } else { value })) } }
+            }
+            (track(share))
+        }
+        td.n { (grouped(row["bytes"].count())) }
+        td.n { (with_unit(share, "ratio")) }
+        td.n { (grouped(row["n"].count())) }
+        td { pre { (rule(&values.join(" "), &filter)) } }
+    } } }))
 }
 
 /// Returns the TOML for a rule that drops the messages matching `filter`. The rule is named after the first words of

@@ -1,5 +1,6 @@
 //! The card that shows how much the warehouse holds, and how far the merging of small objects into larger ones lags
 //! behind.
+use crate::part::scroll::ScrollTable;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::merge_status::{MergeStatus, Outlook};
@@ -22,12 +23,10 @@ pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) ->
                 @if merging.tables(status).iter().any(is_behind) { span.badge.warn { "attention" } " " }
                 (visible(&outlook.join(" ")))
             } }
-            @if !tables.is_empty() { div.scroll tabindex="0" role="group" aria-label="Warehouse" { table.data {
-                thead { tr {
-                    th scope="col" { "table" }
-                    @for head in ["size", "originals", "merged objects", "oldest data", "merge lag", "expired"] { th.n scope="col" { (head) } }
-                } }
-                tbody { @for (name, table) in &tables { tr {
+            @if !tables.is_empty() {
+                @let sizes = ScrollTable::new("Warehouse", "data").texts(["table"])
+                    .numbers(["size", "originals", "merged objects", "oldest data", "merge lag", "expired"]);
+                (sizes.show(html! { @for (name, table) in &tables { tr {
                     td { (visible(name)) }
                     td.n { (with_unit(table.bytes as f64, "bytes")) }
                     td.n { (grouped(table.originals)) }
@@ -35,8 +34,8 @@ pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) ->
                     td.n { (table.oldest.map(|oldest| Hour::of(oldest).date()).unwrap_or_default()) }
                     td.n { (span(status.merge_lag_seconds(table, now) as f64)) }
                     td.n { (with_unit(table.expired_bytes as f64, "bytes")) }
-                } } }
-            } } }
+                } } }))
+            }
         } }
     }
 }

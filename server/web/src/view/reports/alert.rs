@@ -1,5 +1,5 @@
 //! Shows a report's alert on the report's page: the current state, and the query for a chart with its threshold.
-use crate::cell::time;
+use crate::cell::to_the_second;
 use crate::part::alert::{self, badge, labels};
 use crate::part::bars::link_to;
 use crate::query::ViewError;
@@ -108,10 +108,6 @@ pub(super) async fn status(request: RequestContext, name: String, description: S
             @if current.len() > ALERTS_MAX { li { (current.len() - ALERTS_MAX) " more" } }
         }
     } }
-}
-
-fn to_the_second(at: Micros) -> Markup {
-    time(at - at.rem_euclid(1_000_000))
 }
 
 /// Reads the rows that a rule would compare at the time `at`, with the user's permissions.

@@ -124,19 +124,13 @@ impl ReportCatalog {
     }
 
     fn add_folder(&mut self, folder: &Path) {
-        let shown = folder.display().to_string();
+        let mut refuse = |why: String| self.add_broken(folder.display().to_string(), vec![Problem::from_message(why)]);
         let files = match files_in(folder) {
             Ok(files) => files,
-            Err(error) => {
-                return self
-                    .add_broken(shown, vec![Problem::from_message(format!("the directory cannot be read: {error}"))]);
-            }
+            Err(error) => return refuse(format!("the directory cannot be read: {error}")),
         };
         if files.len() > FILES_MAX {
-            self.add_broken(
-                shown,
-                vec![Problem::from_message(format!("has more than {FILES_MAX} files: the rest are ignored"))],
-            );
+            refuse(format!("has more than {FILES_MAX} files: the rest are ignored"));
         }
         for path in files.into_iter().take(FILES_MAX) {
             let file = path.display().to_string();

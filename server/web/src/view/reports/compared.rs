@@ -174,7 +174,7 @@ pub(super) async fn chart(request: &RequestContext, rule: &Rule, value: &Column)
         @if step > rule.window.max(rule.every) { p.banner.warn {
             "The points are " (seconds(step)) " apart, so the chart can miss a peak. Choose a shorter time range."
         } }
-        (chart.show_marked(chart.series.len(), &Links { bucket: step, ..Links::default() }, Some(&marks), &[]))
+        (chart.figure(chart.series.len(), &Links { bucket: step, ..Links::default() }, Some(&marks), &[], [false; 2]))
         (block::footnotes(html! { p.note {
             "Evaluated every " (seconds(step)) "."
             @if step > rule.every { " The alert is checked every " (seconds(rule.every)) ", so it can also fire in between." }

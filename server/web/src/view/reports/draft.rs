@@ -1,6 +1,6 @@
 //! The common part of the forms for reports and dashboards: the fields, saving and deleting. After a failure, the form
 //! is shown again with everything that the user typed.
-use crate::cell::time;
+use crate::cell::to_the_second;
 use crate::part::block;
 use crate::request::{RequestContext, pairs, segment};
 use crate::text::{visible, visible_lines, visible_plain};
@@ -253,7 +253,7 @@ impl Draft {
                 @if !self.history.is_empty() {
                     details.history { summary { "Earlier versions" } ul { @for (version, at) in &self.history { li {
                         a href=(request.link(&request.path, &[(EARLIER, &version.to_string())])) { "Version " (version) }
-                        ", " (time(at - at.rem_euclid(1_000_000)))
+                        ", " (to_the_second(*at))
                     } } } }
                 }
                 div.actions {
@@ -366,6 +366,6 @@ pub(in crate::view) fn deleted(request: &RequestContext, kind: Kind, last: &Item
 pub(in crate::view) fn saved_by(item: &Item) -> Markup {
     html! {
         "Saved " @if let Some(author) = &item.origin.author { "by " (visible_plain(author)) ", " }
-        (time(item.saved_at - item.saved_at.rem_euclid(1_000_000)))
+        (to_the_second(item.saved_at))
     }
 }

@@ -3,6 +3,7 @@ use super::catalog::ReportCatalog;
 use super::compared::{self, Values};
 use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
 use super::form::Purpose;
+use super::import::receivers;
 use super::threshold::{self, SUGGEST};
 use super::{alert, choices, dashboard, fields, form, pasted};
 use crate::part::block;
@@ -277,12 +278,6 @@ async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft
         Err(error) if !error.is_temporary => Err(vec![format!("alert: cannot be evaluated: {}", error.message)]),
         _ => Ok(report.text),
     }
-}
-
-/// Returns the names of the configured receivers.
-fn receivers(request: &RequestContext) -> Vec<String> {
-    let all = request.site.alerts.iter().flat_map(|alerts| alerts.receivers_for(&request.rights));
-    all.map(|receiver| receiver.name).collect()
 }
 
 /// Returns the request with the permissions that the draft's rule will run with.

@@ -118,7 +118,7 @@ impl Import<'_> {
 }
 
 /// Returns the names of the configured receivers, with the default one first.
-fn receivers(request: &RequestContext) -> Vec<String> {
+pub(super) fn receivers(request: &RequestContext) -> Vec<String> {
     let all = request.site.alerts.iter().flat_map(|alerts| alerts.receivers_for(&request.rights));
     let mut names = Vec::from_iter(all.map(|receiver| receiver.name));
     names.sort_by_key(|name| name != DEFAULT_RECEIVER);

@@ -185,7 +185,7 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Rep
         Some(chart) => described::file(request, chart, format),
         None => request.link_with_range("/explore/export", &[("format", format), query.pair()]),
     };
-    let copy = RequestContext { path: format!("{}/copy", request.path), ..request.clone() }.here_with(&[]);
+    let copy = request.moved_to(&format!("{}/copy", request.path), &[]);
     html! {
         p.actions {
             @if let Some(item) = &report.saved { (draft::edit_link(request, Kind::Report, item, "Edit")) }
@@ -229,10 +229,8 @@ fn add_result(
     let Some((rule, value)) = watched else { return };
     let request = request.clone();
     page.when_ready(async move {
-        let chart =
-            async { compared::chart(&request, &rule, &value).await.unwrap_or_else(|error| block::error(&error)) };
         let Ok(()) = is_unmarked.await else { return html! {} };
-        let chart = block::with_partial_banner(chart).await;
+        let chart = block::build(compared::chart(&request, &rule, &value)).await;
         html! { section.card #alert-values {
             div.card-head { h2 { "What the alert compares" } (block::extras("the alert")) }
             (chart)
@@ -319,7 +317,7 @@ async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> 
     let notes = html! { (notes) (origin.incomplete(&rows)) };
     let drawn = match settings.kind == ChartKind::Number || (settings.kind == ChartKind::Auto && number::is_one(&rows))
     {
-        true => Some(number::draw(&settings, &rows, &origin, query).await?),
+        true => Some(number::draw(&settings, &rows, &origin).await?),
         false => draw::chart(report, &rows, &origin)?,
     };
     let left_out = drawn.as_ref().and_then(|drawn| match drawn.left_out(&rows).join(", ").as_str() {

@@ -4,14 +4,13 @@ use crate::cell::Cell;
 use crate::part::measure::periods;
 use crate::part::pivot::{Missing, Pivot, spread};
 use crate::part::source::Origin;
-use crate::part::style::{Style, temporal_comparison, temporal_tile};
+use crate::part::style::{temporal_comparison, temporal_tile};
 use crate::part::suggest::{Drawn, columns_of, is_text, is_time};
 use crate::query::{ResultSet, ViewError};
 use arrow::datatypes::DataType;
 use maud::{Markup, html};
 use metlog_reports::bucket;
 use metlog_reports::report::Chart;
-use metlog_reports::statement::Statement;
 
 /// The most numbers that are shown for one result.
 const NUMBERS_MAX: usize = 12;
@@ -21,12 +20,7 @@ pub(super) fn is_one(rows: &ResultSet) -> bool {
     rows.len() == 1 && rows.schema.fields().len() == 1 && columns_of(rows, DataType::is_numeric).len() == 1
 }
 
-pub(super) async fn draw(
-    chart: &Chart,
-    rows: &ResultSet,
-    origin: &Origin<'_>,
-    query: &Statement,
-) -> Result<Drawn, ViewError> {
+pub(super) async fn draw(chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Drawn, ViewError> {
     let (values, time) = values_and_time(chart, rows);
     if values.is_empty() {
         return Err(ViewError::new("this type of chart needs a column of numbers, and the result has none"));
@@ -41,7 +35,7 @@ pub(super) async fn draw(
             let pivot = Pivot { time, name, values: values.clone(), bucket_seconds: step, missing: Missing::Gap };
             (over_time(chart, rows, origin, &pivot)?, false)
         }
-        None => (compared(&Style::from_chart(chart), rows, origin, query, (name, &values)).await, true),
+        None => (compared(rows, origin, (name, &values)).await, true),
     };
     let markup = html! { div.big-numbers { @for tile in tiles.iter().take(NUMBERS_MAX) { (tile) } } };
     let columns = values.into_iter().chain(name).chain(time);
@@ -86,7 +80,7 @@ fn over_time(
     let end = request.range.end.min(request.now);
     let tiles = drawn.series.iter().take(NUMBERS_MAX).filter_map(|series| {
         let points = Vec::from_iter(drawn.times.iter().copied().zip(series.values.iter().copied()));
-        Style::from_chart(chart).summary(chart.summary, &origin.legend(pivot, &series.name), &points, length, end)
+        origin.style.summary(chart.summary, &origin.legend(pivot, &series.name), &points, length, end)
     });
     Ok(tiles.collect())
 }
@@ -114,13 +108,8 @@ fn named(rows: &ResultSet, (name, values): (Option<&str>, &[&str])) -> Vec<Named
     of_row.collect()
 }
 
-async fn compared(
-    style: &Style,
-    rows: &ResultSet,
-    origin: &Origin<'_>,
-    query: &Statement,
-    columns: (Option<&str>, &[&str]),
-) -> Vec<Markup> {
+async fn compared(rows: &ResultSet, origin: &Origin<'_>, columns: (Option<&str>, &[&str])) -> Vec<Markup> {
+    let Origin { style, statement: query, .. } = origin;
     let [_, before] = periods(origin.request);
     let names = query.language.names(&query.text);
     let earlier = match names.contains(&"from") && names.contains(&"to") {

@@ -1,6 +1,6 @@
 //! Converts a Prometheus alerting rule, pasted as YAML in place of a query, into the fields of the report form.
 use super::draft::Fields;
-use super::form::{self, ANY};
+use super::form;
 use metlog_reports::parameter::may_be_text;
 use metlog_reports::report::{Problem, RuleFile};
 use metlog_reports::statement::Language;
@@ -48,7 +48,7 @@ pub(super) fn adopt(fields: &Fields) -> Result<Option<Fields>, Error> {
 
 /// Returns true if `$name` is only text in the PromQL of an alert, and so must not become a new parameter.
 pub(super) fn is_plain_text(fields: &Fields, name: &str) -> bool {
-    let is_alert = fields.get("alert.comparison") == ANY || fields.text("alert.threshold").is_some();
+    let is_alert = form::has_alert(fields);
     let is_declared = fields.0.iter().any(|(field, _)| field.starts_with(&format!("parameters.{name}.")));
     is_alert && !is_declared && form::language(fields) == Language::Promql && may_be_text(fields.get("sql"), name)
 }

@@ -5,6 +5,7 @@ mod read;
 use super::PATH;
 use crate::part::bars::track;
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -23,39 +24,36 @@ pub(super) async fn show(request: RequestContext) -> Page {
         p.note { "A series is a name with its kind and tags. Each costs memory in the listener and rows in the store. Compared with the previous " (length) "." }
     });
     page.begin("grid pairs");
-    let asking = request.clone();
-    page.later("Names with the most series", async move { names(&asking).await });
-    let asking = request.clone();
-    page.later("Tags with the most values", async move { tags(&asking).await });
+    page.later("Names with the most series", names(request.clone()));
+    page.later("Tags with the most values", tags(request.clone()));
     if Table::from_name("samples").is_some() {
-        let asking = request.clone();
-        page.later("Remote write: names with the most series", async move { sample_names(&asking).await });
-        page.later("Remote write: labels with the most values", async move { sample_labels(&request).await });
+        page.later("Remote write: names with the most series", sample_names(request.clone()));
+        page.later("Remote write: labels with the most values", sample_labels(request));
     }
     page.end();
     page
 }
 
-async fn names(request: &RequestContext) -> Result<Markup, ViewError> {
-    table("name", "series", &read::names(request).await?, |Counted { name, kind, .. }| {
+async fn names(request: RequestContext) -> Result<Markup, ViewError> {
+    table("name", "series", &read::names(&request).await?, |Counted { name, kind, .. }| {
         let link = request.link(PATH, &[("name", name)]);
         html! { a href=(link) { (visible(name)) } " " span.note { (visible(kind)) } }
     })
 }
 
-async fn tags(request: &RequestContext) -> Result<Markup, ViewError> {
-    table("tag", "values", &read::tags(request).await?, |Counted { name, used_in, .. }| {
+async fn tags(request: RequestContext) -> Result<Markup, ViewError> {
+    table("tag", "values", &read::tags(&request).await?, |Counted { name, used_in, .. }| {
         let link = request.link(PATH, &[("find", &term(&format!("tags.{name}"), "~", ""))]);
         html! { a href=(link) { (visible(name)) } " " span.note { "in " (counted(*used_in, "name")) } }
     })
 }
 
-async fn sample_names(request: &RequestContext) -> Result<Markup, ViewError> {
-    table("name", "series", &read::sample_names(request).await?, |row| visible(&row.name))
+async fn sample_names(request: RequestContext) -> Result<Markup, ViewError> {
+    table("name", "series", &read::sample_names(&request).await?, |row| visible(&row.name))
 }
 
-async fn sample_labels(request: &RequestContext) -> Result<Markup, ViewError> {
-    table("label", "values", &read::sample_labels(request).await?, |row| {
+async fn sample_labels(request: RequestContext) -> Result<Markup, ViewError> {
+    table("label", "values", &read::sample_labels(&request).await?, |row| {
         html! { (visible(&row.name)) " " span.note { "in " (grouped(row.used_in)) " series" } }
     })
 }
@@ -72,23 +70,19 @@ fn growth(now: u64, before: u64) -> (String, bool) {
 
 fn table(head: &str, unit: &str, rows: &ResultSet, label: impl Fn(&Counted) -> Markup) -> Result<Markup, ViewError> {
     let found: Vec<Counted> = rows.parse()?;
-    let partial = block::partial(rows.partial.as_deref());
     let most = found.iter().map(|row| row.now).max().unwrap_or(1).max(1) as f64;
     if found.is_empty() {
-        return Ok(html! { (partial) (block::empty("No data in this time range.", "")) });
+        return Ok(block::empty("No data in this time range.", ""));
     }
     Ok(html! {
-        (partial)
-        div.scroll tabindex="0" role="group" aria-label={ (unit) " by " (head) } { table.bars {
-            thead { tr { th scope="col" { (head) } th.n scope="col" { (unit) } th.n scope="col" { "before" } th.n scope="col" { "change" } } }
-            tbody { @for row in &found { tr {
-                @let (words, is_much) = growth(row.now, row.before);
-                th scope="row" { (label(row)) (track(row.now as f64 / most)) }
-                td.n { (grouped(row.now)) }
-                td.n { (grouped(row.before)) }
-                td.n { @if is_much { strong { "! " (words) } } @else { (words) } }
-            } } }
-        } }
+        @let table = ScrollTable::new(format!("{unit} by {head}"), "bars").texts([head]);
+        (table.numbers([unit, "before", "change"]).show(html! { @for row in &found { tr {
+            @let (words, is_much) = growth(row.now, row.before);
+            th scope="row" { (label(row)) (track(row.now as f64 / most)) }
+            td.n { (grouped(row.now)) }
+            td.n { (grouped(row.before)) }
+            td.n { @if is_much { strong { "! " (words) } } @else { (words) } }
+        } } }))
         @if found.len() == ROWS_MAX { p.note { "The first " (ROWS_MAX) "." } }
     })
 }

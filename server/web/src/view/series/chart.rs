@@ -9,35 +9,28 @@ use crate::part::search::names::resolve_address;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_read::filter::term;
 use metlog_reports::chart::{Description, Keys};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
 
-pub(super) fn part(page: &mut Page, request: &RequestContext, choice: &Choice) {
-    let request = request.clone();
-    let choice = choice.clone();
-    page.later("Chart", async move { all(&request, &choice).await });
-}
-
-async fn all(request: &RequestContext, choice: &Choice) -> Result<Markup, ViewError> {
-    let names = names::drawn(request, choice).await?;
-    let tags = names::tags(request, &names).await.unwrap_or_default();
+pub(super) async fn all(request: RequestContext, choice: Choice) -> Result<Markup, ViewError> {
+    let names = names::drawn(&request, &choice).await?;
+    let tags = names::tags(&request, &names).await.unwrap_or_default();
     let mut shown = Vec::new();
     for keys in describe(&choice.keys, &names) {
         // A chart that fails must not hide the others.
-        shown.push(one(request, &keys).await.unwrap_or_else(|error| block::error(&error)));
+        shown.push(one(&request, &keys).await.unwrap_or_else(|error| block::error(&error)));
     }
     Ok(html! {
-        (choice.form(request, &names, &tags))
+        (choice.form(&request, &names, &tags))
         div.redrawn {
             @if names.is_empty() { (block::empty("Nothing to plot.", "Choose names from the list.")) }
             @else if choice.names.is_empty() {
                 p.note { "Showing the most active metrics. Choose others from the list." }
             }
-            @else { (ratios(request, choice, &names)) }
+            @else { (ratios(&request, &choice, &names)) }
             @for chart in shown { (chart) }
         }
     })

@@ -67,11 +67,7 @@ impl Choice {
             Some(at) => drop(names.remove(at)),
             None => names.push(name),
         }
-        let others = request
-            .parameters
-            .iter()
-            .filter(|(key, _)| key != "name" && key != "per")
-            .map(|(key, value)| (key.as_str(), value.as_str()));
+        let others = borrowed(&request.parameters).into_iter().filter(|(key, _)| !matches!(*key, "name" | "per"));
         address(PATH, others.chain(names.into_iter().map(|name| ("name", name))))
     }
 

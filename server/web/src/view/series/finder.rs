@@ -5,7 +5,6 @@ use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_reports::number::grouped;
 use std::collections::BTreeMap;
@@ -14,12 +13,6 @@ use std::collections::BTreeMap;
 const LIST_MAX: usize = 40;
 /// The most branches, and the most names, that one level of the tree shows.
 const SHOWN_MAX: usize = 300;
-
-pub(super) fn part(page: &mut Page, request: &RequestContext, choice: &Choice) {
-    let asking = request.clone();
-    let choosing = choice.clone();
-    page.later("Names", async move { names(&asking, &choosing).await });
-}
 
 /// The children of one node of the tree: branches with the number of names below, and names with their kinds.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -43,8 +36,8 @@ fn level(names: &[(String, String)], under: &str, is_list: bool) -> Level {
     level
 }
 
-async fn names(request: &RequestContext, choice: &Choice) -> Result<Markup, ViewError> {
-    let found = found(request, &choice.filter).await?;
+pub(super) async fn names(request: RequestContext, choice: Choice) -> Result<Markup, ViewError> {
+    let found = found(&request, &choice.filter).await?;
     let names: Vec<_> = found.into_iter().map(|it| (it.name, it.kind)).collect();
     let is_list = names.len() <= LIST_MAX;
     let under = if is_list { "" } else { choice.under.as_str() };
@@ -59,12 +52,12 @@ async fn names(request: &RequestContext, choice: &Choice) -> Result<Markup, View
         });
     }
     Ok(html! {
-        @if !under.is_empty() { (crumbs(request, under)) }
+        @if !under.is_empty() { (crumbs(&request, under)) }
         ul.tree {
             @for (branch, count) in level.branches.iter().take(SHOWN_MAX) {
                 li { a.branch href=(request.here_with(&[("under", &format!("{under}{branch}"))])) { (visible(branch)) } span.note { (grouped(*count as u64)) } }
             }
-            @for (name, kind) in level.leaves.iter().take(SHOWN_MAX) { (leaf(request, choice, name, kind, under)) }
+            @for (name, kind) in level.leaves.iter().take(SHOWN_MAX) { (leaf(&request, &choice, name, kind, under)) }
         }
         @if level.branches.len().max(level.leaves.len()) > SHOWN_MAX { p.note { "More than " (SHOWN_MAX) ": search for a part of the name." } }
         @if names.len() >= READ_MAX { (block::truncated(names.len(), None)) }

@@ -41,8 +41,8 @@ async fn show(request: RequestContext) -> Page {
         return page;
     }
     page.begin("series");
-    chart::part(&mut page, &request, &choice);
-    finder::part(&mut page, &request, &choice);
+    page.later("Chart", chart::all(request.clone(), choice.clone()));
+    page.later("Names", finder::names(request.clone(), choice));
     page.if_empty(Searched::new(&request, Table::Metrics, "find").explain());
     page.end();
     page

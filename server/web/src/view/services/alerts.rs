@@ -2,6 +2,7 @@
 use super::service::{Service, is_under};
 use crate::part::alert::report_link;
 use crate::part::alert::{self, labels};
+use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::sql::string;
@@ -9,7 +10,7 @@ use metlog_read::service::{OWNER_TAGS, rules};
 use metlog_reports::alert::{Alert, Phase, Rule};
 use metlog_reports::parameter::Value;
 
-pub(super) async fn card(service: &Service) -> Markup {
+pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
     let request = &service.request;
     let all = alert::with_silences(request).await;
     let rows = html! { @for (name, state, rule) in all {
@@ -27,10 +28,10 @@ pub(super) async fn card(service: &Service) -> Markup {
             td.wide { a href=(link) { (visible(&state.title)) } }
         } }
     } };
-    match rows.0.is_empty() {
+    Ok(match rows.0.is_empty() {
         true => rows,
         false => super::table("Alerts of this service", &["state", "alert"], &[], &[], rows),
-    }
+    })
 }
 
 /// Returns true if a parameter or a string in the rule's SQL names the service or one of the service's metrics.

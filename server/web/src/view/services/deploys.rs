@@ -1,9 +1,10 @@
 //! Finds deploys (changes of a service's version), for the overview's card and for the marks on charts.
 use super::activity::Activity;
 use super::service::Service;
-use crate::cell::time;
+use crate::cell::to_the_second;
 use crate::part::block;
 use crate::part::measure::with_lead_up;
+use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
@@ -45,17 +46,13 @@ pub(super) fn marks(deploys: &[Deploy]) -> Markup {
 
 /// Serves the deploys as JSON, for charts on pages that do not embed them. `service` parameters limit the result to
 /// these services.
-pub(super) async fn as_json(request: RequestContext) -> Response {
+pub(super) async fn as_json(request: RequestContext) -> Result<Response, ViewError> {
     let services: Vec<&str> = request.all("service").collect();
     let activity = Activity::new(&request, services.first().copied().filter(|_| services.len() == 1));
     let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
-    match find(&request, &activity).await {
-        Ok(mut deploys) => {
-            deploys.retain(|deploy| services.len() < 2 || services.contains(&deploy.service.as_str()));
-            (headers, for_charts(&deploys)).into_response()
-        }
-        Err(error) => (error.status(), error.message).into_response(),
-    }
+    let mut deploys = find(&request, &activity).await?;
+    deploys.retain(|deploy| services.len() < 2 || services.contains(&deploy.service.as_str()));
+    Ok((headers, for_charts(&deploys)).into_response())
 }
 
 /// Renders the overview's card of recent deploys.
@@ -66,20 +63,18 @@ pub(super) fn card(request: &RequestContext, deploys: &[Deploy]) -> Markup {
     }
     html! {
         (marks(deploys))
-        div.scroll tabindex="0" role="group" aria-label="Recent deploys" { table.data {
-            thead { tr { @for head in ["service", "version", "time"] { th scope="col" { (head) } } } }
-            tbody { @for deploy in deploys.iter().take(LISTED_MAX) { tr {
-                td.t {
-                    (Service::new(request, &deploy.service).link())
-                    @if !deploy.environment.is_empty() { " " span.note { (visible(&deploy.environment)) } }
-                }
-                td {
-                    span.note { (visible(&deploy.from)) " → " } strong { (visible(&deploy.to)) }
-                    @if deploy.is_rollback { " " span.badge { "rollback" } }
-                }
-                td.t { (time(deploy.at - deploy.at.rem_euclid(1_000_000))) }
-            } } }
-        } }
+        @let table = ScrollTable::new("Recent deploys", "data").texts(["service", "version", "time"]);
+        (table.show(html! { @for deploy in deploys.iter().take(LISTED_MAX) { tr {
+            td.t {
+                (Service::new(request, &deploy.service).link())
+                @if !deploy.environment.is_empty() { " " span.note { (visible(&deploy.environment)) } }
+            }
+            td {
+                span.note { (visible(&deploy.from)) " → " } strong { (visible(&deploy.to)) }
+                @if deploy.is_rollback { " " span.badge { "rollback" } }
+            }
+            td.t { (to_the_second(deploy.at)) }
+        } } }))
         @if deploys.len() > LISTED_MAX { p.note { "The latest " (LISTED_MAX) " of " (deploys.len()) "." } }
     }
 }

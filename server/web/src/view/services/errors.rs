@@ -4,7 +4,7 @@ mod read;
 
 use super::one::Data;
 use super::service::ERRORS;
-use crate::cell::time;
+use crate::cell::to_the_second;
 use crate::part::measure::{Measure, Periods, Unit};
 use crate::query::ViewError;
 use crate::text::visible;
@@ -68,9 +68,8 @@ fn table(what: &str, groups: &[Group], describe: impl Fn(&Group) -> (Markup, Per
         @let (title, links) = describe(row);
         td.pattern { (title) }
         (Measure { unit: Unit::Count, values: [row.n, row.before].map(|count| Some(count as f64)), links }.cell())
-        @for at in [row.earliest, row.latest] {
-            td.t { (time(at - at.rem_euclid(1_000_000))) }
-        }
+        td.t { (to_the_second(row.earliest)) }
+        td.t { (to_the_second(row.latest)) }
     } } };
     Some(html! {
         (super::table(&format!("Errors in {what}"), &["error"], &[what], &["first seen", "last seen"], body))

@@ -1,5 +1,6 @@
 //! Renders the table of services, for both the Services page (the whole time range) and the overview (the last
 //! minutes).
+use crate::part::scroll::ScrollTable;
 use crate::part::spark::spark;
 use maud::{Markup, html};
 
@@ -9,14 +10,8 @@ pub(super) const CHARTED: [&str; 3] = ["errors", "p95", "rate"];
 /// Renders the table around `rows`. `first` is the heading of the column of names, `rate` is the heading of the rate,
 /// and `last` has the headings of the columns after the sparklines.
 pub(super) fn show(caption: &str, [first, rate]: [&str; 2], last: &[&str], rows: Markup) -> Markup {
-    html! { div.scroll tabindex="0" role="group" aria-label=(caption) { table.data.health {
-        thead { tr {
-            th scope="col" { (first) }
-            @for heading in ["error rate", "p95", rate] { th scope="col" colspan="2" { (heading) } }
-            @for heading in last { th scope="col" { (heading) } }
-        } }
-        tbody { (rows) }
-    } } }
+    let charted = html! { @for heading in ["error rate", "p95", rate] { th scope="col" colspan="2" { (heading) } } };
+    ScrollTable::new(caption, "data health").texts([first]).cells(charted).texts(last).show(rows)
 }
 
 /// Renders the cell with the sparkline of one of the [`CHARTED`] numbers. The cell is blank without values.

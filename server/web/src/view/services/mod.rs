@@ -33,6 +33,7 @@ mod versions;
 
 pub(super) use health::Health;
 
+use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
@@ -80,16 +81,7 @@ pub(super) fn home_page(request: &RequestContext) -> Option<Page> {
 /// Renders a table around `rows`. The headings are `first`, then `numbers`, which are aligned like numbers, and then
 /// `last`.
 fn table(caption: &str, first: &[&str], numbers: &[&str], last: &[&str], rows: Markup) -> Markup {
-    html! {
-        div.scroll tabindex="0" role="group" aria-label=(caption) { table.data.measures {
-            thead { tr {
-                @for heading in first { th scope="col" { (heading) } }
-                @for heading in numbers { th.n scope="col" { (heading) } }
-                @for heading in last { th scope="col" { (heading) } }
-            } }
-            tbody { (rows) }
-        } }
-    }
+    ScrollTable::new(caption, "data measures").texts(first).numbers(numbers).texts(last).show(rows)
 }
 
 impl Service {

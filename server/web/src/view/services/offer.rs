@@ -1,7 +1,7 @@
 //! The links "Alert on this" and "Add to dashboard" below a service's charts, and the chart descriptions that the links
 //! save.
 use super::service::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS, Service, Source};
-use crate::part::save::{self, Forms, described};
+use crate::part::save::{self, described};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::reports::threshold::{SUGGEST, Suggestion};
@@ -17,8 +17,8 @@ pub(super) enum Subject {
     ErrorMessages,
 }
 
-/// Renders both links, or nothing for users who cannot save.
-pub(super) fn links(request: &RequestContext, Forms { panel, alert }: Forms<'_>) -> Markup {
+/// Renders both links, with the initial fields of their forms, or nothing for users who cannot save.
+pub(super) fn links(request: &RequestContext, panel: &[(&str, &str)], alert: &[(&str, &str)]) -> Markup {
     html! { @if request.rights.can_edit() { p.offers {
         (save::alert_link(request, alert))
         (save::panel_link(request, panel))
@@ -51,7 +51,7 @@ pub(super) fn of_chart(
     };
     alert.push(("alert.comparison".to_owned(), comparison.to_owned()));
     alert.push((SUGGEST.to_owned(), suggestion.to_json()));
-    Ok(links(&service.request, Forms { panel: &described::borrowed(&panel), alert: &described::borrowed(&alert) }))
+    Ok(links(&service.request, &described::borrowed(&panel), &described::borrowed(&alert)))
 }
 
 fn describe(service: &Service, source: Option<&Source>, subject: Subject, percentiles: &str) -> Keys {

@@ -6,34 +6,21 @@ use super::totals::{ByName, Groups, Rows, Totals};
 use super::{alerts, dependencies, errors, losses, runtime, tables, trends, users, versions};
 use crate::part::block;
 use crate::part::measure::Periods;
+use crate::partial::SharedQuery;
 use crate::query::ViewError;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::reports::edit::NEW_ALERT;
-use futures::future::{BoxFuture, FutureExt, Shared};
 use futures::try_join;
 use maud::{Markup, html};
 use metlog_read::service::OF_MESSAGE;
 
 const USERS: &str = "Unique users per day";
 
-/// A query that runs once, when a card first needs the result.
-#[derive(Clone)]
-pub(super) struct SharedQuery(Shared<BoxFuture<'static, Result<Groups, ViewError>>>);
-
-impl SharedQuery {
-    fn new(service: &Service, rows: Rows, by: &str) -> SharedQuery {
-        let service = service.clone();
-        let by = by.to_owned();
-        SharedQuery(async move { rows.totals(&service.request, &service.periods, &by).await }.boxed().shared())
-    }
-
-    pub(super) async fn get(&self) -> Result<Groups, ViewError> {
-        let groups = self.0.clone().await?;
-        // Report a partial result again, because the shared query reports only to the card that happened to run it.
-        crate::partial::note(groups.partial.as_deref());
-        Ok(groups)
-    }
+fn shared_totals(service: &Service, rows: Rows, by: &str) -> SharedQuery<Groups> {
+    let service = service.clone();
+    let by = by.to_owned();
+    SharedQuery::new(async move { rows.totals(&service.request, &service.periods, &by).await })
 }
 
 /// A service, and the totals that the service's cards share.
@@ -41,15 +28,15 @@ impl SharedQuery {
 pub(super) struct Data {
     pub(super) service: Service,
     /// Messages, grouped by the buckets of the charts.
-    pub(super) messages: SharedQuery,
+    pub(super) messages: SharedQuery<Groups>,
     /// All spans by operation.
-    pub(super) operations: SharedQuery,
+    pub(super) operations: SharedQuery<Groups>,
     /// Counters and timers by name.
-    metrics: SharedQuery,
+    metrics: SharedQuery<Groups>,
     /// The spans that serve a request, in one group.
-    request_spans: SharedQuery,
+    request_spans: SharedQuery<Groups>,
     /// The lines of access logs, in one group.
-    access_log: SharedQuery,
+    access_log: SharedQuery<Groups>,
 }
 
 impl Data {
@@ -64,7 +51,7 @@ impl Data {
         }
         let timed = Requests::from_timers(&timers, &counters);
         if has_spans && let Some((_, totals)) = self.request_spans.get().await?.by_name().pop_first() {
-            return Ok(Some(Requests::from_spans(totals).or_more_complete(timed)));
+            return Ok(Some(Requests::new(Source::Spans, totals).or_more_complete(timed)));
         }
         if let Some((_, totals)) = self.access_log.get().await?.by_name().pop_first() {
             return Ok(Some(Requests::new(Source::AccessLog, totals)));
@@ -84,29 +71,23 @@ impl Data {
 pub(super) fn page(service: Service) -> Page {
     let mut page = service.request.page(service.name.clone());
     page.now(links(&service));
+    let bucket = trends::bucket(&service.request, "timestamp");
     let data = Data {
-        messages: SharedQuery::new(
-            &service,
-            Rows::Messages(service.rows("")),
-            &trends::bucket(&service.request, "timestamp"),
-        ),
-        operations: SharedQuery::new(&service, Rows::Spans(service.rows("")), "name"),
-        metrics: SharedQuery::new(&service, Rows::Metrics(service.rows("(kind=counter or kind=timer)")), "name"),
-        request_spans: SharedQuery::new(&service, Rows::Spans(service.rows(REQUESTS)), "service"),
-        access_log: SharedQuery::new(&service, Rows::AccessLog(service.rows("")), OF_MESSAGE),
+        messages: shared_totals(&service, Rows::Messages(service.rows("")), &bucket),
+        operations: shared_totals(&service, Rows::Spans(service.rows("")), "name"),
+        metrics: shared_totals(&service, Rows::Metrics(service.rows("(kind=counter or kind=timer)")), "name"),
+        request_spans: shared_totals(&service, Rows::Spans(service.rows(REQUESTS)), "service"),
+        access_log: shared_totals(&service, Rows::AccessLog(service.rows("")), OF_MESSAGE),
         service: service.clone(),
     };
-    page.card(
-        "Summary",
-        html! { span.note { "Compared with the previous period. Percentiles are estimates." } },
-        summary(data.clone()),
-    );
+    let note = html! { span.note { "Compared with the previous period. Percentiles are estimates." } };
+    page.card("Summary", note, summary(data.clone()));
     // The card of users comes first for a service without spans, and after the requests for a traced service.
     page.if_any(USERS, users_if(data.clone(), false));
     trends::cards(&mut page, &data);
     page.when_ready(versions::card(service.clone()));
     page.if_any("Most frequent errors", errors::of_messages(data.clone()));
-    page.when_ready(runtime::card(service.clone()));
+    page.if_any("Runtime", runtime::charts(service.clone()));
     page.if_any("Routes", tables::routes(data.clone()));
     page.if_any("Failed spans", errors::of_spans(data.clone()));
     page.if_any(USERS, users_if(data.clone(), true));
@@ -115,14 +96,13 @@ pub(super) fn page(service: Service) -> Page {
     page.if_any("Dependencies", dependencies::card(data.clone()));
     page.if_any("Counters", tables::counters(data.clone()));
     page.if_any("Timers", tables::timers(data.clone()));
-    let alerted = service.clone();
-    page.if_any("Alerts", async move { Ok(alerts::card(&alerted).await) });
+    page.if_any("Alerts", alerts::card(service.clone()));
     page.if_any("Lost on the way", losses::card(data));
     page.end();
     // Finding incidents reads all services and must not hold up the cards. The part is sent last, and the style sheet
     // moves it up.
     page.begin("moved-up");
-    page.when_ready(Health::new(&service.request).incidents_of(service.name.clone()));
+    page.when_ready(Health::new(&service.request).incidents(Some(service.name.clone())));
     page.end();
     page.now(left_out(&service));
     page
@@ -188,19 +168,15 @@ async fn summary(data: Data) -> Result<Markup, ViewError> {
     if summary.requests.is_none() && summary.messages.is_none() {
         return Ok(block::empty("No messages or requests in this time range.", "Choose a longer range."));
     }
-    let requests = summary.requests.as_ref().map(Requests::source).unwrap_or_default();
-    let sources = [
-        requests,
-        html! {},
-        html! { "requests that failed" },
-        html! {},
-        html! {},
-        html! {},
-        html! { "severity error or worse" },
-    ];
+    let source = |title: &str| match title {
+        "requests" => summary.requests.as_ref().map(Requests::source).unwrap_or_default(),
+        "error rate" => html! { "requests that failed" },
+        "error messages" => html! { "severity error or worse" },
+        _ => html! {},
+    };
     Ok(html! {
-        div.tiles { @for ((measure, title), source) in summary.measures(&data.service).iter().zip(TITLES).zip(sources) {
-            @if let Some(measure) = measure { (measure.tile(title, source)) }
+        div.tiles { @for (measure, title) in summary.measures(&data.service).iter().zip(TITLES) {
+            @if let Some(measure) = measure { (measure.tile(title, source(title))) }
         } }
     })
 }

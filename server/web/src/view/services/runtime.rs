@@ -4,9 +4,8 @@ mod standards;
 
 use super::offer;
 use super::service::Service;
-use crate::part::block;
 use crate::part::chart_kinds::{self, Look};
-use crate::part::save::{Forms, described};
+use crate::part::save::described;
 use crate::part::style::Style;
 use crate::query::ViewError;
 use crate::view::reports::threshold::{SUGGEST, Suggestion};
@@ -15,17 +14,9 @@ use maud::{Markup, html};
 use metlog_reports::chart::Description;
 use read::Found;
 
-/// Renders the card, or nothing if the service is known to have none of these metrics.
-pub(super) async fn card(service: Service) -> Markup {
-    let (body, partial) = crate::partial::collect(charts(&service)).await;
-    let body = body.unwrap_or_else(|error| block::error(&error));
-    html! { @if !body.0.is_empty() || partial.is_some() {
-        section.card #runtime { div.card-head { h2 { "Runtime" } } (block::partial(partial.as_deref())) (body) }
-    } }
-}
-
-async fn charts(service: &Service) -> Result<Markup, ViewError> {
-    let each = Vec::from_iter(read::all(service).await?.into_iter().map(|found| chart(service, found)));
+/// Renders a chart for each standard metric that the service has.
+pub(super) async fn charts(service: Service) -> Result<Markup, ViewError> {
+    let each = Vec::from_iter(read::all(&service).await?.into_iter().map(|found| chart(&service, found)));
     let drawn = try_join_all(each).await?;
     Ok(html! { @if !drawn.is_empty() { div.grid.three { @for one in drawn { (one) } } } })
 }
@@ -43,6 +34,6 @@ async fn chart(service: &Service, Found { standard, keys }: Found) -> Result<Mar
     panel.push(("chart.unit", standard.unit));
     let mut alert = panel.clone();
     alert.extend([("alert.comparison", comparison), (SUGGEST, suggestion.as_str())]);
-    let links = offer::links(request, Forms { panel: &panel, alert: &alert });
+    let links = offer::links(request, &panel, &alert);
     Ok(html! { div { h3 { (standard.title) } (drawn) (links) } })
 }

@@ -32,10 +32,6 @@ impl Requests {
         Requests { source, totals, counters: Vec::new() }
     }
 
-    pub(super) fn from_spans(totals: Periods<Totals>) -> Requests {
-        Requests::new(Source::Spans, totals)
-    }
-
     /// Picks the timer that most likely measures the service's requests. In order of importance, prefers a timer that
     /// has durations, that does not measure outgoing calls, whose name suggests requests, and that is busiest.
     pub(super) fn from_timers(timers: &ByName, counters: &ByName) -> Option<Requests> {

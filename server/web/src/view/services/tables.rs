@@ -36,10 +36,10 @@ pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
                 (visible(name)) @if !name.contains(route.as_str()) { " " (visible(route)) }
                 @if has_routes && route.is_empty() { span.note { " no route" } }
             }
-            @for measure in Requests::from_spans(totals).measures(service, &narrowed).iter().flatten() { (measure.cell()) }
+            @for measure in Requests::new(Source::Spans, totals).measures(service, &narrowed).iter().flatten() { (measure.cell()) }
         }
     };
-    Ok(table(routes, "route", &REQUEST_TITLES, &[], |of| Some(of.count), NAMES_MAX, row).unwrap_or_default())
+    Ok(table(routes, "route", &REQUEST_TITLES, &[], |of| Some(of.count), NAMES_MAX, row))
 }
 
 /// Renders the operations whose spans have the highest p95.
@@ -58,7 +58,7 @@ pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
     let operations = data.operations.get().await?.by_name();
     let is_scaled = operations.values().any(|[totals, _]| totals.count != totals.stored);
     Ok(html! {
-        (table(operations, "operation", &["calls", "error rate", "p50", "p95"], &[], Totals::p95, OPERATIONS_MAX, row).unwrap_or_default())
+        (table(operations, "operation", &["calls", "error rate", "p50", "p95"], &[], Totals::p95, OPERATIONS_MAX, row))
         @if is_scaled { p.note { "Calls and percentiles are estimates, weighted by sampling probability." } }
     })
 }
@@ -69,8 +69,7 @@ pub(super) async fn counters(data: Data) -> Result<Markup, ViewError> {
     let service = data.service;
     let row =
         |name: &str, totals| html! { (metric(&service, name)) (count(totals, service.metric_links("counter", name))) };
-    let table = table(counters, "counter", &["total"], &[], |of| Some(of.count), NAMES_MAX, row);
-    Ok(table.unwrap_or_default())
+    Ok(table(counters, "counter", &["total"], &[], |of| Some(of.count), NAMES_MAX, row))
 }
 
 pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
@@ -86,13 +85,10 @@ pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
         }
     };
     let timers = data.metrics("timer").await?;
-    let table =
-        table(timers, "timer", &["count", "p50", "p95"], &["for requests"], |of| Some(of.count), NAMES_MAX, row);
-    Ok(table.unwrap_or_default())
+    Ok(table(timers, "timer", &["count", "p50", "p95"], &["for requests"], |of| Some(of.count), NAMES_MAX, row))
 }
 
-/// Renders a table of the `limit` names with the highest `rank` in the time range. Returns `None` if there are no
-/// names.
+/// Renders a table of the `limit` names with the highest `rank` in the time range, or nothing without names.
 fn table<K: Borrow<Q>, Q: ?Sized>(
     groups: BTreeMap<K, Periods<Totals>>,
     subject: &str,
@@ -101,17 +97,15 @@ fn table<K: Borrow<Q>, Q: ?Sized>(
     rank: fn(Totals) -> Option<f64>,
     limit: usize,
     row: impl Fn(&Q, Periods<Totals>) -> Markup,
-) -> Option<Markup> {
+) -> Markup {
     let mut names = Vec::from_iter(groups);
     let rank = |totals: &Periods<Totals>| rank(totals[0]).unwrap_or(f64::NEG_INFINITY);
     names.sort_by(|(_, one), (_, two)| rank(two).total_cmp(&rank(one)));
     let rows = html! { @for (name, totals) in names.iter().take(limit) { tr { (row(name.borrow(), *totals)) } } };
-    (!names.is_empty()).then(|| {
-        html! {
-            (super::table(&format!("By {subject}: {}", numbers.join(", ")), &[subject], numbers, last, rows))
-            @if names.len() > limit { p.note { "The top " (limit) " of " (grouped(names.len() as u64)) "." } }
-        }
-    })
+    html! { @if !names.is_empty() {
+        (super::table(&format!("By {subject}: {}", numbers.join(", ")), &[subject], numbers, last, rows))
+        @if names.len() > limit { p.note { "The top " (limit) " of " (grouped(names.len() as u64)) "." } }
+    } }
 }
 
 fn metric(service: &Service, name: &str) -> Markup {

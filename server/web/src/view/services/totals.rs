@@ -122,8 +122,7 @@ impl Rows {
                 )
             }
         };
-        let result = request.query(&sql).await?;
-        Ok(Groups { rows: result.parse()?, partial: result.partial })
+        Ok(Groups { rows: request.query(&sql).await?.parse()? })
     }
 }
 
@@ -174,8 +173,6 @@ impl Group {
 #[derive(Debug, Clone)]
 pub(super) struct Groups {
     pub(super) rows: Vec<Group>,
-    /// The reason why rows are missing, if any are.
-    pub(super) partial: Option<String>,
 }
 
 impl Groups {

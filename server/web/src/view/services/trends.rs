@@ -8,10 +8,11 @@ use super::totals::{Rows, Totals};
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series};
 use crate::part::measure::Periods;
+use crate::partial::SharedQuery;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::page::Page;
-use futures::{FutureExt, try_join};
+use futures::try_join;
 use maud::{Markup, html};
 use metlog_reports::number::with_unit;
 use std::collections::BTreeMap;
@@ -83,15 +84,13 @@ fn rate(totals: Totals, seconds: Option<f64>) -> Option<f64> {
 }
 
 pub(super) fn cards(page: &mut Page, data: &Data) {
-    let buckets = crate::partial::collect(read(data.clone())).boxed().shared();
+    let buckets = SharedQuery::new(read(data.clone()));
     page.begin("grid pairs");
     for (title, unit, subject, lines) in CHARTS {
         let service = data.service.clone();
         let buckets = buckets.clone();
         page.if_any(title, async move {
-            let (buckets, partial) = buckets.await;
-            crate::partial::note(partial.as_deref());
-            let buckets = buckets?;
+            let buckets = buckets.get().await?;
             let (chart, current) = chart(&service, &buckets, lines);
             if chart.series.iter().flat_map(|series| &series.values).all(Option::is_none) {
                 return Ok(html! {});

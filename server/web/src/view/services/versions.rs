@@ -3,7 +3,7 @@ use super::activity::Activity;
 use super::deploys;
 use super::service::{ERRORS, REQUESTS, Service};
 use super::totals::{ByName, Rows, Totals};
-use crate::cell::time;
+use crate::cell::to_the_second;
 use crate::part::block;
 use crate::part::measure::{self, Measure, Unit, pinned};
 use crate::query::ViewError;
@@ -23,8 +23,7 @@ const SPAN_KEYS: [&str; 2] = ["resource_attributes.service.version", "attributes
 
 /// Renders the card, or omits it if the service reports no version.
 pub(super) async fn card(service: Service) -> Markup {
-    let body = async { table(&service).await.unwrap_or_else(|error| block::error(&error)) };
-    let body = block::with_partial_banner(body).await;
+    let body = block::build(table(&service)).await;
     html! { @if body.0.is_empty() { (deploys::marks(&[])) } @else {
         section.card #versions {
             div.card-head { h2 { "Versions" } span.note { "With the previous period. Changes are from the version below." } }
@@ -84,9 +83,8 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
             (of_messages(Unit::Count, |of| of.errors).alone().cell())
             // A version that was already sending at the start of the data that was read has probably sent earlier too.
             @let is_older = silence(seen).is_some_and(|silence| seen.first - lead_up.start <= silence);
-            @let [first, last] = [seen.first, seen.last].map(|at| time(at - at.rem_euclid(1_000_000)));
-            td.t { (first) @if is_older { " " span.note { "or earlier" } } }
-            td.t { (last) }
+            td.t { (to_the_second(seen.first)) @if is_older { " " span.note { "or earlier" } } }
+            td.t { (to_the_second(seen.last)) }
         }
     } };
     let numbers = ["requests", "error rate", "p50", "p95", "error messages"];

@@ -1,13 +1,14 @@
 //! Two views of a trace, as in the Milo tracing system: the call table (each span with its self time, the time not
 //! spent in child spans), and the call graph (the trace's services and the calls between them).
-use super::map::{Edge, draw};
+use super::map::draw;
 use super::waterfall::View;
 use super::{colour, format};
 use crate::part::bars::track;
+use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_engine::trace::find::Outline;
+use metlog_engine::trace::find::{Dependency, Outline};
 use metlog_engine::trace::{Value, halves, tree, value_of};
 use metlog_reports::number::grouped;
 use std::collections::BTreeMap;
@@ -19,27 +20,26 @@ pub(super) fn table(outline: &Outline, view: &View) -> Markup {
     let longest = view.nanos;
     html! {
         p.note { "Calls in start order, nested under their callers." }
-        div.scroll tabindex="0" role="group" aria-label="Calls" { table.data {
-            thead { tr { th scope="col" { "call" } th scope="col" { "service" } th.n scope="col" { "after" } th.n scope="col" { "duration" } th.n scope="col" { "self" } th scope="col" { "status" } } }
-            tbody { @for node in view.nodes.iter().take(CALLS_MAX) {
-                @let span = &outline.trace.spans[node.span];
-                tr {
-                    th scope="row" class={ "who d" (node.depth.min(24)) } { (visible(&span.name)) }
-                    td { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } }
-                    td.n { (format::nanos(span.start.saturating_sub(view.start))) }
-                    td.n { (format::nanos(span.duration())) (track(span.duration() as f64 / longest as f64)) }
-                    td.n { (format::nanos(node.self_nanos)) (track(node.self_nanos as f64 / longest as f64)) }
-                    td { @if span.status.word() == "error" { span.badge.bad { "error" } } @else { (span.status.word()) } }
-                }
-            } }
-        } }
+        @let table = ScrollTable::new("Calls", "data").texts(["call", "service"])
+            .numbers(["after", "duration", "self"]).texts(["status"]);
+        (table.show(html! { @for node in view.nodes.iter().take(CALLS_MAX) {
+            @let span = &outline.trace.spans[node.span];
+            tr {
+                th scope="row" class={ "who d" (node.depth.min(24)) } { (visible(&span.name)) }
+                td { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } }
+                td.n { (format::nanos(span.start.saturating_sub(view.start))) }
+                td.n { (format::nanos(span.duration())) (track(span.duration() as f64 / longest as f64)) }
+                td.n { (format::nanos(node.self_nanos)) (track(node.self_nanos as f64 / longest as f64)) }
+                td { @if span.status.word() == "error" { span.badge.bad { "error" } } @else { (span.status.word()) } }
+            }
+        } }))
         @if view.nodes.len() > CALLS_MAX { p.note { "The first " (grouped(CALLS_MAX as u64)) " of " (grouped(view.nodes.len() as u64)) " calls." } }
     }
 }
 
 pub(super) fn graph(request: &RequestContext, outline: &Outline) -> Markup {
     let nodes = tree::of(&outline.trace);
-    let mut edges: BTreeMap<(&str, &str), (u64, u64)> = BTreeMap::new();
+    let mut edges: BTreeMap<(String, String), (u64, u64)> = BTreeMap::new();
     for node in &nodes {
         let child = &outline.trace.spans[node.span];
         // In Zipkin, a client and a server can report one call under the same span ID. A span that was merged from
@@ -50,14 +50,11 @@ pub(super) fn graph(request: &RequestContext, outline: &Outline) -> Markup {
             _ => continue,
         };
         if child.service != *caller {
-            let (calls, errors) = edges.entry((caller, &child.service)).or_default();
+            let (calls, errors) = edges.entry((caller.clone(), child.service.clone())).or_default();
             *calls += 1;
             *errors += u64::from(child.status.word() == "error");
         }
     }
-    let edges: Vec<Edge> = edges
-        .into_iter()
-        .map(|((from, to), (calls, errors))| Edge { from: from.to_owned(), to: to.to_owned(), calls, errors })
-        .collect();
-    draw(request, &edges, &BTreeMap::new())
+    let edges = edges.into_iter().map(|((parent, child), (calls, errors))| Dependency { parent, child, calls, errors });
+    draw(request, &Vec::from_iter(edges), &BTreeMap::new())
 }

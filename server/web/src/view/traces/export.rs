@@ -4,7 +4,7 @@ use super::{search, traces};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::extract::Path;
-use axum::http::{HeaderValue, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use metlog_engine::output::{Format, Writer};
 use metlog_engine::trace::TraceId;
@@ -12,30 +12,20 @@ use metlog_engine::trace::adjust::Adjustments;
 use metlog_traces::jaeger::trace_json;
 use metlog_traces::otlp_json;
 
-pub(super) async fn one(Path(text): Path<String>, request: RequestContext) -> Response {
-    let Some(id) = TraceId::parse(&text) else {
-        return refusal(&ViewError::new(format!("{text} is not a valid trace ID")));
-    };
-    let name = format!("trace-{}", id.short());
-    file(&request, &[id], &name).await.unwrap_or_else(|error| refusal(&error))
+pub(super) async fn one(Path(text): Path<String>, request: RequestContext) -> Result<Response, ViewError> {
+    let id = TraceId::parse(&text).ok_or_else(|| ViewError::new(format!("{text} is not a valid trace ID")))?;
+    file(&request, &[id], &format!("trace-{}", id.short())).await
 }
 
-pub(super) async fn found(request: RequestContext) -> Response {
-    let file = async {
-        let (ids, _) = traces(&request)?.search(&search::wanted(&request)?).await?;
-        file(&request, &ids, "traces").await
-    };
-    file.await.unwrap_or_else(|error| refusal(&error))
-}
-
-fn refusal(error: &ViewError) -> Response {
-    (error.status(), [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], error.message.clone()).into_response()
+pub(super) async fn found(request: RequestContext) -> Result<Response, ViewError> {
+    let (ids, _) = traces(&request)?.search(&search::wanted(&request)?).await?;
+    file(&request, &ids, "traces").await
 }
 
 async fn file(request: &RequestContext, ids: &[TraceId], name: &str) -> Result<Response, ViewError> {
     let traces = traces(request)?;
     let unwritable = |error: serde_json::Error| ViewError::new(format!("the traces cannot be written: {error}"));
-    match request.get("format").unwrap_or("jaeger") {
+    let (suffix, kind, body) = match request.get("format").unwrap_or("jaeger") {
         "jaeger" => {
             let found = traces.load(ids).await?;
             let data: Vec<_> = found.traces().iter().map(|trace| trace_json(trace, Vec::new())).collect();
@@ -43,28 +33,22 @@ async fn file(request: &RequestContext, ids: &[TraceId], name: &str) -> Result<R
             let mut body = br#"{"data":"#.to_vec();
             serde_json::to_writer(&mut body, &data).map_err(unwritable)?;
             body.extend(br#","errors":null,"limit":0,"offset":0,"total":0}"#);
-            Ok(attached(&format!("{name}.json"), "application/json", body))
+            (".json", "application/json", body)
         }
         "otlp" => {
             let found = traces.load(ids).await?;
             let body = serde_json::to_vec(&otlp_json(&found.otlp(Adjustments::NONE))).map_err(unwritable)?;
-            Ok(attached(&format!("{name}-otlp.json"), "application/json", body))
+            ("-otlp.json", "application/json", body)
         }
-        "csv" => rows(request, ids, Format::Spreadsheet, &format!("{name}.csv"), "text/csv; charset=utf-8").await,
-        "parquet" => {
-            rows(request, ids, Format::Parquet, &format!("{name}.parquet"), "application/vnd.apache.parquet").await
-        }
-        other => Err(ViewError::new(format!("unknown format {other}: use jaeger, otlp, csv or parquet"))),
-    }
+        "csv" => (".csv", "text/csv; charset=utf-8", rows(request, ids, Format::Spreadsheet).await?),
+        "parquet" => (".parquet", "application/vnd.apache.parquet", rows(request, ids, Format::Parquet).await?),
+        other => return Err(ViewError::new(format!("unknown format {other}: use jaeger, otlp, csv or parquet"))),
+    };
+    let disposition = format!("attachment; filename=\"{name}{suffix}\"");
+    Ok(([(header::CONTENT_TYPE, kind), (header::CONTENT_DISPOSITION, disposition.as_str())], body).into_response())
 }
 
-async fn rows(
-    request: &RequestContext,
-    ids: &[TraceId],
-    format: Format,
-    name: &str,
-    kind: &'static str,
-) -> Result<Response, ViewError> {
+async fn rows(request: &RequestContext, ids: &[TraceId], format: Format) -> Result<Vec<u8>, ViewError> {
     let ids: Vec<String> = ids.iter().map(|id| format!("'{id}'")).collect();
     let condition = if ids.is_empty() { "false".to_owned() } else { format!("trace_id in ({})", ids.join(", ")) };
     let rows =
@@ -74,12 +58,5 @@ async fn rows(
     for batch in &rows.batches {
         writer.write(batch).map_err(broken)?;
     }
-    Ok(attached(name, kind, writer.finish().map_err(broken)?))
-}
-
-fn attached(name: &str, kind: &'static str, body: Vec<u8>) -> Response {
-    let disposition = HeaderValue::from_str(&format!("attachment; filename=\"{name}\""))
-        .unwrap_or(HeaderValue::from_static("attachment"));
-    let headers = [(header::CONTENT_TYPE, HeaderValue::from_static(kind)), (header::CONTENT_DISPOSITION, disposition)];
-    (headers, body).into_response()
+    writer.finish().map_err(broken)
 }

@@ -112,20 +112,12 @@ pub(super) fn show(request: &RequestContext, outline: &Outline, view: &View) -> 
                         title { (visible_plain(&span.service)) ": " (visible_plain(&name)) ", " (format::nanos(frame.total as u64)) ", self " (format::nanos(frame.own as u64)) }
                     }
                     @if *width > 4.0 * LETTER {
-                        text x=(number(from + 4.0)) y=(number(y + 14.0)) { (cut(&name, (width / LETTER) as usize)) }
+                        text x=(number(from + 4.0)) y=(number(y + 14.0)) { (format::cut(&name, (width / LETTER) as usize)) }
                     }
                 }
             }
         }
     }
-}
-
-fn cut(text: &str, letters: usize) -> String {
-    let text = visible_plain(text);
-    if text.chars().count() <= letters {
-        return text;
-    }
-    text.chars().take(letters.saturating_sub(1)).chain(['…']).collect()
 }
 
 #[cfg(test)]

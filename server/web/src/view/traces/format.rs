@@ -1,5 +1,6 @@
 //! Formats the durations and IDs of traces.
 pub(super) use crate::part::measure::percent;
+use crate::text::visible_plain;
 use metlog_engine::trace::TraceId;
 use metlog_reports::number::with_unit;
 
@@ -8,6 +9,12 @@ pub(super) fn nanos(nanos: u64) -> String {
     let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "µs")];
     let (size, unit) = units.into_iter().find(|(size, _)| nanos >= *size).unwrap_or((1, "ns"));
     with_unit(nanos as f64 / size as f64, unit)
+}
+
+/// Shortens a name to at most `letters` characters, for a label in a drawing.
+pub(super) fn cut(name: &str, letters: usize) -> String {
+    let name = visible_plain(name);
+    if name.chars().count() <= letters { name } else { name.chars().take(letters - 1).chain(['…']).collect() }
 }
 
 /// Returns the first digits of a trace ID, which are enough to tell the traces on a page apart.

@@ -4,6 +4,7 @@ mod read;
 use super::{colour, format, tabs};
 use crate::cell::time;
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::part::search::typed;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -27,29 +28,26 @@ pub(super) async fn show(request: RequestContext) -> Page {
             button type="submit" { "Show" }
         } (typed::hint(&request, Table::Spans, "filter")) }
     });
-    let asking = request.clone();
-    page.later("As they arrive", async move { rows(&asking).await });
+    page.later("As they arrive", rows(request));
     page
 }
 
-async fn rows(request: &RequestContext) -> Result<Markup, ViewError> {
+async fn rows(request: RequestContext) -> Result<Markup, ViewError> {
     let filter = request.get("filter").map(|text| super::search::filter(text, "filter")).transpose()?;
-    let rows = read::newest(request, filter.as_ref()).await?;
+    let rows = read::newest(&request, filter.as_ref()).await?;
     if rows.is_empty() {
         return Ok(block::empty("No spans in the last ten minutes.", "They are shown here as they arrive."));
     }
-    Ok(html! { div.scroll tabindex="0" role="group" aria-label="Spans" { table.data {
-        thead { tr { th scope="col" { "received" } th scope="col" { "service" } th scope="col" { "operation" } th scope="col" { "kind" } th.n scope="col" { "duration" } th scope="col" { "status" } } }
-        tbody { @for row in &rows {
-            @let link = request.link(&format!("/traces/{}", row.trace_id), &[("span", &row.span_id)]);
-            tr {
-                td.t { (time(row.received_at)) }
-                td { span class={ "service " (colour(&row.service)) } { (visible(&row.service)) } }
-                td { a href=(link) { (visible(&row.name)) } }
-                td { (row.kind) }
-                td.n { (format::nanos(row.duration_nanos)) }
-                td { @if row.status == "error" { span.badge.bad { "error" } } @else { (row.status) } }
-            }
-        } }
-    } } })
+    let table = ScrollTable::new("Spans", "data").texts(["received", "service", "operation", "kind"]);
+    Ok(table.numbers(["duration"]).texts(["status"]).show(html! { @for row in &rows {
+        @let link = request.link(&format!("/traces/{}", row.trace_id), &[("span", &row.span_id)]);
+        tr {
+            td.t { (time(row.received_at)) }
+            td { span class={ "service " (colour(&row.service)) } { (visible(&row.service)) } }
+            td { a href=(link) { (visible(&row.name)) } }
+            td { (row.kind) }
+            td.n { (format::nanos(row.duration_nanos)) }
+            td { @if row.status == "error" { span.badge.bad { "error" } } @else { (row.status) } }
+        }
+    } }))
 }

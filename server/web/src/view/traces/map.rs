@@ -9,12 +9,14 @@ use super::peers;
 use super::waterfall::number;
 use super::{colour, format, tabs, traces};
 use crate::part::block;
+use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view::page::Page;
 use futures::join;
 use maud::{Markup, html};
+use metlog_engine::trace::find::Dependency;
 use metlog_incidents::figures::Figures;
 use metlog_reports::number::{counted, grouped};
 use std::collections::{BTreeMap, HashMap};
@@ -33,117 +35,90 @@ const FAULTY: u64 = 20;
 /// How many characters of a name fit in a box.
 const LETTERS: usize = 22;
 
-/// Calls from one service to another.
-pub(super) struct Edge {
-    pub(super) from: String,
-    pub(super) to: String,
-    pub(super) calls: u64,
-    pub(super) errors: u64,
-}
-
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Service map").in_section("Traces");
     page.now(tabs(&request));
-    let asking = request.clone();
-    page.later("Calls between services", async move { of_range(&asking).await });
+    page.later("Calls between services", of_range(request));
     page
 }
 
-async fn of_range(request: &RequestContext) -> Result<Markup, ViewError> {
+async fn of_range(request: RequestContext) -> Result<Markup, ViewError> {
     let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000);
-    let traces = traces(request)?;
+    let traces = traces(&request)?;
     let between = traces.dependencies(nanos(request.range.start), nanos(request.range.end));
     // Finding outside dependencies reads the spans themselves, which can fail for a long range. The calls between
     // services come from summaries of traces, and are then still drawn.
-    let (between, dependencies) = join!(between, peers::dependencies(request, &request.range, None));
-    let (found, partial) = between?;
-    let mut edges: Vec<Edge> = found
-        .into_iter()
-        .filter(|of| of.parent != of.child)
-        .map(|of| Edge { from: of.parent, to: of.child, calls: of.calls, errors: of.errors })
-        .collect();
+    let (between, dependencies) = join!(between, peers::dependencies(&request, &request.range, None));
+    let (mut edges, partial) = between?;
+    edges.retain(|edge| edge.parent != edge.child);
     let mut outside = BTreeMap::new();
     for peer in dependencies.iter().flatten() {
         // Adding the kind to the name also keeps the dependency apart from a service of the same name.
         let name = format!("{} ({})", peer.name, peer.kind);
         for caller in peer.callers() {
             let Figures { stored, stored_errors, .. } = peer.calls_from(caller).unwrap_or_default();
-            edges.push(Edge {
-                from: caller.clone(),
-                to: name.clone(),
-                calls: stored as u64,
-                errors: stored_errors as u64,
-            });
+            let [calls, errors] = [stored, stored_errors].map(|count| count as u64);
+            edges.push(Dependency { parent: caller.clone(), child: name.clone(), calls, errors });
         }
-        outside.insert(name, peers::link(peer, request, &request.range, ""));
+        outside.insert(name, peers::link(peer, &request, &request.range, ""));
     }
     Ok(html! {
         (block::partial(partial.as_deref()))
         @if let Err(error) = &dependencies {
             p.banner.warn { "Databases, queues and hosts are missing: " (visible(&error.message)) }
         }
-        (draw(request, &edges, &outside))
+        (draw(&request, &edges, &outside))
     })
 }
 
 /// Renders the map and a table of the calls. `outside` has the URL for each box that is not a service.
-pub(super) fn draw(request: &RequestContext, edges: &[Edge], outside: &BTreeMap<String, String>) -> Markup {
+pub(super) fn draw(request: &RequestContext, edges: &[Dependency], outside: &BTreeMap<String, String>) -> Markup {
     if edges.is_empty() {
         return block::empty("No calls between services.", "Choose a longer time range.");
     }
-    let placed = place(&Vec::from_iter(edges));
+    let placed = place(edges);
     let most = edges.iter().map(|edge| edge.calls).max().unwrap_or(1) as f64;
     let columns = placed.values().map(|(column, _)| column + 1).max().unwrap_or(1) as f64;
     let rows = placed.values().map(|(_, row)| row + 1).max().unwrap_or(1) as f64;
     let width = columns * (BOX.0 + GAP.0) - GAP.0 + 2.0 * MARGIN;
     let height = rows * (BOX.1 + GAP.1) + 20.0;
     let corner = |name: &str| {
-        placed
-            .get(name)
-            .map(|(column, row)| (MARGIN + *column as f64 * (BOX.0 + GAP.0), 10.0 + *row as f64 * (BOX.1 + GAP.1)))
+        let &(column, row) = placed.get(name)?;
+        Some((MARGIN + column as f64 * (BOX.0 + GAP.0), 10.0 + row as f64 * (BOX.1 + GAP.1)))
     };
+    let routed = |edge: &Dependency| Some(route(corner(&edge.parent)?, corner(&edge.child)?));
+    let routes = Vec::from_iter(edges.iter().filter_map(|edge| Some((edge, routed(edge)?))));
     let search =
         |name: &str| outside.get(name).cloned().unwrap_or_else(|| request.link("/traces", &[("service", name)]));
     html! {
         div.scroll { svg.map width=(number(width)) height=(number(height)) viewBox=(format!("0 0 {width} {height}")) role="group" aria-label="Services and their calls; the table below has the same" {
             defs { marker #arrow viewBox="0 0 10 10" refX="10" refY="5" markerUnits="userSpaceOnUse" markerWidth="11" markerHeight="11" orient="auto" { path.arrow d="M0 0 L10 5 L0 10 z" {} } }
-            @for edge in edges {
-                @if let (Some(from), Some(to)) = (corner(&edge.from), corner(&edge.to)) {
-                    path class=(if edge.errors * FAULTY >= edge.calls.max(1) && edge.errors > 0 { "edge error" } else { "edge" }) d=(path(&route(from, to))) marker-end="url(#arrow)" stroke-width=(number(1.0 + 4.0 * edge.calls as f64 / most)) {
-                        title { (visible_plain(&edge.from)) " → " (visible_plain(&edge.to)) ": " (counted(edge.calls, "call")) ", " (format::percent(edge.errors, edge.calls)) " errors" }
-                    }
+            @for (edge, route) in &routes {
+                path class=(if edge.errors * FAULTY >= edge.calls.max(1) && edge.errors > 0 { "edge error" } else { "edge" }) d=(path(route)) marker-end="url(#arrow)" stroke-width=(number(1.0 + 4.0 * edge.calls as f64 / most)) {
+                    title { (visible_plain(&edge.parent)) " → " (visible_plain(&edge.child)) ": " (counted(edge.calls, "call")) ", " (format::percent(edge.errors, edge.calls)) " errors" }
                 }
             }
-            @for edge in edges {
-                @if let (Some(from), Some(to)) = (corner(&edge.from), corner(&edge.to)) {
-                    @let (x, y) = route(from, to).pop().map_or(to, middle);
-                    text.count x=(number(x)) y=(number(y - 5.0)) text-anchor="middle" { (grouped(edge.calls)) }
-                }
+            @for (edge, route) in &routes {
+                @let (x, y) = middle(route[route.len() - 1]);
+                text.count x=(number(x)) y=(number(y - 5.0)) text-anchor="middle" { (grouped(edge.calls)) }
             }
             @for name in placed.keys() {
                 @if let Some((x, y)) = corner(name) {
                     a href=(search(name)) {
                         rect class={ "node " (if outside.contains_key(name) { "outside" } else { colour(name) }) } x=(number(x)) y=(number(y)) width=(BOX.0) height=(BOX.1) rx="6" { title { (visible_plain(name)) } }
-                        text x=(number(x + BOX.0 / 2.0)) y=(number(y + 21.0)) text-anchor="middle" { (cut(name)) }
+                        text x=(number(x + BOX.0 / 2.0)) y=(number(y + 21.0)) text-anchor="middle" { (format::cut(name, LETTERS)) }
                     }
                 }
             }
         } }
-        div.scroll tabindex="0" role="group" aria-label="Calls" { table.data {
-            thead { tr { th scope="col" { "from" } th scope="col" { "to" } th.n scope="col" { "calls" } th.n scope="col" { "errors" } } }
-            tbody { @for edge in edges { tr {
-                td { a href=(search(&edge.from)) { (visible(&edge.from)) } }
-                td { a href=(search(&edge.to)) { (visible(&edge.to)) } }
-                td.n { (grouped(edge.calls)) }
-                td.n { @if edge.errors > 0 { span.badge.bad { (format::percent(edge.errors, edge.calls)) } } @else { "0" } }
-            } } }
-        } }
+        @let table = ScrollTable::new("Calls", "data").texts(["from", "to"]).numbers(["calls", "errors"]);
+        (table.show(html! { @for edge in edges { tr {
+            td { a href=(search(&edge.parent)) { (visible(&edge.parent)) } }
+            td { a href=(search(&edge.child)) { (visible(&edge.child)) } }
+            td.n { (grouped(edge.calls)) }
+            td.n { @if edge.errors > 0 { span.badge.bad { (format::percent(edge.errors, edge.calls)) } } @else { "0" } }
+        } } }))
     }
-}
-
-fn cut(name: &str) -> String {
-    let name = visible_plain(name);
-    if name.chars().count() <= LETTERS { name } else { name.chars().take(LETTERS - 1).chain(['…']).collect() }
 }
 
 type Point = (f64, f64);
@@ -182,43 +157,36 @@ fn middle([a, b, c, d]: [Point; 4]) -> Point {
 
 /// Assigns each of the [`DRAWN_MAX`] busiest services a column and a row, with callees to the right of their callers,
 /// except in cycles.
-fn place(edges: &[&Edge]) -> BTreeMap<String, (usize, usize)> {
+fn place(edges: &[Dependency]) -> BTreeMap<String, (usize, usize)> {
     let mut sums: HashMap<&str, u64> = HashMap::new();
     for edge in edges {
-        *sums.entry(&edge.from).or_default() += edge.calls;
-        *sums.entry(&edge.to).or_default() += edge.calls;
+        *sums.entry(&edge.parent).or_default() += edge.calls;
+        *sums.entry(&edge.child).or_default() += edge.calls;
     }
     let mut names: Vec<&str> = sums.keys().copied().collect();
     names.sort_by_key(|name| (std::cmp::Reverse(sums[name]), *name));
     names.truncate(DRAWN_MAX);
     let columns = columns(&names, edges);
-    let mut rows: HashMap<usize, usize> = HashMap::new();
-    let mut placed = BTreeMap::new();
-    for name in names {
-        let column = columns[name];
-        let row = rows.entry(column).or_default();
-        placed.insert(name.to_owned(), (column, *row));
-        *row += 1;
-    }
-    placed
+    let row = |at: usize| names[..at].iter().filter(|earlier| columns[*earlier] == columns[names[at]]).count();
+    names.iter().enumerate().map(|(at, &name)| (name.to_owned(), (columns[name], row(at)))).collect()
 }
 
 /// Assigns columns in topological order, placing each service one column to the right of its rightmost caller. A cycle
 /// is broken at the service that gets the fewest calls from the services not yet placed.
-fn columns<'a>(names: &[&'a str], edges: &[&Edge]) -> HashMap<&'a str, usize> {
-    let mut incoming: HashMap<&str, Vec<&Edge>> = HashMap::new();
-    for edge in edges.iter().filter(|edge| names.contains(&edge.from.as_str())) {
-        incoming.entry(&edge.to).or_default().push(edge);
+fn columns<'a>(names: &[&'a str], edges: &[Dependency]) -> HashMap<&'a str, usize> {
+    let mut incoming: HashMap<&str, Vec<&Dependency>> = HashMap::new();
+    for edge in edges.iter().filter(|edge| names.contains(&edge.parent.as_str())) {
+        incoming.entry(&edge.child).or_default().push(edge);
     }
     let calls_to = |name: &str| incoming.get(name).into_iter().flatten();
     let mut columns: HashMap<&str, usize> = HashMap::new();
     loop {
         let waiting = |name: &str| -> u64 {
-            calls_to(name).filter(|edge| !columns.contains_key(edge.from.as_str())).map(|edge| edge.calls).sum()
+            calls_to(name).filter(|edge| !columns.contains_key(edge.parent.as_str())).map(|edge| edge.calls).sum()
         };
         let left = names.iter().copied().filter(|name| !columns.contains_key(name));
         let Some(next) = left.min_by_key(|name| waiting(name)) else { return columns };
-        let column = calls_to(next).filter_map(|edge| Some(columns.get(edge.from.as_str())? + 1)).max();
+        let column = calls_to(next).filter_map(|edge| Some(columns.get(edge.parent.as_str())? + 1)).max();
         columns.insert(next, column.unwrap_or(0));
     }
 }
@@ -227,8 +195,8 @@ fn columns<'a>(names: &[&'a str], edges: &[&Edge]) -> HashMap<&'a str, usize> {
 mod tests {
     use super::*;
 
-    fn edge(from: &str, to: &str, calls: u64) -> Edge {
-        Edge { from: from.into(), to: to.into(), calls, errors: 0 }
+    fn edge(from: &str, to: &str, calls: u64) -> Dependency {
+        Dependency { parent: from.into(), child: to.into(), calls, errors: 0 }
     }
 
     #[test]
@@ -247,11 +215,11 @@ mod tests {
     fn who_is_called_stands_to_the_right() {
         let edges =
             [edge("front", "shop", 9), edge("shop", "bank", 5), edge("front", "bank", 1), edge("bank", "front", 1)];
-        let placed = place(&edges.iter().collect::<Vec<_>>());
+        let placed = place(&edges);
         let columns: Vec<usize> = ["front", "shop", "bank"].iter().map(|name| placed[*name].0).collect();
         assert!(columns[0] < columns[1] && columns[1] < columns[2], "{placed:?}");
         let circle = [edge("a", "b", 1), edge("b", "c", 1), edge("c", "a", 1)];
-        let placed = place(&circle.iter().collect::<Vec<_>>());
+        let placed = place(&circle);
         assert_eq!(placed.into_values().collect::<Vec<_>>(), [(0, 0), (1, 0), (2, 0)]);
     }
 }

@@ -3,10 +3,9 @@
 use super::traces;
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series};
-use crate::partial;
+use crate::partial::SharedQuery;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use futures::future::{BoxFuture, FutureExt, Shared};
 use maud::{Markup, html};
 use metlog_engine::trace::TraceId;
 use metlog_engine::trace::find::{Bucket, Order, OverTime, Search};
@@ -17,15 +16,12 @@ use metlog_reports::parameter::bucket_seconds;
 use metlog_reports::range::Micros;
 use std::sync::Arc;
 
-/// The counts over time, and the reason if the counts are partial.
-type Outcome = (Result<Arc<OverTime>, ViewError>, Option<String>);
-
 #[derive(Clone)]
 pub(super) struct Matches {
     request: RequestContext,
     pub(super) search: Search,
     /// The query for the counts, which runs once, when a part first needs the result.
-    counts: Shared<BoxFuture<'static, Outcome>>,
+    counts: SharedQuery<Arc<OverTime>>,
 }
 
 async fn count(request: RequestContext, search: Search) -> Result<Arc<OverTime>, ViewError> {
@@ -35,21 +31,15 @@ async fn count(request: RequestContext, search: Search) -> Result<Arc<OverTime>,
 
 impl Matches {
     pub(super) fn new(request: &RequestContext, search: Search) -> Matches {
-        let counts = partial::collect(count(request.clone(), search.clone())).boxed().shared();
+        let counts = SharedQuery::new(count(request.clone(), search.clone()));
         Matches { request: request.clone(), search, counts }
-    }
-
-    async fn counts(&self) -> Result<Arc<OverTime>, ViewError> {
-        let (counts, reason) = self.counts.clone().await;
-        partial::note(reason.as_deref());
-        counts
     }
 
     /// Returns the IDs of the traces on the requested page. A search by trace duration reads the same rows as the
     /// chart, so the two share one query.
     pub(super) async fn page(&self) -> Result<Vec<TraceId>, ViewError> {
         if self.search.has_trace_duration() {
-            return Ok(self.counts().await?.page.clone());
+            return Ok(self.counts.get().await?.page.clone());
         }
         let (ids, _) = traces(&self.request)?.search(&self.search).await?;
         Ok(ids)
@@ -81,7 +71,7 @@ impl Matches {
 
     /// Renders one plot of the number of matches and errors, and one plot of the p95 duration.
     pub(super) async fn chart(self) -> Result<Markup, ViewError> {
-        let counts = self.counts().await?;
+        let counts = self.counts.get().await?;
         let request = &self.request;
         let seconds = bucket_seconds(&request.range);
         let times = request.bucket_starts(seconds);

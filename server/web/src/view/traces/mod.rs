@@ -46,18 +46,14 @@ pub(crate) fn routes() -> Vec<Route> {
 
 /// Returns a reader of traces with the user's permissions.
 pub(super) fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
-    let pool = request.site.pool.clone();
-    let pool =
-        pool.ok_or_else(|| ViewError::new("SQL is not available: this server was started with `metlog listen`"))?;
-    let traces = Traces::complete(Arc::new(pool), request.rights.clone());
+    let traces = Traces::complete(Arc::new(Arc::clone(request.pool()?)), request.rights.clone());
     Ok(if partial::can_be_shown() { traces.reporting(|reason| partial::note(Some(reason))) } else { traces })
 }
 
-/// Returns the URL of another path with this request's parameters, some of them replaced.
-fn with(request: &RequestContext, path: &str, changes: &[(&str, &str)]) -> String {
-    let kept = request.parameters.iter().filter(|(key, _)| changes.iter().all(|(changed, _)| changed != key));
-    let kept = kept.map(|(key, value)| (key.as_str(), value.as_str()));
-    crate::request::address(path, kept.chain(changes.iter().copied()))
+/// Renders a link for each format of a download. `address` returns the URL for the name of a format.
+fn downloads(address: impl Fn(&str) -> String) -> Markup {
+    let formats = [("jaeger", "Jaeger JSON"), ("otlp", "OTLP JSON"), ("csv", "CSV"), ("parquet", "Parquet")];
+    html! { "Save as" @for (format, title) in formats { " " a href=(address(format)) { (title) } } }
 }
 
 /// Returns the URL's limits on a span's duration as terms of a filter.

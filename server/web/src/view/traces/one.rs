@@ -1,7 +1,7 @@
 //! The page of one trace: a header, followed by the view that the URL selects (waterfall, flame graph, statistics,
 //! calls or call graph).
 use super::waterfall::View;
-use super::{calls, flame, format, minimap, statistics, tabs, traces, waterfall};
+use super::{calls, downloads, flame, format, minimap, statistics, tabs, traces, waterfall};
 use crate::cell::time;
 use crate::part::block;
 use crate::partial;
@@ -143,10 +143,7 @@ fn head(request: &RequestContext, outline: &Outline, view: &View, logs: &Logs) -
             }
             p.files {
                 a href=(logs.link(request, None)) { "Related messages" } " "
-                "Save as " a href=(request.link(&path, &[("format", "jaeger")])) { "Jaeger JSON" } " "
-                a href=(request.link(&path, &[("format", "otlp")])) { "OTLP JSON" } " "
-                a href=(request.link(&path, &[("format", "csv")])) { "CSV" } " "
-                a href=(request.link(&path, &[("format", "parquet")])) { "Parquet" }
+                (downloads(|format| request.link(&path, &[("format", format)])))
             }
         }
     }

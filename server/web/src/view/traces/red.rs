@@ -6,6 +6,7 @@ use super::{colour, format, tabs};
 use crate::part::block;
 use crate::part::chart::Links;
 use crate::part::pivot::{Missing, Pivot};
+use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -23,18 +24,16 @@ pub(super) async fn show(request: RequestContext) -> Page {
     let title = service.as_ref().map_or_else(|| "Operations".to_owned(), |name| format!("Operations of {name}"));
     let mut page = request.page(title).in_section("Traces");
     page.now(tabs(&request));
-    let asking = request.clone();
     match service {
         Some(name) => {
             let beside = html! { strong { (visible(&name)) } };
-            page.card("Operations", beside, async move { table(&asking).await });
+            page.card("Operations", beside, table(request.clone()));
         }
-        None => page.later("Choose a service", async move { services(&asking).await }),
+        None => page.later("Choose a service", services(request.clone())),
     }
     page.begin("grid three");
     for (title, value, unit) in read::TRENDS {
-        let asking = request.clone();
-        page.later(title, async move { course(&asking, title, value, unit).await });
+        page.later(title, course(request.clone(), title, value, unit));
     }
     page.end();
     page
@@ -59,8 +58,8 @@ fn switch(request: &RequestContext) -> Markup {
 }
 
 /// Renders links to the operations of each service. The numbers for whole services are on the Services page.
-async fn services(request: &RequestContext) -> Result<Markup, ViewError> {
-    let names = read::services(request).await?;
+async fn services(request: RequestContext) -> Result<Markup, ViewError> {
+    let names = read::services(&request).await?;
     Ok(html! {
         @if names.is_empty() { (block::empty("No spans in this time range.", "")) }
         p.chips {
@@ -71,42 +70,37 @@ async fn services(request: &RequestContext) -> Result<Markup, ViewError> {
             }
             a.watch href=(request.link("/services", &[])) { "The table of services" }
         }
-        (switch(request))
+        (switch(&request))
     })
 }
 
-async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
-    let rows = read::totals(request).await?;
-    let totals: Vec<Totals> = rows.parse()?;
-    if rows.is_empty() {
-        return Ok(html! { (switch(request)) (block::empty("No spans in this time range.", "")) });
+async fn table(request: RequestContext) -> Result<Markup, ViewError> {
+    let totals = read::totals(&request).await?;
+    if totals.is_empty() {
+        return Ok(html! { (switch(&request)) (block::empty("No spans in this time range.", "")) });
     }
+    let known = html! {
+        th.n scope="col" title="Share of spans that report their sampling probability" { "probability known" }
+    };
     let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
     Ok(html! {
-        (block::partial(rows.partial.as_deref()))
-        (switch(request))
-        div.scroll tabindex="0" role="group" aria-label="Rate, errors, durations" { table.data {
-            thead { tr {
-                th scope="col" { "operation" }
-                @for heading in ["spans", "/s", "error rate", "p50", "p95", "p99"] { th.n scope="col" { (heading) } }
-                th.n scope="col" title="Share of spans that report their sampling probability" { "probability known" }
-                td {}
-            } }
-            tbody { @for Totals { what: name, calls, errors, p50, p95, p99, sampled, stored } in totals {
-                tr {
-                    th scope="row" { (visible(&name)) }
-                    td.n { (grouped(calls)) }
-                    td.n { (rate(calls as f64 / seconds)) }
-                    td.n { @if errors > 0 { span.badge.bad { (format::percent(errors, calls)) } } @else { "0 %" } }
-                    @for percentile in [p50, p95, p99] { td.n { @match percentile {
-                        Some(ms) => { (with_unit(ms, "ms")) }
-                        None => { span.null { "–" } }
-                    } } }
-                    td.n { (format::percent(sampled, stored)) }
-                    td { a href=(traces_of(request, &name)) { "traces" } }
-                }
-            } }
-        } }
+        (switch(&request))
+        @let table = ScrollTable::new("Rate, errors, durations", "data").texts(["operation"])
+            .numbers(["spans", "/s", "error rate", "p50", "p95", "p99"]).cells(known).actions(true);
+        (table.show(html! { @for Totals { what: name, calls, errors, p50, p95, p99, sampled, stored } in totals {
+            tr {
+                th scope="row" { (visible(&name)) }
+                td.n { (grouped(calls)) }
+                td.n { (rate(calls as f64 / seconds)) }
+                td.n { @if errors > 0 { span.badge.bad { (format::percent(errors, calls)) } } @else { "0 %" } }
+                @for percentile in [p50, p95, p99] { td.n { @match percentile {
+                    Some(ms) => { (with_unit(ms, "ms")) }
+                    None => { span.null { "–" } }
+                } } }
+                td.n { (format::percent(sampled, stored)) }
+                td { a href=(traces_of(&request, &name)) { "traces" } }
+            }
+        } }))
     })
 }
 
@@ -115,13 +109,13 @@ fn traces_of(request: &RequestContext, operation: &str) -> String {
     request.link("/traces", &[("service", service), ("operation", operation), ("sort", "longest")])
 }
 
-async fn course(request: &RequestContext, title: &str, value: &str, unit: &str) -> Result<Markup, ViewError> {
+async fn course(request: RequestContext, title: &str, value: &str, unit: &str) -> Result<Markup, ViewError> {
     let bucket = request.range.bucket_seconds(BUCKETS);
     let column = if request.get("service").is_some() { "name" } else { "service" };
-    let rows = read::trend(request, column, value, bucket).await?;
+    let rows = read::trend(&request, column, value, bucket).await?;
     let missing = if unit == "/s" { Missing::Zero } else { Missing::Gap };
     let pivot = Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing };
-    let mut chart = pivot.chart_for(&rows, request)?;
+    let mut chart = pivot.chart_for(&rows, &request)?;
     for series in chart.series.iter_mut().filter(|_| unit == "/s") {
         // Divide by each bucket's real length, since the range cuts the first and last bucket, and days differ in
         // length.
@@ -131,7 +125,7 @@ async fn course(request: &RequestContext, title: &str, value: &str, unit: &str) 
             *value = value.map(|count| count / seconds.max(1.0));
         }
     }
-    let scaled = if is_scaled(request) && unit != "ms" { ", scaled by sampling probability" } else { "" };
+    let scaled = if is_scaled(&request) && unit != "ms" { ", scaled by sampling probability" } else { "" };
     chart.caption = format!("{title} by {column}{scaled}");
     chart.unit = unit.to_owned();
     let links = Links::by_name(&chart, bucket, |name| {

@@ -1,11 +1,12 @@
 //! The trace search page: a form whose state is in the URL, a scatter plot, and the results as traces or spans. Sorting
 //! applies to all matches, not only to one page.
 use super::matches::Matches;
-use super::{colour, duration_terms, format, scatter, searched, tabs, traces, with};
+use super::{colour, downloads, duration_terms, format, scatter, searched, tabs, traces};
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
 use crate::part::save::described;
+use crate::part::scroll::ScrollTable;
 use crate::part::search::empty::Searched;
 use crate::part::search::{bar, trace_limits, typed};
 use crate::query::ViewError;
@@ -100,14 +101,11 @@ pub(super) async fn show(request: RequestContext) -> Page {
             (typed::marker(Table::Spans))
         }
     });
-    let asking = request.clone();
-    page.later("Search", async move { form(&asking).await });
-    let asking = request.clone();
+    page.later("Search", form(request.clone()));
     let matches = wanted(&request).map(|search| Matches::new(&request, search));
-    let listed = matches.clone();
     // The results are sent first so that they do not wait for the chart, which the style sheet moves above them.
     page.begin("found-traces");
-    page.later("Results", async move { results(&asking, listed?).await });
+    page.later("Results", results(request.clone(), matches.clone()));
     // The hints for an empty result count spans, and a limit on a whole trace's duration cannot be applied to spans.
     if let Some(search) = wanted(&request).ok().filter(|search| !search.has_trace_duration()) {
         let others = Search { filter: None, from: 0, until: u64::MAX, ..search }.condition();
@@ -132,8 +130,8 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
-    let traces = traces(request)?;
+async fn form(request: RequestContext) -> Result<Markup, ViewError> {
+    let traces = traces(&request)?;
     let services = traces.services().await?;
     let service = request.get("service");
     let operations = match service {
@@ -172,9 +170,9 @@ async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
                 input type="checkbox" name="errors" form=(FORM) value="1" checked[has_errors] data-submits;
                 "errors only"
             }
-            span.files { (save_links(request)) a href=(request.link("/traces", &[])) { "Clear" } }
+            span.files { (save_links(&request)) a href=(request.link("/traces", &[])) { "Clear" } }
         }
-        (typed::hint(request, Table::Spans, "filter"))
+        (typed::hint(&request, Table::Spans, "filter"))
         div.saved hidden { h3 { "Saved searches" } ul {} }
     })
 }
@@ -188,10 +186,10 @@ fn save_links(request: &RequestContext) -> Markup {
     chart.map(|chart| described::save_links(request, &chart, &chart.keys)).unwrap_or_default()
 }
 
-async fn results(request: &RequestContext, matches: Matches) -> Result<Markup, ViewError> {
+async fn results(request: RequestContext, matches: Result<Matches, ViewError>) -> Result<Markup, ViewError> {
     match request.get("results") {
-        Some("spans") => of_spans(request, &matches.search).await,
-        _ => of_traces(request, &matches).await,
+        Some("spans") => of_spans(&request, &matches?.search).await,
+        _ => of_traces(&request, &matches?).await,
     }
 }
 
@@ -219,19 +217,10 @@ async fn of_traces(request: &RequestContext, matches: &Matches) -> Result<Markup
             title: format!("{}: {}, {}", trace.root_service, trace.root_name, counted(trace.spans, "span")),
             link: request.link(&format!("/traces/{}", trace.id.short()), &[]),
         }).collect()))
-        div.scroll tabindex="0" role="group" aria-label="Traces" {
-            table.data {
-                thead { tr {
-                    (sorted(Order::Newest, "start"))
-                    th scope="col" { "trace" }
-                    (sorted(Order::Longest, "duration"))
-                    (sorted(Order::MostSpans, "spans"))
-                    (sorted(Order::MostErrors, "errors"))
-                    th scope="col" { "services" }
-                } }
-                tbody { @for trace in &found { (row(request, trace, longest)) } }
-            }
-        }
+        @let table = ScrollTable::new("Traces", "data").cells(sorted(Order::Newest, "start")).texts(["trace"])
+            .cells(sorted(Order::Longest, "duration")).cells(sorted(Order::MostSpans, "spans"))
+            .cells(sorted(Order::MostErrors, "errors")).texts(["services"]);
+        (table.show(html! { @for trace in &found { (row(request, trace, longest)) } }))
         (pages(request, search, found.len()))
     })
 }
@@ -266,12 +255,7 @@ fn pages(request: &RequestContext, search: &Search, shown: usize) -> Markup {
             @if shown >= search.limit {
                 a.button rel="next" href=(request.here_with(&[("offset", &(search.offset + shown).to_string())])) { "Next" }
             }
-            span.files {
-                "Save as " a href=(with(request, "/traces/export", &[("format", "jaeger")])) { "Jaeger JSON" } " "
-                a href=(with(request, "/traces/export", &[("format", "otlp")])) { "OTLP JSON" } " "
-                a href=(with(request, "/traces/export", &[("format", "csv")])) { "CSV" } " "
-                a href=(with(request, "/traces/export", &[("format", "parquet")])) { "Parquet" }
-            }
+            span.files { (downloads(|format| request.moved_to("/traces/export", &[("format", format)]))) }
         }
     }
 }
@@ -283,6 +267,7 @@ async fn of_spans(request: &RequestContext, search: &Search) -> Result<Markup, V
         return Ok(block::empty("No spans found.", "Choose a longer time range, or fewer conditions."));
     }
     let longest = spans.iter().map(Span::duration).max().unwrap_or_default().max(1);
+    let sorting = |order: &str, title: &str| html! { a href=(request.here_with(&[("sort", order)])) { (title) } };
     let link = |span: &Span| {
         let id = span.span_id.to_string();
         request.link(&format!("/traces/{}", span.trace_id.short()), &[("span", &id)])
@@ -296,24 +281,16 @@ async fn of_spans(request: &RequestContext, search: &Search) -> Result<Markup, V
             title: format!("{}: {}", span.service, span.name),
             link: link(span),
         }).collect()))
-        div.scroll tabindex="0" role="group" aria-label="Spans" {
-            table.data {
-                thead { tr {
-                    th scope="col" { a href=(request.here_with(&[("sort", "newest")])) { "start" } }
-                    th scope="col" { "service" } th scope="col" { "operation" } th scope="col" { "kind" }
-                    th.n scope="col" { a href=(request.here_with(&[("sort", "longest")])) { "duration" } }
-                    th scope="col" { "status" }
-                } }
-                tbody { @for span in &spans { tr {
-                    td.t { (time((span.start / 1_000).cast_signed())) }
-                    td { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } }
-                    td { a href=(link(span)) { (visible(&span.name)) } }
-                    td { (span.kind.word()) }
-                    td.n { (format::nanos(span.duration())) (track(span.duration() as f64 / longest as f64)) }
-                    td { @if span.status == Status::Error { span.badge.bad { "error" } " " (visible(&span.status_message)) } @else { (span.status.word()) } }
-                } } }
-            }
-        }
+        @let table = ScrollTable::new("Spans", "data").texts([sorting("newest", "start")])
+            .texts(["service", "operation", "kind"]).numbers([sorting("longest", "duration")]).texts(["status"]);
+        (table.show(html! { @for span in &spans { tr {
+            td.t { (time((span.start / 1_000).cast_signed())) }
+            td { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } }
+            td { a href=(link(span)) { (visible(&span.name)) } }
+            td { (span.kind.word()) }
+            td.n { (format::nanos(span.duration())) (track(span.duration() as f64 / longest as f64)) }
+            td { @if span.status == Status::Error { span.badge.bad { "error" } " " (visible(&span.status_message)) } @else { (span.status.word()) } }
+        } } }))
         (pages(request, search, spans.len()))
     })
 }

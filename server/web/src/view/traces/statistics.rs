@@ -3,6 +3,7 @@
 mod read;
 
 use super::format;
+use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -60,20 +61,19 @@ pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<
             datalist #groups { @for name in ["service", "name", "kind", "status", "http.route", "http.method", "db.system", "host.name"] { option value=(name) {} } }
             button type="submit" { "Show" }
         }
-        div.scroll tabindex="0" role="group" aria-label="Statistics" { table.data {
-            thead { tr { th scope="col" { (visible(by)) } th.n scope="col" { "spans" } th.n scope="col" { "errors" } th.n scope="col" { "total" } th.n scope="col" { "self" } th.n scope="col" { "self, share" } th.n scope="col" { "average" } th.n scope="col" { "min" } th.n scope="col" { "max" } } }
-            tbody { @for (name, group) in groups.iter().take(GROUPS_MAX) { tr {
-                th scope="row" { @if name.is_empty() { span.null { "not given" } } @else { (visible(name)) } }
-                td.n { (grouped(group.count)) }
-                td.n { (grouped(group.errors)) }
-                td.n { (format::nanos(group.sum)) }
-                td.n { (format::nanos(group.own)) }
-                td class={ "n h" (heat(group.own, total)) } { (format::percent(group.own, total)) }
-                td.n { (format::nanos(group.sum / group.count.max(1))) }
-                td.n { (format::nanos(group.least.unwrap_or_default())) }
-                td.n { (format::nanos(group.most)) }
-            } } }
-        } }
+        @let table = ScrollTable::new("Statistics", "data").texts([visible(by)])
+            .numbers(["spans", "errors", "total", "self", "self, share", "average", "min", "max"]);
+        (table.show(html! { @for (name, group) in groups.iter().take(GROUPS_MAX) { tr {
+            th scope="row" { @if name.is_empty() { span.null { "not given" } } @else { (visible(name)) } }
+            td.n { (grouped(group.count)) }
+            td.n { (grouped(group.errors)) }
+            td.n { (format::nanos(group.sum)) }
+            td.n { (format::nanos(group.own)) }
+            td class={ "n h" (heat(group.own, total)) } { (format::percent(group.own, total)) }
+            td.n { (format::nanos(group.sum / group.count.max(1))) }
+            td.n { (format::nanos(group.least.unwrap_or_default())) }
+            td.n { (format::nanos(group.most)) }
+        } } }))
     })
 }
 

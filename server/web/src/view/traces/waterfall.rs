@@ -51,13 +51,8 @@ impl View {
     pub(super) fn new(request: &RequestContext, outline: &Outline) -> View {
         let trace = &outline.trace;
         let nodes = tree::of(trace);
-        let closed: HashSet<SpanId> = request
-            .get("closed")
-            .unwrap_or_default()
-            .split(',')
-            .filter_map(SpanId::parse)
-            .filter(|id| !id.is_none())
-            .collect();
+        let listed = request.get("closed").unwrap_or_default().split(',');
+        let closed: HashSet<SpanId> = listed.filter_map(SpanId::parse).filter(|id| !id.is_none()).collect();
         let depth_max = request.get("depth").and_then(|depth| depth.parse::<usize>().ok());
         let mut rows = Vec::with_capacity(nodes.len());
         let mut at = 0;
@@ -70,17 +65,12 @@ impl View {
         let start = trace.start();
         let nanos = trace.end().saturating_sub(start).max(1);
         let zoom = request.get("zoom").and_then(|zoom| zoomed(zoom, nanos)).unwrap_or((0, nanos));
-        let mut view =
-            View { nodes, rows, path: critical_path::of(trace), closed, first: 0, start, nanos, zoom, is_stored: true };
         let asked = request.get("at").and_then(|at| at.parse::<usize>().ok());
-        let of_span = request.get("span").and_then(SpanId::parse).and_then(|id| view.row_of(outline, id));
-        let first = asked.unwrap_or_else(|| of_span.map_or(0, |row| row.saturating_sub(ROWS / 4)));
-        view.first = first.min(view.rows.len().saturating_sub(1));
-        view
-    }
-
-    fn row_of(&self, outline: &Outline, id: SpanId) -> Option<usize> {
-        self.rows.iter().position(|node| outline.ids[self.nodes[*node].span] == id)
+        let row_of = |id: SpanId| rows.iter().position(|node| outline.ids[nodes[*node].span] == id);
+        let of_span = request.get("span").and_then(SpanId::parse).and_then(row_of);
+        let wanted = asked.unwrap_or_else(|| of_span.map_or(0, |row| row.saturating_sub(ROWS / 4)));
+        let first = wanted.min(rows.len().saturating_sub(1));
+        View { nodes, rows, path: critical_path::of(trace), closed, first, start, nanos, zoom, is_stored: true }
     }
 
     /// Returns the rows of the window, as indices into `nodes`.
@@ -123,8 +113,7 @@ pub(super) async fn show(
     view: &View,
     logs: &Logs,
 ) -> Result<Markup, ViewError> {
-    let places: Vec<usize> = view.window().iter().map(|node| view.nodes[*node].span).collect();
-    let ids: Vec<SpanId> = places.iter().map(|place| outline.ids[*place]).collect();
+    let ids: Vec<SpanId> = view.window().iter().map(|node| outline.ids[view.nodes[*node].span]).collect();
     let details = outline.details(&traces(request)?, &ids).await?;
     Ok(html! {
         (pages(request, view))
@@ -140,10 +129,8 @@ pub(super) async fn show(
 
 /// Renders the rows of the window. `details` has the full spans for these rows.
 pub(super) fn rows(request: &RequestContext, outline: &Outline, view: &View, details: &[Span], logs: &Logs) -> Markup {
-    let mut whole: HashMap<(SpanId, &str, &str), &Span> = HashMap::new();
-    for span in details {
-        whole.insert((span.span_id, span.service.as_str(), span.kind.word()), span);
-    }
+    let keyed = details.iter().map(|span| ((span.span_id, span.service.as_str(), span.kind.word()), span));
+    let whole: HashMap<_, _> = keyed.collect();
     let mut sections: HashMap<usize, Vec<Section>> = HashMap::new();
     for section in &view.path {
         sections.entry(section.span).or_default().push(*section);

@@ -10,8 +10,10 @@ pub(super) const ROWS_MAX: usize = 50;
 /// The SQL for the name of a line in a chart, such as `a → b udp`.
 const LINE: &str = "concat(source, ' → ', target, ' ', kind)";
 
-/// The title, value and unit of each [`trend`].
-pub(super) const TRENDS: [(&str, &str, &str); 2] = [
+/// The title, value and unit of a [`trend`].
+pub(super) type Trend = (&'static str, &'static str, &'static str);
+
+pub(super) const TRENDS: [Trend; 2] = [
     ("Packet loss", "100.0 * sum(lost_forward + lost_reverse + lost_unknown + refused) / nullif(sum(sent), 0)", "%"),
     ("p99 RTT", "sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "ms"),
 ];

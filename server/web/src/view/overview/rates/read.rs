@@ -1,16 +1,8 @@
 //! Counts the rows in the time range by table, and the messages by type or logger.
-use crate::query::ViewError;
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_model::table::Table;
 use serde::Deserialize;
-
-/// The number of messages in one bucket (`at`) with one value of a column (`what`).
-#[derive(Deserialize)]
-pub(super) struct Bucket {
-    pub(super) what: String,
-    pub(super) at: i64,
-    pub(super) messages: f64,
-}
 
 /// The number of rows in one table, and the time of the newest row.
 #[derive(Deserialize)]
@@ -28,27 +20,25 @@ impl Total {
     }
 }
 
-pub(super) async fn by_column(request: &RequestContext, column: &str, bucket: i64) -> Result<Vec<Bucket>, ViewError> {
+/// Counts the messages (`n`) for each bucket (`at`) and value of a column (`what`).
+pub(super) async fn by_column(request: &RequestContext, column: &str, bucket: i64) -> Result<ResultSet, ViewError> {
     let start = request.calendar().bucket_sql(bucket, "timestamp");
     let sql = format!(
-        "select {column} as what, {start} as at, count(*) as messages from messages where {} group by 1, 2",
+        "select {column} as what, {start} as at, count(*) as n from messages where {} group by 1, 2",
         request.range.condition("timestamp")
     );
-    request.query(&sql).await?.parse()
+    request.query(&sql).await
 }
 
 /// Counts the rows of each table that the user may see, largest first.
 pub(super) async fn by_table(request: &RequestContext) -> Result<Vec<Total>, ViewError> {
-    let counted = |table: &Table| {
-        let definition = table.definition();
-        format!(
-            "select '{name}' as what, count(*) as n, max({time}) as newest from {name} where {range}",
-            name = table.name(),
-            time = definition.time,
-            range = request.range.condition(definition.time)
-        )
+    let counted = |table: Table| {
+        let name = table.name();
+        let time = table.definition().time;
+        let within = request.range.condition(time);
+        format!("select '{name}' as what, count(*) as n, max({time}) as newest from {name} where {within}")
     };
     let tables = Table::ALL.into_iter().filter(|table| request.rights.sees_table(*table));
-    let sql = tables.map(|table| counted(&table)).collect::<Vec<_>>().join(" union all ");
+    let sql = tables.map(counted).collect::<Vec<_>>().join(" union all ");
     request.query(&format!("select * from ({sql}) order by n desc")).await?.parse()
 }

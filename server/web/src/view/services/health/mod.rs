@@ -7,11 +7,10 @@ mod table;
 use super::activity::Activity;
 use super::deploys;
 use crate::part::block;
-use crate::partial;
+use crate::partial::SharedQuery;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use futures::future::{BoxFuture, FutureExt, Shared};
 use maud::{Markup, html};
 use metlog_incidents::{Incident, PAGE, Report};
 use metlog_reports::number::counted;
@@ -40,47 +39,31 @@ fn list(request: &RequestContext, report: &Report, incidents: &[&Incident], more
     } }
 }
 
-/// A health report, and the reason if the report is partial.
-type ReportOutcome = (Result<Arc<Report>, ViewError>, Option<String>);
-
 /// The health report that the overview's parts share. The queries run once, when a part first needs the report.
 #[derive(Clone)]
 pub(in crate::view) struct Health {
     request: RequestContext,
-    report: Shared<BoxFuture<'static, ReportOutcome>>,
+    report: SharedQuery<Arc<Report>>,
 }
 
 impl Health {
     pub(in crate::view) fn new(request: &RequestContext) -> Health {
-        Health { request: request.clone(), report: partial::collect(report(request.clone())).boxed().shared() }
-    }
-
-    async fn report(&self) -> Result<Arc<Report>, ViewError> {
-        let (report, reason) = self.report.clone().await;
-        partial::note(reason.as_deref());
-        report
+        Health { request: request.clone(), report: SharedQuery::new(report(request.clone())) }
     }
 
     /// Returns true if the data of all services could be read, and no incident is ongoing.
     pub(in crate::view) async fn is_well(&self) -> bool {
         let is_over = |report: Arc<Report>| report.incidents.iter().all(|incident| incident.until.is_some());
-        self.report()
-            .await
-            .is_ok_and(|report| !report.system.is_partial && report.histogram_error.is_none() && is_over(report))
+        let report = self.report.get().await;
+        report.is_ok_and(|report| !report.system.is_partial && report.histogram_error.is_none() && is_over(report))
     }
 
-    /// Renders a sentence for each incident. Renders nothing after an error, which the card of services shows.
-    pub(in crate::view) async fn incidents(self) -> Markup {
-        self.sentences(|_| true).await
-    }
-
-    /// Like `incidents`, for the incidents that involve one service.
-    pub(super) async fn incidents_of(self, service: String) -> Markup {
-        self.sentences(|incident| incident.members.iter().any(|member| member.name == service)).await
-    }
-
-    async fn sentences(&self, is_wanted: impl Fn(&Incident) -> bool) -> Markup {
-        let Ok(report) = self.report().await else { return html! {} };
+    /// Renders a sentence for each incident, or for those that involve `service`. Renders nothing after an error, which
+    /// the card of services shows.
+    pub(in crate::view) async fn incidents(self, service: Option<String>) -> Markup {
+        let is_wanted =
+            |it: &Incident| service.as_ref().is_none_or(|name| it.members.iter().any(|of| of.name == *name));
+        let Ok(report) = self.report.get().await else { return html! {} };
         let all = Vec::from_iter(report.incidents.iter().filter(|incident| is_wanted(incident)));
         let lasting = all.iter().filter(|incident| incident.until.is_none()).count();
         let (shown, more) = all.split_at(all.len().min(INCIDENTS_MAX).min(lasting + RECOVERED_MAX));
@@ -88,7 +71,7 @@ impl Health {
     }
 
     pub(in crate::view) async fn services(self) -> Result<Markup, ViewError> {
-        let report = self.report().await?;
+        let report = self.report.get().await?;
         if report.system.services.is_empty() && report.histogram_error.is_none() {
             let advice = "A service appears when it sends a message or a span.";
             return Ok(block::empty("No services in the last hours of this time range.", advice));
@@ -103,7 +86,7 @@ impl Health {
 
     /// Renders the card of dependencies, or nothing if there are none.
     pub(in crate::view) async fn dependencies(self) -> Markup {
-        let Ok(report) = self.report().await else { return html! {} };
+        let Ok(report) = self.report.get().await else { return html! {} };
         html! { @if report.system.peers.iter().any(|peer| peer.is_dependency()) {
             section.card #dependencies {
                 div.card-head { h2 { "Dependencies" } span.note { "As their callers see them." } }
@@ -114,7 +97,7 @@ impl Health {
 
     pub(in crate::view) async fn deploys(self) -> Result<Markup, ViewError> {
         let request = &self.request;
-        Ok(match &self.report().await?.deploys {
+        Ok(match &self.report.get().await?.deploys {
             Some(deploys) => deploys::card(request, deploys),
             None => deploys::card(request, &deploys::find(request, &Activity::new(request, None)).await?),
         })

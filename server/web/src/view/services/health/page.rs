@@ -41,7 +41,7 @@ fn alert_link(request: &RequestContext) -> String {
 }
 
 async fn content(request: RequestContext) -> Result<Markup, ViewError> {
-    let report = Health::new(&request).report().await?;
+    let report = Health::new(&request).report.get().await?;
     let cause = request.get("cause");
     let incidents = Vec::from_iter(report.incidents.iter().filter(|it| cause.is_none_or(|cause| cause == it.cause)));
     if incidents.is_empty() {

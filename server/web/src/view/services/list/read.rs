@@ -97,7 +97,7 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<(BTreeMap<Stri
         services.entry(name).or_default().messages = Some(totals);
     }
     for (name, totals) in spans {
-        services.entry(name).or_default().requests = Some(Requests::from_spans(totals));
+        services.entry(name).or_default().requests = Some(Requests::new(Source::Spans, totals));
     }
     if services.values().any(|summary| summary.requests.is_none() && summary.messages.is_some()) {
         for (name, totals) in Rows::AccessLog(String::new()).totals(request, &periods, OF_MESSAGE).await?.by_name() {

@@ -31,15 +31,6 @@ const fn standard(
     Standard { title, unit, statistic, metrics, is_of_host: false, trouble: 2.0 }
 }
 
-const fn host_standard(
-    title: &'static str,
-    unit: &'static str,
-    statistic: &'static str,
-    metrics: &'static [&str],
-) -> Standard {
-    Standard { title, unit, statistic, metrics, is_of_host: true, trouble: 2.0 }
-}
-
 pub(super) static STANDARDS: [Standard; 17] = [
     standard(
         "CPU, in cores",
@@ -93,7 +84,7 @@ pub(super) static STANDARDS: [Standard; 17] = [
         &["go_memory_used_bytes", "go_memstats_heap_inuse_bytes", "process_runtime_go_mem_heap_inuse_bytes"],
     ),
     standard("Open files", "", SUM, &["process_open_fds", "process_open_file_descriptor_count"]),
-    host_standard(
+    standard(
         "Host CPU, in cores",
         "",
         RATE,
@@ -101,25 +92,25 @@ pub(super) static STANDARDS: [Standard; 17] = [
             "system_cpu_time_seconds_total tags.state!=idle tags.system_cpu_state!=idle tags.cpu_mode!=idle",
             "node_cpu_seconds_total tags.mode!=idle",
         ],
-    ),
+    )
+    .of_host(2.0),
     // Use a smaller factor, because twice the usual amount can be more than the host has.
-    Standard {
-        trouble: 1.25,
-        ..host_standard(
-            "Host memory in use",
-            "bytes",
-            SUM,
-            &["system_memory_usage_bytes tags.state~^(used)?$ tags.system_memory_state~^(used)?$"],
-        )
-    },
-    Standard {
-        trouble: 0.25,
-        ..host_standard("Host memory available", "bytes", SUM, &["node_memory_MemAvailable_bytes"])
-    },
-    host_standard("Host load", "", MAX, &["system_cpu_load_average_1m", "node_load1"]),
+    standard(
+        "Host memory in use",
+        "bytes",
+        SUM,
+        &["system_memory_usage_bytes tags.state~^(used)?$ tags.system_memory_state~^(used)?$"],
+    )
+    .of_host(1.25),
+    standard("Host memory available", "bytes", SUM, &["node_memory_MemAvailable_bytes"]).of_host(0.25),
+    standard("Host load", "", MAX, &["system_cpu_load_average_1m", "node_load1"]).of_host(2.0),
 ];
 
 impl Standard {
+    const fn of_host(self, trouble: f64) -> Standard {
+        Standard { is_of_host: true, trouble, ..self }
+    }
+
     /// Returns each alternative name, with the search for that metric's series.
     pub(super) fn metrics(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         self.metrics.iter().map(|&metric| metric.split_once(' ').unwrap_or((metric, "")))

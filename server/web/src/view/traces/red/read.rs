@@ -59,14 +59,14 @@ pub(super) async fn services(request: &RequestContext) -> Result<Vec<String>, Vi
 }
 
 /// Queries the totals of each operation, busiest first.
-pub(super) async fn totals(request: &RequestContext) -> Result<ResultSet, ViewError> {
+pub(super) async fn totals(request: &RequestContext) -> Result<Vec<Totals>, ViewError> {
     let [calls, errors] = counts(request);
     let totals = durations::of_spans(&[("name", "what")], &condition(request));
     let sql = format!(
         "select what, round({calls}) as calls, round({errors}) as errors, p50, p95, p99, sampled, stored \
          from ({totals}) order by calls desc limit {ROWS_MAX}"
     );
-    request.query(&sql).await
+    request.query(&sql).await?.parse()
 }
 
 /// Queries `value` for each bucket (`at`) and each of the eight busiest values of `column` (`what`).

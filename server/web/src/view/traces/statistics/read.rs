@@ -12,18 +12,9 @@ pub(super) async fn attribute(
     key: &str,
 ) -> Result<HashMap<SpanId, String>, ViewError> {
     let key = metlog_model::sql::string(key);
-    let rows = request
-        .query(&format!(
-            "select span_id, coalesce(attributes[{key}], resource_attributes[{key}]) as value from spans \
-             where trace_id = '{}' and coalesce(attributes[{key}], resource_attributes[{key}]) is not null",
-            outline.trace.id
-        ))
-        .await?;
-    let mut values = HashMap::new();
-    for row in rows.rows() {
-        if let Some(id) = SpanId::parse(&row["span_id"].text()) {
-            values.insert(id, row["value"].text());
-        }
-    }
-    Ok(values)
+    let value = format!("coalesce(attributes[{key}], resource_attributes[{key}])");
+    let id = outline.trace.id;
+    let sql = format!("select span_id, {value} as value from spans where trace_id = '{id}' and {value} is not null");
+    let rows = request.query(&sql).await?;
+    Ok(rows.rows().filter_map(|row| Some((SpanId::parse(&row["span_id"].text())?, row["value"].text()))).collect())
 }
