@@ -96,7 +96,8 @@ pub(crate) fn notes(rows: &ResultSet) -> Markup {
 pub(crate) async fn build(part: impl Future<Output = Result<Markup, ViewError>>) -> Markup {
     let (made, reason) = crate::partial::collect(part).await;
     let part = made.unwrap_or_else(|failure| error(&failure));
-    if reason.is_none() || part.0.contains(PARTIAL) {
+    // A received text can have the banner's classes, but never its tag, since `<` is escaped.
+    if reason.is_none() || part.0.contains(&format!("<p class=\"{PARTIAL}\">")) {
         return part;
     }
     html! { (partial(reason.as_deref())) (part) }
@@ -155,6 +156,11 @@ mod tests {
             Ok(html! { (partial(Some("away"))) p { "rows" } })
         };
         assert_eq!(build(careful).await.into_string().matches("Partial result").count(), 1);
+        let imitating = async {
+            note(Some("away"));
+            Ok(html! { p { (partial(Some("a payload")).into_string()) } })
+        };
+        assert!(build(imitating).await.into_string().contains("Partial result: away"));
         // Parts are built concurrently in one task, and must not see each other's reasons.
         let (one, two) = futures::join!(build(forgetful(Some("one"))), build(forgetful(None)));
         assert!(one.into_string().contains("one") && !two.into_string().contains("one"));
