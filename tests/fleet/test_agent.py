@@ -154,16 +154,17 @@ def test_settings_that_it_cannot_honour_are_refused(binary, agent_binary, tmp_pa
     assert not (tmp_path / "data").exists()
 
 
-def test_says_that_nobody_merges_until_a_server_does(start):
+@pytest.mark.parametrize("command", [None, "up"], ids=["agent", "up"])
+def test_says_that_nobody_merges_until_a_server_does(start, command):
     shared = FLEET + '[warehouse]\ncompactor = "serve"\ninterval = "100ms"\nretention = {messages = "30d"}\n'
     shared += '[alert]\nwebhook = "http://127.0.0.1:9"\n'
-    agent = start("agent", extra=shared, roll="100ms")
+    agent = start("agent", command, shared, roll="100ms")
     send(agent, "a")
     all_stored(agent)
     until("the notice is logged", lambda: NOBODY in agent.log())
     status = run(agent.binary, "status", "--config", agent.config)
     assert (status.returncode, NOBODY in status.stdout) == (0, True)
-    assert "alert.webhook: left to `metlog up` or `metlog serve`" in agent.log()
+    assert ("alert.webhook: left to `metlog up` or `metlog serve`" in agent.log()) == (command is None)
 
     start("server", "serve", shared)
     until("the notice is withdrawn", lambda: NOBODY not in str(agent.health()), 60)

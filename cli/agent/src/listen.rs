@@ -1,16 +1,17 @@
 //! Runs the listener, and serves the routes that need no SQL.
-use crate::merging::Merging;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use metlog_daemon::arguments::ListenOptions;
 use metlog_daemon::commands::listen::{self, Serving, Started};
 use metlog_daemon::config::{self, Config, Program};
 use metlog_daemon::failure::Failure;
+use metlog_daemon::startup::merging::Merging;
 use metlog_daemon::startup::ports;
 use metlog_http::access::LoginForm;
 use metlog_http::{Ports, error, openapi};
 use metlog_store::Store;
 use std::sync::{Arc, LazyLock};
+use tokio::sync::mpsc;
 
 static OPENAPI: LazyLock<String> = LazyLock::new(|| openapi::document(&[]));
 
@@ -31,14 +32,15 @@ async fn bind(config: &Config, _: &Store) -> Result<Ports, Failure> {
 
 async fn serve(mut ports: Ports, started: Started<'_>) -> Result<Serving, Failure> {
     let Started { config, listener, warehouse, fleet, reloader } = started;
-    ports::follow(&mut ports, config, reloader);
+    let (_, no_passes) = mpsc::channel(1);
     // A host with `[sink.forward]` cannot see the warehouse, so only the gateways that it sends to can warn that no
     // compactor is running.
     let merging = match config.sinks.forward {
-        Some(_) => Arc::new(Merging::unknown()),
-        None => Arc::new(Merging::follow(warehouse, config.warehouse.interval)),
+        Some(_) => Merging::unknown(),
+        None => Merging::follow(warehouse, config.warehouse.interval, no_passes, true),
     };
-    let routes = metlog_http::router(Some(listener), fleet, None, merging);
+    ports::follow(&mut ports, config, reloader, merging.clone());
+    let routes = metlog_http::router(Some(listener), fleet, None, Arc::new(merging));
     let routes = routes.merge(openapi::routes(|| OPENAPI.as_str())).fallback(not_found);
     Ok(Serving { http: ports.addresses(), servers: ports.serve(&routes, None), ..Serving::default() })
 }

@@ -3,7 +3,6 @@
 mod arguments;
 mod completions;
 mod listen;
-mod merging;
 
 use arguments::Command;
 use metlog_daemon::commands::{check, health, man, print, recover, reload, status};

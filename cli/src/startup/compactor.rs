@@ -8,10 +8,8 @@
 use crate::config::{CompactorHost, Config, WarehouseConfig};
 use crate::failure::Failure;
 use metlog_compactor::{Settings, Step};
+use metlog_daemon::startup::merging::Merging;
 use metlog_daemon::startup::reload::Reloader;
-use metlog_daemon::startup::warehouse;
-use metlog_model::merge_status::MergeStatus;
-use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_store::Store;
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
@@ -21,7 +19,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
 /// The longest delay before the compactor's first pass over the warehouse. The delay keeps the compactor from slowing
 /// down the journal's recovery at start-up.
@@ -66,7 +64,7 @@ impl Event {
 }
 
 /// Starts the compactor if `warehouse.compactor` names `host`, and keeps it running for the life of this process. In
-/// any case, returns receivers that follow the warehouse's status. Needs a Tokio runtime.
+/// any case, follows the warehouse's status. Needs a Tokio runtime.
 ///
 /// # Errors
 /// If a thread cannot be started.
@@ -76,11 +74,9 @@ pub fn start(
     host: CompactorHost,
     is_server: bool,
     reloader: &Reloader,
-) -> Result<(watch::Receiver<WarehouseStatus>, watch::Receiver<MergeStatus>), Failure> {
+) -> Result<Merging, Failure> {
     let parquet = &config.sinks.parquet;
-    let Some(url) = &parquet.url else {
-        return Ok((watch::channel(WarehouseStatus::default()).1, watch::channel(MergeStatus::default()).1));
-    };
+    let Some(url) = &parquet.url else { return Ok(Merging::unknown()) };
     let warehouse = &config.warehouse;
     let interval = warehouse.interval;
     let (passes, finished) = mpsc::channel(1);
@@ -98,7 +94,8 @@ pub fn start(
         let thread = std::thread::Builder::new().name("compactor".into());
         thread.spawn(move || supervise(&supervised, interval, &passes)).map_err(Failure::failed)?;
     }
-    Ok(warehouse::follow(store, interval, finished, |_, _| ()))
+    let relies_on_others = host == CompactorHost::Listener && warehouse.compactor == Some(CompactorHost::Serve);
+    Ok(Merging::follow(store, interval, finished, relies_on_others))
 }
 
 /// Makes a reload restart the child if retention changes, so that not even the current pass deletes by the old

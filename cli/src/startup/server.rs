@@ -118,10 +118,9 @@ pub fn serve(
     reloader: &Arc<Reloader>,
 ) -> Result<JoinSet<()>, Failure> {
     server = server.with_warehouse(pool.is_some().then(|| warehouse.clone()));
-    ports::follow(server.ports(), config, reloader);
     let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
-    let (warehouse_status, merge_status) =
-        super::compactor::start(config, warehouse.clone(), host, pool.is_some(), reloader)?;
+    let merging = super::compactor::start(config, warehouse.clone(), host, pool.is_some(), reloader)?;
+    ports::follow(server.ports(), config, reloader, merging.clone());
     // Servers without a listener may share a data directory, so the name of their alert state includes the port.
     let state = config.listener.data.join(match (listener, server.addresses().first()) {
         (None, Some(address)) => format!("alerts-serve-{}.json", address.port()),
@@ -148,8 +147,8 @@ pub fn serve(
     let site = Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.place().to_owned());
     let idle_after = config.listener.statsd_windows.idle_after;
     let graphite = metlog_graphite::Config { naming: config.sinks.naming.clone(), idle_after };
-    site.watch.follow_warehouse(warehouse_status);
-    site.watch.follow_merging(merge_status);
+    site.watch.follow_warehouse(merging.warehouse);
+    site.watch.follow_merging(merging.progress);
     if config.intake.reads_files_once {
         site.watch.offer_only_logs();
     }

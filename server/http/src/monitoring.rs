@@ -29,11 +29,6 @@ pub trait Process: Send + Sync + 'static {
     fn metrics_text(&self) -> Option<String> {
         None
     }
-
-    /// Returns an additional warning for `/health`.
-    fn warning(&self) -> Option<String> {
-        None
-    }
 }
 
 /// Returns the warnings for `/health` that need the configuration, given the warehouse's status.
@@ -83,9 +78,7 @@ async fn health(
     // fail.
     let Pending { problems, warning } = reloading.map(|process| process.pending()).unwrap_or_default();
     health.problems.extend(problems);
-    health
-        .warnings
-        .extend(monitored.process.warning().into_iter().chain(merging.loss_warning()).chain(failure).chain(warning));
+    health.warnings.extend(merging.loss_warning().into_iter().chain(failure).chain(warning));
     health.warnings.extend(warnings);
     let status = if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     if hides_details {

@@ -41,7 +41,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("server", "model runtime store listener engine graphite traces promql fleet http incidents reports web"),
     ("mesh", "metlog"),
     ("daemon", "model runtime document formats metlog store compactor sink logs listener read fleet http mesh"),
-    ("agent", "model store listener http daemon"),
+    ("agent", "store listener http daemon"),
     ("benches", "metlog model formats schemas sink listener"),
     ("s3-tests", ""),
     ("xtask", ""),

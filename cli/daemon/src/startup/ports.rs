@@ -1,5 +1,6 @@
 //! Connects the HTTP and Flight SQL addresses to the configuration and to reloads, and explains failures to bind.
 use super::disk;
+use super::merging::Merging;
 use super::port_owner::{Protocol, not_bound};
 use super::reload::{self, Reloader};
 use crate::config::Config;
@@ -20,8 +21,8 @@ pub fn config(config: &Config) -> metlog_http::Config {
 }
 
 /// Applies the configured groups to the bound ports, and makes reloads update the access rules and the certificate.
-/// Also gives `/health` the warnings about defaults and the disk. Must be called before the ports are served.
-pub fn follow(ports: &mut Ports, config: &Config, reloader: &Arc<Reloader>) {
+/// Also gives `/health` the warnings about defaults, the disk and merging. Must be called before the ports are served.
+pub fn follow(ports: &mut Ports, config: &Config, reloader: &Arc<Reloader>, merging: Merging) {
     let access = Arc::clone(ports.access());
     access.replace(&config.access, &config.groups);
     reloader.add(move |change| {
@@ -36,7 +37,7 @@ pub fn follow(ports: &mut Ports, config: &Config, reloader: &Arc<Reloader>) {
     ports.warn_with(Arc::new(move |warehouse| {
         let warehouse_bytes = warehouse.tables.values().map(|table| table.bytes).sum();
         let disk_warning = disk.borrow().as_ref().and_then(|disk| disk.warning(warehouse_bytes));
-        default_warnings.iter().cloned().chain(disk_warning).collect()
+        default_warnings.iter().cloned().chain(disk_warning).chain(merging.warning()).collect()
     }));
     if config.source.is_some() {
         ports.reload_with(Arc::clone(reloader) as Arc<dyn Reload>);

@@ -1,5 +1,5 @@
-//! Warns when no compactor is merging the warehouse's small objects. `metlog-agent` has no compactor of its own.
-use metlog_daemon::startup::warehouse;
+//! Warns when no compactor is merging the warehouse's small objects, in a listener that leaves merging to others.
+use super::warehouse;
 use metlog_http::Process;
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
@@ -13,12 +13,16 @@ use tokio::sync::{mpsc, watch};
 /// that is longer.
 const SILENCE_MAX: Duration = Duration::from_secs(30 * 60);
 const NOTICE: &str = "nobody merges the warehouse, so small objects pile up and nothing expires: run `metlog serve` \
-                      with `warehouse.compactor = \"serve\"` on some host, or `metlog compact` regularly";
+                      with `warehouse.compactor = \"serve\"` on some host, `metlog up` without that key, or \
+                      `metlog compact` regularly";
 
-/// The latest status that the compactors of other processes have written to the warehouse.
+/// The latest status that compactors have written to the warehouse.
+#[derive(Clone)]
 pub struct Merging {
-    warehouse: watch::Receiver<WarehouseStatus>,
-    merging: watch::Receiver<MergeStatus>,
+    /// The result of the last pass.
+    pub warehouse: watch::Receiver<WarehouseStatus>,
+    /// The progress of merging.
+    pub progress: watch::Receiver<MergeStatus>,
     is_unattended: Arc<AtomicBool>,
 }
 
@@ -26,36 +30,41 @@ impl Merging {
     /// Creates an empty status that never warns, for a host that cannot see the warehouse.
     pub fn unknown() -> Merging {
         let warehouse = watch::channel(Default::default()).1;
-        let merging = watch::channel(Default::default()).1;
-        Merging { warehouse, merging, is_unattended: Arc::default() }
+        let progress = watch::channel(Default::default()).1;
+        Merging { warehouse, progress, is_unattended: Arc::default() }
     }
 
-    /// Reads the status now and then every `interval`, and logs a warning each time that merging stops. Must be called
-    /// within a Tokio runtime.
-    pub fn follow(store: Store, interval: Duration) -> Merging {
+    /// Reads the status now, every `interval`, and after each of this process's `passes`. If the process
+    /// `relies_on_others` to merge, logs a warning each time that they stop. Must be called within a Tokio runtime.
+    pub fn follow(
+        store: Store,
+        interval: Duration,
+        passes: mpsc::Receiver<Option<String>>,
+        relies_on_others: bool,
+    ) -> Merging {
         let is_unattended = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_unattended);
-        let (_, no_passes) = mpsc::channel(1);
         let started = Instant::now();
-        let (warehouse, merging) = warehouse::follow(store, interval, no_passes, move |warehouse, merging| {
+        let (warehouse, progress) = warehouse::follow(store, interval, passes, move |warehouse, merging| {
             // In a new warehouse, the compactor may have started together with this process, and needs time to report.
             let is_early = warehouse.updated_at == 0 && started.elapsed() < 2 * interval;
-            let is_silent = !is_early && is_silent(warehouse, merging, interval, chrono::Utc::now().timestamp_micros());
+            let now = chrono::Utc::now().timestamp_micros();
+            let is_silent = relies_on_others && !is_early && is_silent(warehouse, merging, interval, now);
             if !flag.swap(is_silent, Ordering::Relaxed) && is_silent {
                 tracing::warn!("{NOTICE}");
             }
         });
-        Merging { warehouse, merging, is_unattended }
+        Merging { warehouse, progress, is_unattended }
+    }
+
+    pub(super) fn warning(&self) -> Option<String> {
+        self.is_unattended.load(Ordering::Relaxed).then(|| NOTICE.to_owned())
     }
 }
 
 impl Process for Merging {
     fn warehouse(&self) -> (WarehouseStatus, MergeStatus) {
-        (self.warehouse.borrow().clone(), self.merging.borrow().clone())
-    }
-
-    fn warning(&self) -> Option<String> {
-        self.is_unattended.load(Ordering::Relaxed).then(|| NOTICE.to_owned())
+        (self.warehouse.borrow().clone(), self.progress.borrow().clone())
     }
 }
 
