@@ -9,7 +9,7 @@ import time
 import clock
 import pytest
 from carbon_cache import given_up, has_left_queue, in_doubt, run_printed_commands, status_of
-from metlog_process import until
+from metlog_process import free_port, until
 
 # The seconds after which each proxy gives up.
 PROXY_PATIENCE = {"nginx without carbon": 1, "HAProxy without carbon": 5}
@@ -83,6 +83,15 @@ def test_a_receiver_that_never_closes_gets_each_window_once_and_a_stop_ends(star
     until("the second window arrives", lambda: len(receiver.logins) > 1)
     assert [value for _, value in receiver.logins] == [7, 5]
     assert len(receiver.connections) == 3, "the start-up check, the connection that was left open, and a lasting one"
+
+
+def test_status_advises_no_resend_for_windows_that_wait_for_carbon(start_metlog):
+    metlog = start_metlog(command="listen", extra=f'[sink.graphite]\naddress = "127.0.0.1:{free_port()}"\n')
+    metlog.send(metlog.statsd, ["logins:7|c"])
+    until("it is in doubt", lambda: in_doubt(str(metlog.health())))
+    status = status_of(metlog)
+    assert status.returncode == 1 and "they are kept until carbon has read them" in status.stdout
+    assert "resend" not in status.stdout
 
 
 def test_a_carbon_that_was_only_frozen_ends_the_doubt(start_metlog):

@@ -162,12 +162,8 @@ impl Queue {
         if summary.is_failing
             && let Some(times) = summary.waiting
         {
-            problems.push(if self.receiver.sums {
-                format!("the windows {times} are in doubt; they are kept until they are too old for the aggregator")
-            } else {
-                let advice = self.advice(times);
-                format!("the windows {times} are in doubt; they are kept until carbon has read them. {advice}")
-            });
+            let end = if self.receiver.sums { "they are too old for the aggregator" } else { "carbon has read them" };
+            problems.push(format!("the windows {times} are in doubt; they are kept until {end}"));
         }
         if let Some(times) = summary.notes.get(Note::GivenUp) {
             let too_old = if self.receiver.sums { TOO_OLD } else { "" };
