@@ -64,10 +64,10 @@ impl Call {
     }
 }
 
-/// Why a target cannot be parsed, and at which byte.
+/// Why a target cannot be parsed, and where.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mistake {
-    /// Byte offset in the target.
+    /// How many characters of the target precede the mistake.
     pub at: usize,
     /// What is wrong at that place, such as "expected a closing quote".
     pub message: String,
@@ -84,12 +84,12 @@ impl fmt::Display for Mistake {
 /// # Errors
 /// If the syntax is invalid, or the target is too long or too deeply nested.
 pub fn parse(text: &str) -> Result<Expression, Mistake> {
+    let mistake = |byte, message| Mistake { at: text[..text.floor_char_boundary(byte)].chars().count(), message };
     if text.len() > TARGET_BYTES_MAX {
-        return Err(Mistake { at: TARGET_BYTES_MAX, message: format!("longer than {TARGET_BYTES_MAX} bytes") });
+        return Err(mistake(TARGET_BYTES_MAX, format!("longer than {TARGET_BYTES_MAX} bytes")));
     }
     let parsed = delimited(space, |input| expression(input, 1), expect("unexpected text", eof)).parse(text).finish();
-    let mistake = |Stop { unread, message }| Mistake { at: text.len() - unread.len(), message };
-    parsed.map(|(_, expression)| expression).map_err(mistake)
+    parsed.map(|(_, expression)| expression).map_err(|stop| mistake(text.len() - stop.unread.len(), stop.message))
 }
 
 /// Appends to `found` what can be fetched together for an expression: each path, with template variables replaced, and
@@ -361,6 +361,8 @@ mod tests {
             ("f(n=1, 2)", "a positional argument cannot follow a named argument at character 8"),
             ("a | template(b) ", "expected a call after `|` at character 16"),
             ("a )", "unexpected text at character 3"),
+            ("f(größe b)", "expected `)` at character 9"),
+            ("€".repeat(30_000).as_str(), "longer than 65536 bytes at character 21846"),
         ] {
             assert_eq!(parse(text).unwrap_err().to_string(), expected);
         }
@@ -434,7 +436,7 @@ mod tests {
             }
             let text = String::from_iter(letters);
             if let Err(Mistake { at, message }) = parse(&text) {
-                prop_assert!(text.is_char_boundary(at) && !message.is_empty(), "{text:?}");
+                prop_assert!(at <= text.chars().count() && !message.is_empty(), "{text:?}");
             }
         }
     }
