@@ -84,6 +84,11 @@ impl Source {
         self.has_day && self.has_only_days
     }
 
+    /// True for a table's `severity` under any name, and for what is computed from no other column.
+    pub(crate) fn is_severity(self) -> bool {
+        self.has_severity && !self.has_other
+    }
+
     /// True if a name such as `'error'` may stand for a severity's number when it is compared with this integer. False
     /// for an integer that is known to be something else, such as `pid`. Numbers that the query itself supplies may be
     /// severities.

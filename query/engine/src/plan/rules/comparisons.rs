@@ -61,6 +61,14 @@ pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
     if integers.is_empty() {
         return Ok(has_changed);
     }
+    let is_unknown = |text: &&str| text.starts_with(char::is_alphabetic) && Severity::find(text).is_none();
+    if let Some(word) = values.iter().filter_map(|value| operands::text(value)).find(is_unknown)
+        && integers.iter().any(|integer| scope.source_of(integer).is_severity())
+    {
+        let names = Severity::NAMES.map(|(severity, _)| severity.name()).join(", ");
+        let message = format!("'{word}' is not a severity: write {names}, or a number from 0 to 7");
+        return Err(Error::new(ErrorKind::Sql, message).into());
+    }
     let has_severity = values.iter().any(|value| severity_named(value).is_some())
         && integers.iter().all(|integer| scope.source_of(integer).may_be_severity());
     // Prefer doubles where they are exact. They are faster than decimals, and an object's search index stores numeric
