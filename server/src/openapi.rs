@@ -72,6 +72,18 @@ mod tests {
     }
 
     #[test]
+    fn every_route_that_reads_rows_waits_for_the_whole_input() {
+        let of_grpc = jaeger::grpc_methods().into_iter().map(|name| format!("/jaeger.api_v3.QueryService/{name}"));
+        let mut paths = Vec::from_iter(of_grpc);
+        for part in PARTS {
+            paths.extend(part.to_json()["paths"].as_object().unwrap().keys().cloned());
+        }
+        paths.retain(|path| !metlog_http::is_query_path(path));
+        paths.sort();
+        assert_eq!(paths, ["/functions", "/functions/{name}", "/health/ready", "/version"]);
+    }
+
+    #[test]
     fn every_reference_resolves() {
         for text in [openapi_document(), &metlog_http::openapi::document(&[])] {
             let whole: Value = serde_json::from_str(text).unwrap();

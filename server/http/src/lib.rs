@@ -27,5 +27,5 @@ pub use fleet::PeerPort;
 pub use gate::Gate;
 pub use hot::hot_rows;
 pub use monitoring::{Process, Warnings};
-pub use ports::{Config, HTTP_KEY, Ports};
+pub use ports::{Config, HTTP_KEY, Ports, is_query_path};
 pub use routes::router;

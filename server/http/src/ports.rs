@@ -21,8 +21,18 @@ use tokio::task::JoinSet;
 pub const HTTP_KEY: &str = "query.listen";
 const FLIGHT_KEY: &str = "query.flight";
 /// The path prefixes of the APIs that read rows. `hold_queries_until` delays requests to these paths.
-const QUERY_PATHS: [&str; 9] =
-    ["/api/", "/explore/export", "/iceberg/", "/jaeger/", "/metrics/", "/prometheus/", "/render", "/tags", "/zipkin/"];
+const QUERY_PATHS: [&str; 10] = [
+    "/api/",
+    "/events/",
+    "/explore/export",
+    "/iceberg/",
+    "/jaeger",
+    "/metrics/",
+    "/prometheus/",
+    "/render",
+    "/tags",
+    "/zipkin/",
+];
 /// The paths below `QUERY_PATHS` that are never delayed, because they show the progress of the input.
 const PROGRESS_PATHS: [&str; 2] = ["/api/files", "/api/tail"];
 
@@ -190,9 +200,13 @@ async fn refuse_other_accounts(
     crate::error::response(StatusCode::FORBIDDEN, "forbidden", "this server answers only the account that started it")
 }
 
+/// Returns true if [`Ports::hold_queries_until`] delays requests to this path.
+pub fn is_query_path(path: &str) -> bool {
+    QUERY_PATHS.iter().any(|start| path.starts_with(start)) && !PROGRESS_PATHS.contains(&path)
+}
+
 async fn hold_query(State(completion): State<Completion>, request: Request, next: Next) -> Response {
-    let path = request.uri().path();
-    if QUERY_PATHS.iter().any(|start| path.starts_with(start)) && !PROGRESS_PATHS.contains(&path) {
+    if is_query_path(request.uri().path()) {
         completion.await;
     }
     next.run(request).await
