@@ -37,6 +37,22 @@ def render(conda_program, tmp_path):
     return objects
 
 
+@pytest.fixture
+def notes(conda_program, tmp_path):
+    """Returns the chart's notes. `helm template` leaves them out, so they are rendered into one more template."""
+    chart = shutil.copytree(CHART, tmp_path / "metlog")
+    included = '{{ include "metlog/templates/NOTES.txt" . | toJson }}'
+    (chart / "templates/notes.yaml").write_text(f"kind: Notes\ntext: {included}\n")
+
+    def text(**values):
+        (tmp_path / "values.yaml").write_text(json.dumps(values))
+        command = [conda_program("helm", "helm"), "template", "metlog", chart, "--set=image.repository=metlog"]
+        manifest = subprocess.check_output([*command, "--values", tmp_path / "values.yaml"], text=True)
+        return json.loads(re.search(r"(?m)^text: (.*)", manifest)[1])
+
+    return text
+
+
 def per_node(directory, **config):
     return {"kind": "DaemonSet", "config": {"sink": {"parquet": {"url": f"file://{directory}"}}, **config}}
 
@@ -110,16 +126,22 @@ def test_only_distributed_servers_listen_for_each_other(render, tmp_path, fleet,
         ("Deployment", {"address": "carbon:2003"}, False),
     ],
 )
-def test_the_notes_warn_of_nodes_with_the_same_paths_in_carbon(conda_program, tmp_path, kind, graphite, warns):
+def test_the_notes_warn_of_nodes_with_the_same_paths_in_carbon(notes, kind, graphite, warns):
     sink = {"parquet": {"url": "file:///shared"}, "graphite": graphite}
-    (tmp_path / "values.yaml").write_text(json.dumps({"listener": {"kind": kind, "config": {"sink": sink}}}))
-    # `helm template` leaves the notes out, so they are rendered into one more template.
-    chart = shutil.copytree(CHART, tmp_path / "metlog")
-    notes = '{{ include "metlog/templates/NOTES.txt" . | toJson }}'
-    (chart / "templates/notes.yaml").write_text(f"kind: Notes\ntext: {notes}\n")
-    command = [conda_program("helm", "helm"), "template", "metlog", chart, "--set=image.repository=metlog"]
-    rendered = subprocess.check_output([*command, "--values", tmp_path / "values.yaml"], text=True)
+    rendered = notes(listener={"kind": kind, "config": {"sink": sink}})
     assert "Send messages" in rendered and ("overwrite each other" in rendered) == warns
+
+
+@pytest.mark.parametrize("component", ["listener", "server", "prober"])
+def test_the_notes_name_the_annotation_and_the_keys_that_are_left_out(notes, tmp_path, component):
+    values = {"listener": per_node(tmp_path), "server": {"config": {}}, "prober": {"config": {}}}
+    values[component]["podAnnotations"] = {"checksum/config": "own", "team": "sre"}
+    values[component]["config"] |= {"web": False, "journal": {}, "mesh": {}, "alert": None}
+    assert notes(**values).partition("these values have no effect:\n")[2].rstrip().splitlines() == [
+        f"  {component}.config.journal: {{}} is left out of metlog.toml",
+        f"  {component}.config.web: false is left out of metlog.toml",
+        f"  {component}.podAnnotations.checksum/config: the chart sets it; use another name",
+    ]
 
 
 def test_a_numeric_tag_and_null_values_render(render, tmp_path):

@@ -42,6 +42,15 @@ They are not refused, because values files that have them must keep working. */}
     {{- $rules = append $rules (list true (printf "listener.ports.%s." $key) $port (list "protocol" "targetPort") "queries are served over TCP, at the port itself") -}}
   {{- end -}}
 {{- end -}}
+{{- range $name, $values := dict "listener" $listener "server" .Values.server "prober" (include "metlog.prober.values" . | fromJson) -}}
+  {{- if ($values).enabled -}}
+    {{- $rules = append $rules (list true (printf "%s.podAnnotations." $name) $values.podAnnotations (list "checksum/config") "the chart sets it; use another name") -}}
+    {{- range $key, $value := $values.config -}}
+      {{- $isWritten := or $value (and (eq $key "mesh") (kindIs "map" $value)) -}}
+      {{- if not (or $isWritten (kindIs "invalid" $value)) }}{{ printf "\n  %s.config.%s: %s is left out of metlog.toml" $name $key (toJson $value) }}{{ end -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
 {{- range $rules -}}
   {{- if first . }}{{ include "metlog.unusedKeys" (dict "path" (index . 1) "values" (index . 2) "keys" (index . 3) "why" (last .)) }}{{ end -}}
 {{- end -}}
