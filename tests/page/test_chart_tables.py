@@ -347,7 +347,7 @@ def test_every_type_of_chart_has_the_numbers_of_a_scraped_metric(start_metlog):
     metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
     start = int(clock.now()) // 60 * 60 - HOUR
     times = range(-600, 615, 15)
-    sent = [series("memory_bytes", [(start + at, 2**34 + 2 * at) for at in times], instance="a")]
+    sent = [series("memory_pages", [(start + at, 2**34 + 2 * at) for at in times], instance="a")]
     for plan, per_second in [("free", 1), ("pro", 3)]:
         sent.append(series("orders_total", [(start + at, 10_000 + at * per_second) for at in times], plan=plan))
     write(port, b"".join(sent))
@@ -371,11 +371,11 @@ def test_every_type_of_chart_has_the_numbers_of_a_scraped_metric(start_metlog):
     counts = get(metlog, "/series", name="orders_total", stat="count", by="tag:plan", **within)
     assert rows(saved(counts, "bars")) == ["pro 1,800", "free 600"]
 
-    gauge = get(metlog, "/series", name="memory_bytes", **within)
-    assert rows(saved(gauge, "bars")) == [f"memory_bytes: mean {2**34 + 615:,} B"]
+    gauge = get(metlog, "/series", name="memory_pages", **within)
+    assert rows(saved(gauge, "bars")) == [f"memory_pages: mean {2**34 + 615:,}"]
     # A point is the mean of a minute's four samples.
     for summary, expected in [("last", 2**34 + 1155), ("min", 2**34 + 75), ("max", 2**34 + 1155)]:
-        assert big_numbers(saved(gauge, "number", summary)) == [f"{expected:,} B"]
+        assert big_numbers(saved(gauge, "number", summary)) == [f"{expected:,}"]
 
 
 def test_file_of_a_top_list_has_times_as_times(start_metlog):

@@ -37,12 +37,14 @@ def test_an_alert_names_its_value_and_takes_a_threshold_in_any_unit_of_it(metlog
     assert choices(form, "alert.column") == ["mean of took_ms", ""] and "Threshold (bytes)" in text(form)
     fields = dict(PostedForm(form).fields)
     for column, typed, condition, threshold, value in [
-        ("", "5MB", "sum of size_bytes is > 5000000 bytes", 5e6, 6e6),
+        ("", "5MB", "sum of size_bytes is > 4.77 MiB", 5e6, 6e6),
+        ("", "1.5 MiB", "sum of size_bytes is > 1.5 MiB", 1.5 * 2**20, 6e6),
         ("mean of took_ms", "2s", "mean of took_ms is > 2000 ms", 2000, 2500),
     ]:
         changed = fields | {"title": typed, "alert.column": column, "alert.threshold": typed}
         preview = post(metlog, address, changed | {"action": "preview"}).text
         assert f"1 alert It fires when the {condition} over the last 5 min" in text(preview)
+        assert f"the worst value is {'2500 ms' if column else '5.72 MiB'}" in text(preview)
         drawn = chart(preview)
         assert (preview.count("<figure"), drawn["threshold"], drawn["values"][0][-1]) == (1, threshold, value)
         save(metlog, address, changed)
@@ -51,7 +53,8 @@ def test_an_alert_names_its_value_and_takes_a_threshold_in_any_unit_of_it(metlog
         rules = json.loads(metlog.get("/api/alerts"))["rules"]
         return {rule["title"]: alert["value"] for rule in rules for alert in rule["alerts"]}
 
-    until("both fire", lambda: firing() == {"5MB": 6e6, "2s": 2500}, 120)
+    until("all fire", lambda: firing() == {"5MB": 6e6, "1.5 MiB": 6e6, "2s": 2500}, 120)
+    assert "5.72 MiB" in text(metlog.get(f"{two}&show=number").decode())
     refused = post(metlog, address, fields | {"alert.threshold": "2s"})
     assert refused.status_code == 422 and "alert.threshold: " in refused.text
     assert dict(PostedForm(refused.text).fields)["alert.threshold"] == "2s"

@@ -5,6 +5,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 pub(crate) const MONTH: &str = "1mo";
 /// The mean length of a month. As the length of a bucket, this number stands for the months of the calendar.
 pub const MONTH_SECONDS: i64 = 2_629_746;
+const BYTE_UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 /// Formats a count with a noun whose plural is regular: `1 file`, `1,200 files`.
 pub fn counted(count: u64, noun: &str) -> String {
@@ -37,16 +38,19 @@ pub fn short(value: f64) -> String {
 
 /// Formats a number for a table, a tooltip or a big number, with a unit that may be empty. `number.js` does the same.
 ///
-/// No digit before the point is dropped, and no unit becomes a larger one: 12,345 ms stay `12,345 ms`. Money and plain
-/// numbers are exact to the hundredths, and seconds to the millisecond. Rates, percentages and smaller units of time
-/// have about three digits.
+/// Money and plain numbers are exact to the hundredths, and seconds to the millisecond. Rates, percentages, bytes and
+/// smaller units of time have about three digits. Only bytes change their unit: 12,345 ms stay `12,345 ms`, but 1,536
+/// bytes are `1.5 KiB`. Bytes have no commas, so that a threshold field accepts them as they are written.
 pub fn with_unit(value: f64, unit: &str) -> String {
     let digits = match unit {
         "ratio" => return with_unit(100.0 * value, "%"),
-        "bytes" => return with_unit(value, "B"),
-        "bytes/s" => return with_unit(value, "B/s"),
+        "bytes" => {
+            let power = (value.abs().log2() / 10.0).clamp(0.0, 4.0).floor();
+            return format!("{} {}", rounded(value / 1024_f64.powf(power)), BYTE_UNITS[power as usize]);
+        }
+        "bytes/s" => return with_unit(value, "bytes") + "/s",
         "%" => percentage(value),
-        "ns" | "us" | "µs" | "ms" | "/s" | "B" | "B/s" => rounded(value),
+        "ns" | "us" | "µs" | "ms" | "/s" => rounded(value),
         "s" if value.abs() >= 1.0 => with_places(value, 3),
         "€" | "$" | "£" if value.abs() >= 0.1 => format!("{value:.2}").trim_end_matches(".00").to_owned(),
         _ => decimal(value),
@@ -100,14 +104,7 @@ fn with_places(value: f64, places: usize) -> String {
 
 /// Formats a size in binary units: `1536` becomes `1.5 KiB`.
 pub fn bytes(count: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut size = count as f64;
-    let mut unit = 0;
-    while size >= 1024.0 && unit + 1 < UNITS.len() {
-        size /= 1024.0;
-        unit += 1;
-    }
-    if unit == 0 { format!("{count} B") } else { format!("{size:.1} {}", UNITS[unit]) }
+    with_unit(count as f64, "bytes")
 }
 
 /// Formats seconds in a rounded, convenient unit: `12 s`, `3 min`, `5 h`, `2 d`.
@@ -157,12 +154,12 @@ mod tests {
         assert_eq!([short(0.0), short(0.0512), short(12.0), short(999.4)], ["0", "0.0512", "12", "999"]);
         assert_eq!([short(1_234.0), short(-5.67e7), short(1e15)], ["1.23k", "-56.7M", "1000T"]);
         assert_eq!([1.0 / 30.0, 12.345, 12_345.6, -1.234e-12].map(rounded), ["0.0333", "12.3", "12346", "-1.23e-12"]);
-        assert_eq!([bytes(0), bytes(1_536), bytes(5 << 30)], ["0 B", "1.5 KiB", "5.0 GiB"]);
+        assert_eq!([bytes(0), bytes(1_536), bytes(5 << 30)], ["0 B", "1.5 KiB", "5 GiB"]);
         assert_eq!([span(0.05), span(42.0), span(600.0), span(90_000.0)], ["50 ms", "42 s", "10 min", "25 h"]);
     }
 
     #[test]
-    fn amounts_times_and_bytes_are_exact_and_rates_have_few_digits() {
+    fn amounts_and_times_are_exact_and_rates_and_bytes_have_few_digits() {
         for (value, unit, expected) in [
             (10_240.25, "", "10,240.25"),
             (-1_234_567.0, "", "-1,234,567"),
@@ -174,8 +171,8 @@ mod tests {
             (2.5e6, "us", "2,500,000 us"),
             (3.984_2, "s", "3.984 s"),
             (0.012_34, "s", "0.0123 s"),
-            (17_179_869_185.0, "bytes", "17,179,869,185 B"),
-            (-1_536.4, "bytes/s", "-1,536 B/s"),
+            (17_179_869_185.0, "bytes", "16 GiB"),
+            (-1_536.4, "bytes/s", "-1.5 KiB/s"),
             (0.25, "ratio", "25 %"),
             (1_234.56, "/s", "1,235 /s"),
             (46.094, "%", "46.1 %"),
@@ -188,6 +185,20 @@ mod tests {
             (f64::INFINITY, "", "inf"),
         ] {
             assert_eq!(with_unit(value, unit), expected);
+        }
+    }
+
+    #[test]
+    fn a_threshold_accepts_bytes_as_they_are_written() {
+        for (value, unit, text) in [
+            (0.25, "bytes/s", "0.25 B/s"),
+            (1_023.0, "bytes", "1023 B"),
+            (1_024.0, "bytes", "1 KiB"),
+            (1_572_864.0, "bytes/s", "1.5 MiB/s"),
+            (2_251_799_813_685_248.0, "bytes", "2048 TiB"),
+        ] {
+            assert_eq!(with_unit(value, unit), text);
+            assert_eq!(crate::unit::read(text, unit), Ok(value));
         }
     }
 

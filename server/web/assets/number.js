@@ -1,7 +1,6 @@
 // Numbers as text: abbreviated on axes, and elsewhere as the server's `with_unit` writes them.
 
 const NEXT_UNITS = new Map([["ns", "µs"], ["us", "ms"], ["µs", "ms"], ["ms", "s"]]);
-const SYMBOLS = new Map([["bytes", "B"], ["bytes/s", "B/s"]]);
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 /** A number in few characters: 1.2k, 34M, 0.05.
@@ -31,21 +30,25 @@ function digits(value, unit) {
     return margin < 1 ? withPlaces(value, 2) : rounded(value);
   }
   if (["€", "$", "£"].includes(unit) && Math.abs(value) >= 0.1) return withPlaces(value, 2, 2).replace(/\.00$/, "");
-  if (NEXT_UNITS.has(unit) || ["/s", "B", "B/s"].includes(unit) || Math.abs(value) < 1) return rounded(value);
+  if (NEXT_UNITS.has(unit) || unit === "/s" || Math.abs(value) < 1) return rounded(value);
   return withPlaces(value, unit === "s" ? 3 : 2);
 }
 
-/** A number in full, with a unit that may be empty.
+/** A number with a unit that may be empty.
  * @param {number} value
  * @param {string} unit
  * @returns {string} */
 export function withUnit(value, unit) {
   if (unit === "ratio") return withUnit(100 * value, "%");
-  const symbol = SYMBOLS.get(unit) ?? unit;
-  return `${digits(value, symbol)} ${symbol}`.trimEnd();
+  if (unit === "bytes/s") return `${withUnit(value, "bytes")}/s`;
+  if (unit === "bytes") {
+    const power = Math.min(Math.max(Math.floor(Math.log2(Math.abs(value)) / 10), 0), 4);
+    return `${rounded(value / 1024 ** power).replaceAll(",", "")} ${BYTE_UNITS[power]}`;
+  }
+  return `${digits(value, unit)} ${unit}`.trimEnd();
 }
 
-/** The label of a tick: 1.5 s for 1,500 ms, and 2 MiB for 2,097,152 bytes. A long unit is left out.
+/** The label of a tick: 1.5 s for 1,500 ms. A long unit is left out.
  * @param {number} value
  * @param {string} unit
  * @returns {string} */
@@ -53,11 +56,7 @@ export function onAxis(value, unit) {
   const next = NEXT_UNITS.get(unit);
   if (next && Math.abs(value) >= 1e3) return onAxis(value / 1e3, next);
   if (unit === "ratio") return onAxis(100 * value, "%");
-  if (SYMBOLS.has(unit)) {
-    const power = Math.min(Math.max(Math.floor(Math.log2(Math.abs(value)) / 10), 0), 4);
-    return `${rounded(value / 1024 ** power)} ${BYTE_UNITS[power]}${unit.slice("bytes".length)}`;
-  }
-  // Thousands of seconds would read as kiloseconds.
-  if (unit === "s") return withUnit(value, unit);
+  // Thousands of seconds would read as kiloseconds, and bytes are short already.
+  if (["s", "bytes", "bytes/s"].includes(unit)) return withUnit(value, unit);
   return unit.length === 0 || unit.length > 2 ? short(value) : `${short(value)} ${unit}`;
 }

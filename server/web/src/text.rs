@@ -195,7 +195,7 @@ mod tests {
         assert!(!cell("short").into_string().contains("details"));
         let long = cell(&"ä".repeat(100_000)).into_string();
         assert!(
-            long.starts_with("<details") && long.contains("show all") && long.contains("195.3 KiB"),
+            long.starts_with("<details") && long.contains("show all") && long.contains("195 KiB"),
             "{}",
             &long[long.len() - 200..]
         );

@@ -13,7 +13,7 @@ use crate::query::ResultSet;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::alert::{Rule, compared_column};
-use metlog_reports::number::{counted, span};
+use metlog_reports::number::{counted, span, with_unit};
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::statement::Language;
 use std::collections::BTreeMap;
@@ -110,9 +110,14 @@ impl Marks {
     }
 }
 
-/// Appends a unit to a number, which is not rounded again, since that could take it across the threshold.
-pub(crate) fn in_unit(number: &str, unit: &str) -> Markup {
-    html! { (number) @if !matches!(unit, "" | "ratio") { " " (visible(unit)) } }
+/// Adds a unit to a number, or to a condition such as `> 5`. The number is not rounded again, since that could take it
+/// across the threshold. Bytes are the exception, so their tooltip has the number as given.
+pub(crate) fn in_unit(text: &str, unit: &str) -> Markup {
+    let (comparison, number) = text.split_at(text.find(' ').map_or(0, |at| at + 1));
+    match (number.parse(), unit) {
+        (Ok(value), "bytes" | "bytes/s") => html! { span title=(number) { (comparison) (with_unit(value, unit)) } },
+        _ => html! { (text) @if !matches!(unit, "" | "ratio") { " " (visible(unit)) } },
+    }
 }
 
 /// Sorts the periods, and merges any that touch or overlap.
