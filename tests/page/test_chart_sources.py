@@ -6,6 +6,7 @@ import csv
 import io
 import itertools
 import json
+import math
 import random
 import re
 import statistics
@@ -45,22 +46,28 @@ SENDERS = [
     ]
 ]
 MODELS = {"count": len, "rate": len, "sum": sum, "mean": statistics.mean, "min": min, "max": max}
-MODELS["std"] = statistics.pstdev
+MODELS |= {"std": statistics.pstdev, "distinct": lambda values: len(set(values))}
+PERCENTILES = [50, 75, 90, 95, 99, 99.9]
 TOTALS = ["count", "rate", "sum"]
-OF_EVENTS = [*TOTALS, "mean", "min", "max"]
-OF_GAUGES = ["mean", "min", "max", "std"]
+OF_TIMERS = [*TOTALS, "mean", "min", "max", "percentile"]
+OF_EVENTS = [*OF_TIMERS, "distinct"]
+OF_GAUGES = ["mean", "min", "max", "std", "last"]
+OF_SENT_GAUGES = [*OF_GAUGES, "percentile"]
 # The keys of each source's charts, and the measures that the source can carry.
 SOURCES = {
     "logs": ({"kind": "measure", "of": "logs", "field": "took_ms"}, OF_EVENTS),
     "spans": ({"kind": "measure", "of": "spans", "field": "duration"}, OF_EVENTS),
     "statsd counter": ({"kind": "metric", "type": "counter", "name": "statsd.orders"}, TOTALS[:2]),
-    "statsd gauge": ({"kind": "metric", "type": "gauge", "name": "statsd.took_ms"}, OF_GAUGES),
+    "statsd gauge": ({"kind": "metric", "type": "gauge", "name": "statsd.took_ms"}, OF_SENT_GAUGES),
     "otlp counter": ({"kind": "metric", "type": "counter", "name": "otlp.orders"}, TOTALS[:2]),
-    "otlp gauge": ({"kind": "metric", "type": "gauge", "name": "otlp.latest"}, OF_GAUGES),
-    "otlp timer": ({"kind": "metric", "type": "timer", "name": "otlp.took"}, OF_EVENTS),
+    "otlp gauge": ({"kind": "metric", "type": "gauge", "name": "otlp.latest"}, OF_SENT_GAUGES),
+    "otlp timer": ({"kind": "metric", "type": "timer", "name": "otlp.took"}, OF_TIMERS),
     "scraped counter": ({"kind": "scraped", "type": "counter", "name": "orders_total"}, TOTALS[:2]),
     "scraped gauge": ({"kind": "scraped", "type": "gauge", "name": "latest_ms"}, OF_GAUGES),
-    "scraped timer": ({"kind": "scraped", "type": "histogram", "name": "took_ms_bucket"}, [*TOTALS, "mean"]),
+    "scraped timer": (
+        {"kind": "scraped", "type": "histogram", "name": "took_ms_bucket"},
+        [*TOTALS, "mean", "percentile"],
+    ),
 }
 
 
@@ -191,11 +198,40 @@ def random_search(chance, depth):
     return f"({one} {word} {two})", [it for it in SENDERS if join([it in first, it in second])]
 
 
+def percentile(source, share, values):
+    values = sorted(values)
+    if source == "otlp timer":
+        return values[int(share * (len(values) - 1))]
+    rank = round(share * len(values), 6)
+    value = values[math.ceil(rank) - 1]
+    if source != "scraped timer":
+        return value
+    # Prometheus assumes that a bucket's values are spread evenly, and gives the last bound for what lies above it.
+    for low, high in itertools.pairwise([0, *BOUNDS]):
+        if value <= high:
+            below, up_to = (bisect.bisect(values, bound) for bound in [low, high])
+            return low + (high - low) * (rank - below) / (up_to - below)
+    return BOUNDS[-1]
+
+
+def last(source, orders):
+    """The sum of the senders' last values. A sender by OTLP has ended if it misses two reports that others make."""
+    total = 0
+    for sender in SENDERS:
+        if own := [it for it in orders if it.sender is sender]:
+            silence_max = 2.5 * (own[-1].at - own[0].at) / (len(own) - 1) if len(own) > 1 else 300
+            if source != "otlp gauge" or orders[-1].at - own[-1].at <= silence_max:
+                total += own[-1].ms
+    return total
+
+
 class Question:
     """A random chart of one measure of one source, and its numbers in plain Python."""
 
     def __init__(self, chance, source, measure):
-        self.measure = measure
+        self.source, self.measure = source, measure
+        self.percent = chance.choice(PERCENTILES)
+        self.error = {"otlp timer": 0.01, "scraped timer": 1e-6}.get(source, 0.004) if measure == "percentile" else 1e-6
         self.senders = []
         while not self.senders:
             self.typed, self.senders = random_search(chance, chance.randrange(3))
@@ -204,7 +240,8 @@ class Question:
         self.start, self.end = FIRST + 60 * chance.randrange(50), NOON - 60 * chance.randrange(15)
         self.frame = {"from": self.start, "to": self.end, "zone": chance.choice(ZONES)}
         own, _ = SOURCES[source]
-        self.keys = own | {"measure" if "of" in own else "stat": measure, "by": self.by}
+        name = f"p{self.percent}" if measure == "percentile" else measure
+        self.keys = own | {"measure" if "of" in own else "stat": name, "by": self.by}
         if source.startswith("statsd") and self.by == "host":
             self.keys["by"] = "tag:host"
         self.keys |= {"every": self.every} if self.every else {"show": "number"}
@@ -213,14 +250,28 @@ class Question:
     def __repr__(self):
         return str(self.keys | self.search | self.frame)
 
-    def values(self, start, end, groups=()):
-        """The value of each group that has orders between two times, and of the idle `groups`."""
-        found = defaultdict(list, {group: [] for group in groups if self.measure in TOTALS})
+    def orders(self, start, end):
+        """The orders between two times, by group."""
+        found = defaultdict(list)
         for order in ORDERS:
             if start <= order.at < end and order.sender in self.senders:
-                found[order.sender.get(self.by, "")].append(order.ms)
-        divisor = end - start if self.measure == "rate" else 1
-        return {group: MODELS[self.measure](own) / divisor for group, own in found.items()}
+                found[order.sender.get(self.by, "")].append(order)
+        return found
+
+    def value(self, orders, seconds):
+        if self.measure == "last":
+            return last(self.source, orders)
+        if self.measure == "percentile":
+            return percentile(self.source, self.percent / 100, [it.ms for it in orders])
+        return MODELS[self.measure]([it.ms for it in orders]) / (seconds if self.measure == "rate" else 1)
+
+    def values(self, start, end, groups=()):
+        """The value of each group that has orders between two times, and of the idle `groups`."""
+        found = {group: [] for group in groups if self.measure in [*TOTALS, "distinct"]} | self.orders(start, end)
+        if (self.source, self.measure) == ("scraped gauge", "last"):
+            # A scraped series exists for five minutes after a sample. If any still does, the others have ended.
+            found |= self.orders(end - 300, end)
+        return {group: self.value(own, end - start) for group, own in found.items()}
 
     def table(self):
         """The value of each bucket and group."""
@@ -243,7 +294,7 @@ class Question:
             tiles = page.split('class="measure big"')[1:]
             return {(None, self.group_in(text(it.split("<strong")[0]))): big_numbers(it)[0] for it in tiles}
         [plot] = plots(page)
-        assert plot["unit"] == {"count": "", "rate": "/s"}.get(self.measure, "ms"), self
+        assert plot["unit"] == {"count": "", "distinct": "", "rate": "/s"}.get(self.measure, "ms"), self
         lines = zip(map(self.group_in, plot["names"]), plot["values"], strict=True)
         points = {(at, group): it for group, line in lines for at, it in zip(plot["times"], line, strict=True)}
         return {place: value for place, value in points.items() if value is not None}
@@ -271,28 +322,31 @@ def alerts_of(metlog, title):
     return {" ".join(it["labels"].values()): it["value"] for it in rule["alerts"]}
 
 
-@pytest.mark.parametrize("count", [1, pytest.param(6, marks=pytest.mark.full)], ids=["few", "many"])
-def test_random_charts_of_every_source_equal_plain_python(shop, count):
-    """Tries up to `count` measures of each source."""
-    chance = random.Random(count)
-    measures = {source: chance.sample(own, len(own))[:count] for source, (_, own) in SOURCES.items()}
+@pytest.mark.parametrize(
+    "part", [slice(1), pytest.param(slice(1, None), marks=pytest.mark.full)], ids=["few", "the_rest"]
+)
+def test_random_charts_of_every_source_equal_plain_python(shop, part):
+    """The two parts together try each measure of each source once."""
+    chance = random.Random(1)
+    measures = {source: chance.sample(own, len(own))[part] for source, (_, own) in SOURCES.items()}
     questions = [Question(chance, source, measure) for source, own in measures.items() for measure in own]
     for at, question in enumerate(questions):
         expected = question.table()
         page = own_page(shop, question.keys | question.search | question.frame)
-        assert question.drawn(page) == pytest.approx(expected), question
-        assert busy(question.listed(in_file(shop, page))) == pytest.approx(busy(expected)), question
+        assert question.drawn(page) == pytest.approx(expected, rel=question.error), question
+        assert busy(question.listed(in_file(shop, page))) == pytest.approx(busy(expected), rel=question.error), question
 
         report = save(shop, NEW, form(f"Panel {at}", question.keys)).partition("?")[0]
         path = save(shop, "/dashboards/-/new", {"title": f"Board {at}", "panels.0.report": report.split("/")[-1]})
         panel = get(shop, path, {"panel-filter": question.typed} | question.frame)
-        assert question.drawn(panel) == pytest.approx(expected) and "not filtered" not in panel, question
+        assert question.drawn(panel) == pytest.approx(expected, rel=question.error), question
+        assert "not filtered" not in panel, question
 
         rule = {"alert.comparison": ">", "alert.threshold": 0, "alert.window": f"{WINDOW}s", "alert.every": "1h"}
         save(shop, NEW, form(f"Alert {at}", question.keys | question.search) | rule)
     for at, question in enumerate(questions):
         found = {question.group_in(labels): value for labels, value in alerts_of(shop, f"Alert {at}").items()}
-        assert found == pytest.approx(busy(question.values(START - WINDOW, START))), question
+        assert found == pytest.approx(busy(question.values(START - WINDOW, START)), rel=question.error), question
 
 
 def test_a_missing_field_marks_a_panel_and_refuses_an_alert(shop):
