@@ -16,7 +16,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # The binaries need a glibc as new as this system's.
     container: rust:1.95-bookworm
-    # Compiling takes about 165 minutes of CPU time, and a private repository's runner has two cores.
+    # Compiling is slow, and a private repository's runner has only two cores.
     timeout-minutes: 360
     steps:
       - uses: actions/checkout@v4

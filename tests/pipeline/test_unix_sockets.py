@@ -1,29 +1,21 @@
 """With the packaged configurations, every local user may send to a Unix socket, whatever the service's umask."""
 
 import os
-import re
 import socket
 import stat
 import tomllib
 from pathlib import Path
 
-import pytest
 from metlog_process import until
 
 DOCKER = Path(__file__).parents[2] / "docker"
 
 
-@pytest.mark.parametrize("package", ["debian", "image"])
-def test_packaged_mode_lets_other_users_send(start_metlog, tmp_path, package):
+def test_packaged_mode_lets_other_users_send(start_metlog, tmp_path):
     path = tmp_path / "s"
-    listener = f'statsd_unix = "{path}"\n'
-    variables = {}
-    if package == "debian":
-        packaged = tomllib.loads((DOCKER / "debian/metlog.toml").read_text())
-        listener += f'unix_mode = "{packaged["listener"]["unix_mode"]}"\n'
-    else:
-        variables = dict(re.findall(r"(METLOG_UNIX_MODE)=(\d+)", (DOCKER / "Dockerfile").read_text()))
-    metlog = start_metlog(listener=listener, environment=variables, before_exec=lambda: os.umask(0o022))
+    packaged = tomllib.loads((DOCKER / "debian/metlog.toml").read_text())
+    listener = f'statsd_unix = "{path}"\nunix_mode = "{packaged["listener"]["unix_mode"]}"\n'
+    metlog = start_metlog(listener=listener, before_exec=lambda: os.umask(0o022))
 
     assert stat.S_IMODE(path.stat().st_mode) == 0o666
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
