@@ -10,6 +10,9 @@
 //! The *recent* rows are those of the last few hours. What is usual comes from the sender's [`Habits`], which are
 //! learned from the same hours on a few *earlier days*. `count` estimates the real number of rows, and `samples` is the
 //! number that was stored after sampling. Only the samples count as statistical evidence.
+//!
+//! A *pause* is any time between two rows, and is a silence only if it is unusually long and misses enough samples. A
+//! *trickle* is under a tenth of the usual rows. A *scrape* is Prometheus's periodic request for a service's metrics.
 use super::days::{DAYS, SLACK, is_weekend_somewhere};
 use super::figures::{Figures, Micros, Minutes};
 use super::harm::LASTING;
@@ -38,8 +41,11 @@ pub(super) struct Silence {
 /// The rows of a service, or of some of its operations.
 pub(super) struct Traffic<'t> {
     system: &'t System,
+    /// The recent figures of each operation.
     operations: &'t [&'t Minutes],
+    /// The sum of `operations` for each minute that has rows, with the oldest first.
     recent: Vec<Rows>,
+    /// The figures of each operation on the earlier days.
     earlier: &'t [&'t Minutes],
     /// Worked out only once rows seem to be missing.
     habits: OnceCell<Habits<'t>>,
@@ -83,8 +89,8 @@ impl<'t> Traffic<'t> {
     /// only from a week ago was retired, or ran once. Neither case is a silence.
     pub(super) fn absence(&self) -> Option<Silence> {
         let silence = self.judge(0, self.system.read_from, 0)?;
-        // Earlier days are read for an hour longer than `SLACK` past the present time of day. Rows in that extra hour
-        // may be the start of the next working day, so a day counts as busy only if it has rows before that hour.
+        // Earlier days are read until at least two hours after the present time of day. If a day's first row comes more
+        // than an hour (`SLACK`) after that time, the sender only began its work then, and was not busy at this time.
         let was_busy = |day: &Vec<Rows>| day[0].first < self.system.observed.end + SLACK;
         let [yesterday, earlier, week_ago, _] =
             self.habits().days.each_ref().map(|it| it.as_ref().is_some_and(was_busy));
@@ -135,6 +141,7 @@ impl<'t> Traffic<'t> {
                 FACTOR * least > rate && FACTOR * (first + first.sqrt()) < least * (LASTING / MINUTE) as f64;
             is_sudden.then_some(Expected { usual: rate * minutes, least: least * minutes, is_agreed: false })
         })?;
+        // `came` is estimated from the samples, so it is the less certain the fewer samples there are.
         let came: f64 = own.iter().map(|rows| rows.count).sum();
         let standard_error = came / samples.sqrt();
         // The rows must also be clearly fewer than `least`, the earlier days' lowest count within an hour of this time:
@@ -167,6 +174,7 @@ impl<'t> Traffic<'t> {
         MINUTE as f64 / (time.end - time.start).max(1) as f64 * count_in(&self.recent, time)
     }
 
+    /// Decides whether the pause after the minute `recent[at]` is a silence.
     fn pause_after(&self, at: usize) -> Option<Silence> {
         self.judge(at + 1, self.recent[at].last, at + 1)
     }
@@ -208,17 +216,23 @@ impl<'t> Traffic<'t> {
         }
         let before = &self.recent[..from];
         let last_minutes = &before[from.saturating_sub(2 * BUSY_MINUTES_MIN)..];
+        // If the only earlier day is doubted, and was far quieter at some time within an hour, that lull must not
+        // excuse the pause either. The day is then ignored, and today's rate decides.
         let by_days = habits.expected(before, &time).filter(|it| !doubts_days || FACTOR * it.least > it.usual);
+        // With little traffic, an earlier day's `count` for a few minutes is often low by chance, and would excuse the
+        // pause. Today's last quarter of an hour has more samples. So for a lasting pause, expect the recent or usual
+        // rate, up to twice that count. The pause's first minute is left out, since its rows may only be late.
+        let corrected = |count: f64, usual: f64| {
+            let rate = (self.rate(since - SETTLED..since) / MINUTE as f64).max(usual / length as f64);
+            let likely = if length >= LASTING { rate * (length - SILENCE_MIN) as f64 } else { 0.0 };
+            likely.max(count).min(FACTOR * count)
+        };
         // The number of rows that should have come in `time`. With `from == back`, none came at all.
         let expected = match &by_days {
-            Some(by_days) if is_down => by_days.usual,
+            // If scrapes fail, it is no excuse that earlier days were quiet within an hour of this time.
+            Some(by_days) if is_down => corrected(by_days.usual, by_days.usual),
             Some(by_days) if from == back && from >= 2 * BUSY_MINUTES_MIN => {
-                // With little traffic, the earlier days' lowest count is low by chance, and would excuse any pause. So
-                // for a lasting pause, expect the recent or usual rate, up to twice that lowest count. The pause's
-                // first minute is left out, since its rows may only be late.
-                let rate = (self.rate(since - SETTLED..since) / MINUTE as f64).max(by_days.usual / length as f64);
-                let likely = if length >= LASTING { rate * (length - SILENCE_MIN) as f64 } else { 0.0 };
-                let expected = likely.max(by_days.least).min(FACTOR * by_days.least);
+                let expected = corrected(by_days.least, by_days.usual);
                 // Expect no more than the rate just before the pause. Traffic that has already dropped has longer
                 // pauses than the earlier days had.
                 expected.min(highest_rate(last_minutes)? * length as f64)
@@ -227,6 +241,7 @@ impl<'t> Traffic<'t> {
             None if from == back => self.recent_rate(before, last_minutes)? * length as f64,
             None => self.recent_rate(before, last_minutes).and(lowest_rate(before))? * length as f64,
         };
+        // Convert rows to samples, by the share of rows that was stored just before the pause, or on an earlier day.
         let sampled = if from > 0 { last_minutes } else { habits.days.iter().flatten().next()? };
         let samples: f64 = sampled.iter().map(|rows| rows.samples).sum();
         let sample_rate = samples / sampled.iter().map(|rows| rows.count).sum::<f64>();
@@ -255,7 +270,8 @@ impl<'t> Traffic<'t> {
     fn recent_rate(&self, before: &[Rows], last_minutes: &[Rows]) -> Option<f64> {
         let has_enough =
             self.habits().is_scheduled || before.iter().map(|rows| rows.samples).sum::<f64>() >= SAMPLES_MIN;
-        // If other services have earlier days, a service without any is new, or is a job that somebody ran once.
+        // If other services have earlier days, a service without any is new. If it also sent for less than an hour, it
+        // may be a job that somebody ran once, whose end is no silence.
         let is_job = before.last()?.last - before[0].first < SLACK && self.system.has_rows_of(DAYS[0]);
         let length = last_minutes.last()?.last + 1 - last_minutes[0].first;
         let mut counts = Vec::from_iter(last_minutes.iter().map(|rows| rows.count));
@@ -282,7 +298,8 @@ fn highest_rate(minutes: &[Rows]) -> Option<f64> {
     Some(busiest.min(FACTOR * median(rates.collect(), |rate| *rate)?))
 }
 
-/// Returns when the requests of an open episode stopped coming, or `None` if requests may still be coming at `end`.
+/// Returns when the requests in `minutes` stopped coming, or `None` if they may only be pausing at `end`. The pause is
+/// compared with the longest one since `since`, when the requests began to fail or to be slow.
 pub(super) fn given_up(minutes: &Minutes, since: Micros, end: Micros) -> Option<Micros> {
     let last = minutes.values().next_back()?.last;
     let longest_pause = |since: Micros| {

@@ -47,6 +47,7 @@ pub(super) struct Rows {
     pub(super) samples: f64,
 }
 
+/// Sums the rows of several operations for each minute or bucket, with the oldest first.
 pub(super) fn added_up(operations: &[&Minutes]) -> Vec<Rows> {
     let mut sums: BTreeMap<Micros, Rows> = BTreeMap::new();
     for (at, it) in operations.iter().copied().flatten() {
@@ -115,12 +116,14 @@ fn holes(day: &[Rows], days_ago: i64) -> Vec<Oddity> {
         // Expect the lower of the day's mean rate and the rate of the neighbouring buckets. By the mean alone, the low
         // and uneven traffic at dawn would look like holes.
         let by_neighbours = rate(two[0]).max(rate(two[1])) * (time.end - time.start) as f64;
+        // The rows that came count double, since traffic may also halve without a fault.
         let shortfall = by_day.count.min(by_neighbours) - FACTOR * count_in(day, time.clone());
         (FACTOR * shortfall * by_day.samples / by_day.count >= SAMPLES_MIN).then_some(time)
     });
     holes.map(|time| Oddity { days_ago, is_brief: longest_pause(day, &time) < SETTLED, time, share: 1.0 }).collect()
 }
 
+/// Replaces the rows in `hole` with those that it would have had without an outage.
 fn fill(day: &mut Vec<Rows>, hole: &Range<Micros>) {
     if let Some(filling) = filling(day, hole) {
         day.retain(|rows| !hole.contains(&rows.first));
@@ -130,8 +133,10 @@ fn fill(day: &mut Vec<Rows>, hole: &Range<Micros>) {
 
 /// How many rows the earlier days had in some time.
 pub(super) struct Expected {
+    /// The typical day's count at the same time of day.
     pub(super) usual: f64,
-    /// The count in the emptiest such time within [`SLACK`].
+    /// The lowest count in any equally long time up to an hour ([`SLACK`]) earlier or later. Daily events shift by that
+    /// much, so only fewer rows than this are unusual.
     pub(super) least: f64,
     /// True if there are several days, and at least half differ from the typical day by less than a drop. So a weekend
     /// with half of the traffic still agrees with a working day.
@@ -153,9 +158,9 @@ impl<'h> Habits<'h> {
     pub(super) fn new(system: &'h System, recent: &[Rows], earlier: &[Rows]) -> Habits<'h> {
         let mut days: Daily<Option<Vec<Rows>>> = Daily::default();
         let mut found = Vec::new();
-        // The quiet times against which a hole is checked for being daily. Besides the holes, these are the empty times
-        // at both ends of each day's hours, since a daily pause may be a hole on one day and reach beyond the hours
-        // that were read on another.
+        // A hole is daily if other days have one of these `lulls` at the same time. The lulls are all holes, and the
+        // empty times at both ends of the hours that were read of each day. Those ends are needed because a hole has
+        // rows on both sides: a pause that is a hole on one day may, on another, last beyond the hours that were read.
         let mut lulls = Vec::new();
         for ((day, time), days_ago) in days.iter_mut().zip(days::times(system)).zip(DAYS) {
             let ago = days_ago * DAY;
@@ -174,6 +179,8 @@ impl<'h> Habits<'h> {
         found.extend(todays.iter().filter(|it| !it.is_brief || it.time.start < system.observed.end - SLACK).cloned());
         let count = days.iter().flatten().count();
         let usual_today = found.iter().filter(|it| it.days_ago == 0 && it.is_frequent(&found, count));
+        // A frequent hole is a habit at any time of day, and raises `pause`. A daily hole stays in its day, where it
+        // excuses a pause at that time only. Any other hole was an outage, and is filled in.
         let mut pause = usual_today.map(|hole| longest_pause(recent, &hole.time)).max().unwrap_or_default();
         for (day, days_ago) in days.iter_mut().zip(DAYS).filter_map(|(day, ago)| Some((day.as_mut()?, ago))) {
             for hole in found.iter().filter(|it| it.days_ago == days_ago) {
@@ -191,6 +198,7 @@ impl<'h> Habits<'h> {
             todays.iter().for_each(|hole| fill(&mut today, &hole.time));
         }
         let always = Micros::MIN..Micros::MAX;
+        // `model` is the typical day by its longest pause, among the days that had begun by the present time of day.
         let whole_days = days.each_ref().map(|day| day.as_ref().filter(|day| day[0].first < system.observed.end));
         let model = typical(whole_days, false, |day| longest_pause(day, &always) as f64);
         let longest = longest_pause(model.unwrap_or(&today), &always);
@@ -222,28 +230,26 @@ impl<'h> Habits<'h> {
     pub(super) fn expected(&self, before: &[Rows], time: &Range<Micros>) -> Option<Expected> {
         let today: f64 = before.iter().map(|rows| rows.count).sum();
         // An earlier day may begin late, as on the day of the installation. Once today has had half an hour of traffic,
-        // the empty time before that day's first row is ignored, or it would excuse a stop today.
+        // the empty time before that day's first row must not excuse a stop today. That day's first minutes then stand
+        // in for any earlier time, if they lie within `SLACK`.
         let is_under_way = before.len() as Micros * MINUTE >= SLACK / 2;
         let estimate = |slack: Micros| {
             let counts = self.days.each_ref().map(|day| {
                 let day = day.as_ref()?;
-                let shifts = (-slack..=slack).step_by(MINUTE as usize);
-                let shifts = shifts.filter(|shift| !is_under_way || time.start + shift >= day[0].first);
+                let shift_min = if is_under_way { day[0].first - time.start } else { Micros::MIN };
+                let shifts = (-slack..=slack).step_by(MINUTE as usize).map(|shift| shift.max(shift_min));
+                let shifts = shifts.filter(|shift| *shift <= SLACK);
                 let least = shifts.map(|shift| count_in(day, time.start + shift..time.end + shift)).reduce(f64::min)?;
                 let so_far = count_in(day, self.system.read_from..time.start);
                 Some(least * if today < so_far { today / so_far } else { 1.0 })
             });
             typical(counts, before.is_empty() || is_weekend_somewhere(time.start), |count| -count)
         };
-        let least = estimate(SLACK)?;
         let count = self.count(time)?;
         let counts = self.days.iter().flatten().map(|day| count_in(day, time.clone()));
         let alike = counts.clone().filter(|other| count.min(*other) > DROPPED * count.max(*other)).count();
-        Some(Expected {
-            usual: estimate(0).unwrap_or(least),
-            least,
-            is_agreed: alike > 1 && 2 * alike >= counts.count(),
-        })
+        let is_agreed = alike > 1 && 2 * alike >= counts.count();
+        Some(Expected { usual: estimate(0)?, least: estimate(SLACK)?, is_agreed })
     }
 }
 

@@ -115,6 +115,26 @@ fn the_time_before_the_installation_is_no_lull() {
 }
 
 #[test]
+fn a_day_that_begins_a_little_later_gives_the_rate_of_its_first_minutes() {
+    let is_quiet = |ago: Micros| (DAY / 2..DAY - 40 * MINUTE).contains(&ago) && !one_in(3, ago);
+    let request = |ago: Micros| WELL.filter(|_| (6 * MINUTE + 1..DAY - 10 * MINUTE).contains(&ago) && !is_quiet(ago));
+    let sentence = "Since 11:53 UTC, api is silent. None of the usual 12 requests a minute arrive.";
+    assert_eq!(judged(WEDNESDAY, 1, request), [(Some(Critical), sentence.to_owned())]);
+}
+
+#[test]
+fn a_death_at_six_requests_a_minute_pages_although_yesterday_had_three() {
+    // Yesterday's pauses are uneven, or the service would count as a scheduled job.
+    let comes = |ago: Micros| if ago > DAY / 2 { matches!(ago / (5 * SECOND) % 7, 0 | 2) } else { one_in(2, ago) };
+    let request = |ago: Micros| WELL.filter(|_| ago > 5 * MINUTE && comes(ago));
+    for is_down in [false, true] {
+        let mut system = stored(WEDNESDAY, 1, request);
+        system.services.get_mut("api").unwrap().is_down = is_down;
+        assert_eq!(lasting(system).pop().and_then(|(severity, _)| severity), Some(Critical), "is_down: {is_down}");
+    }
+}
+
+#[test]
 fn a_silence_on_the_first_day_pages_if_anything_else_is_wrong() {
     let dead = || stored(WEDNESDAY, 0, |ago| WELL.filter(|_| ago > 6 * MINUTE));
     let worst = |system: System| lasting(system).into_iter().map(|(severity, _)| severity).max().unwrap();
