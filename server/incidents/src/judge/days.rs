@@ -1,7 +1,11 @@
 //! Chooses the earlier days that say what is usual, and tells their faults from their habits.
 //!
 //! An [`Oddity`] is a time in which requests failed, were slow or were missing, unlike in the hours around that time.
-//! Whatever the symptom, an oddity is a fault unless it recurs, and each day is used without its faults.
+//! An oddity that recurs is a *habit*, such as a nightly backup, and is expected today too. Any other oddity was a
+//! fault, and is removed from its day so that a fault today does not look usual.
+//!
+//! Only a few hours of each earlier day are read, around the present time of day. Their requests are summed in
+//! *buckets* of ten minutes. A *sample* is one stored request, and is *bad* if it failed or was slow.
 //!
 //! | no requests came | verdict |
 //! |---|---|
@@ -60,11 +64,11 @@ pub(super) fn typical<T: Copy>(days: Daily<Option<T>>, may_be_day_off: bool, bad
 #[derive(Debug, Clone)]
 pub(super) struct Oddity {
     pub(super) days_ago: i64,
-    /// The time, moved to today.
+    /// When the oddity happened, plus `days_ago` days, so that the times of different days can be compared.
     pub(super) time: Range<Micros>,
     /// The share of the requests that were bad or missing.
     pub(super) share: f64,
-    /// True if the oddity may be part of a crash loop, because nothing in it lasted for [`SETTLED`].
+    /// True if the trouble never lasted for a quarter of an hour ([`SETTLED`]), so that it may be part of a crash loop.
     pub(super) is_brief: bool,
 }
 
@@ -115,6 +119,7 @@ pub(super) fn remove_faults(days: &mut Daily<Vec<&Figures>>, tally: impl Fn(&[&F
         let sums = periods(buckets.iter().map(|it| it.all)).into_iter().map(|period| Tally::sum(&buckets[period]));
         let Some(usual) = median(sums.collect(), |sum| sum.share()).map(Tally::expected_share) else { continue };
         let whole = Tally::sum(&buckets);
+        // An oddity is a run of consecutive buckets that each have at least twice the day's usual share of bad samples.
         let runs = buckets.split(|bucket| bucket.share() < FACTOR * usual).map(Tally::sum);
         for run in runs.filter(|run| run.bad >= BAD_MIN) {
             let time = run.first + days_ago * DAY..run.last + 1 + days_ago * DAY;

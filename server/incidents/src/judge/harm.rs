@@ -1,5 +1,5 @@
 //! Rates how much a finding (a period in which requests fail or are slow, for example) harms requests or jobs. Also
-//! decides whether the harm is certain enough to page somebody.
+//! decides whether the harm is certain enough to *page*, that is, to notify somebody at once.
 //!
 //! | finding | severity | pages |
 //! |---|---|---|
@@ -56,13 +56,17 @@ pub struct Harm {
 }
 
 impl Harm {
-    /// Rates an open episode. Returns `None` if about as many requests are bad as usual. `part` is the share of the
-    /// service's requests that the episode is about, which is below 1 for a single operation among several.
+    /// Rates an episode, a period with too many *bad* (failed or slow) requests, that has not ended yet. Returns `None`
+    /// if about as many requests are bad as usual.
+    ///
+    /// `judged` has the counts by minute and the usual share of bad requests. `part` is the share of the service's
+    /// requests that the episode is about, which is below 1 for a single operation among several.
     pub(super) fn new(episode: &Episode, judged: &Judged, shares: Shares, part: f64) -> Option<Harm> {
         let start = minute_of(episode.since);
         let own = &judged.minutes[judged.minutes.partition_point(|minute| minute.first < start)..];
         let minutes = &own[own.len().saturating_sub(MINUTES_MAX)..];
         let all = Tally::sum(minutes);
+        // To page, a fault needs twice the share of bad requests that is usual, or that is the least for an episode.
         let harmful = (FACTOR * shares.least.max(judged.usual)).min(OUTAGE);
         let outage = clear_outage(minutes).filter(|_| episode.symptom == Symptom::Failing);
         if all.share() < (FACTOR * judged.usual).min(OUTAGE) && outage.is_none() {
@@ -110,6 +114,7 @@ impl Harm {
 /// begin too low and then rise, so every outage would seem to get worse.
 fn clear_outage(minutes: &[Tally]) -> Option<f64> {
     let latest = &minutes[minutes.len().saturating_sub(CLUMP_MINUTES + 1)..];
+    // The failures as a length of time: a minute in which half of the requests failed adds 30 seconds.
     let mut lost = 0.0;
     let mut reached = Micros::MIN;
     for minute in latest {

@@ -81,7 +81,7 @@ impl Memory {
             finding.episode.time().end >= system.judged_from || self.findings.iter().any(is_same)
         };
         let current = findings.iter().filter(is_long).filter(is_sound).map(|finding| Kept::new(system, finding));
-        // Older findings stay, because links in old notifications lead to them.
+        // Findings that ended before the rows that were read stay too, because links in old notifications lead to them.
         let earlier = system.observed.end - KEPT..system.read_from;
         let past = self.findings.iter().filter(|kept| earlier.contains(&kept.finding.episode.time().end));
         Memory { findings: current.chain(past.cloned()).take(FINDINGS_MAX).collect() }

@@ -192,7 +192,8 @@ fn episodes(symptom: Symptom, mut minutes: Vec<Tally>, shares: Shares, end: Micr
     // The baseline is measured from few bad samples, so add one standard error as a margin for chance.
     let likely = baseline.map(|samples| samples.expected_share() + samples.bad.sqrt() / samples.all);
     let usual = known.map(|it| it.usual).or(likely).unwrap_or(1.0).max(USUAL_MIN);
-    // A baseline from before the recent minutes is trusted even if it is bad, up to the share of an outage.
+    // The recent minutes may all lie within a fault, so a baseline from them excuses no share above `shares.always`.
+    // An earlier baseline shows that so many bad requests really are usual, and excuses anything short of an outage.
     let always = if earlier.is_some() { shares.always.max(OUTAGE) } else { shares.always };
     let expected = usual.min(always);
     let bar = (FACTOR * expected).clamp(shares.least, always);
@@ -201,7 +202,8 @@ fn episodes(symptom: Symptom, mut minutes: Vec<Tally>, shares: Shares, end: Micr
     minutes.retain(|minute| minute.first >= from);
     let scan = Scan { symptom, minutes: &minutes, expected, bar, clump_size };
     let mut episodes = scan.episodes(known.map(|it| it.episode), end);
-    // If requests were bad from the first minute and there is no earlier baseline, nothing shows a change.
+    // With `always` at 1, only a change is an episode. If requests were bad from the first minute and there is no
+    // earlier baseline, nothing shows a change, so that episode is dropped.
     if always >= 1.0 && known.is_none() && earlier.is_none() {
         episodes.retain(|episode| episode.since > minutes[0].first);
     }
@@ -224,6 +226,7 @@ impl Scan<'_> {
         let mut episodes = Vec::from_iter(known);
         // The first minute of the current episode, or of the calm after the last one.
         let mut start = 0;
+        // The duration of the current episode's slowest request, which decides how late its requests may arrive.
         let mut longest = 0;
         for (now, minute) in self.minutes.iter().enumerate() {
             let Some(episode) = episodes.last_mut().filter(|episode| episode.until.is_none()) else {
@@ -353,6 +356,7 @@ pub(super) fn message_tally(messages: &Figures, time: Range<Micros>) -> Tally {
     Tally { first: time.start, last: time.end, all, bad: messages.errors, ..Tally::default() }
 }
 
+/// Finds the episodes in which unusually many of a service's log messages were errors.
 pub(super) fn more_errors(messages: &Minutes, observed: &Range<Micros>, past: Past) -> Judged {
     let minutes = (minute_of(observed.start)..observed.end).step_by(MINUTE as usize);
     let minutes =

@@ -59,6 +59,7 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
         continue_finding(system, earlier, &mut findings);
     }
     remove_overlaps(&mut findings, end);
+    // A silence that may be the end of the day does not page. That excuse is withdrawn if something else is wrong too.
     for at in 0..findings.len() {
         let is_suspect = findings[at].may_be_daily && is_more_wrong(system, &findings[at], &findings);
         let finding = &mut findings[at];
@@ -162,8 +163,9 @@ fn continue_finding(system: &System, earlier: &Finding, findings: &mut Vec<Findi
         return;
     };
     findings.retain(|it| !it.is_of_same_series(earlier) || it.episode.time().end <= earlier.episode.time().start);
-    // There are three cases. A finding with another beginning is new. One that began before the rows that were read
-    // keeps its remembered details. Any other is computed afresh, apart from `read_from` and the blamed deploy.
+    // There are three cases. A finding that begins at another time than `earlier` is new. If `earlier` began before the
+    // rows that were read, the details of its first minutes cannot be computed again, so the remembered ones are kept.
+    // Otherwise the finding is computed afresh, apart from `read_from` and the blamed deploy.
     findings.extend(resumed.into_iter().map(|it| match it.episode.since {
         since if since != earlier.episode.since => Finding { read_from: system.read_from, ..it },
         since if since < system.read_from => Finding {
@@ -236,6 +238,7 @@ fn harm_without_rows(system: &System, finding: &Finding) -> Option<Harm> {
     Some(Harm { severity, size, pages })
 }
 
+/// Finds the periods in which a service logged unusually many errors. `earlier` is a finding to continue.
 fn more_errors(system: &System, service: &str, sent: &Sent, earlier: Option<&Finding>) -> Vec<Finding> {
     let shares = Shares::for_service(Symptom::MoreErrors);
     if earlier.is_none() && !rules::may_have_episodes(&[(&sent.messages, Bad::Failed)], shares) {
@@ -301,6 +304,7 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
     let last_probe = last_row(probes.map(|(_, minutes)| minutes));
     let find = |measure: Measure, recent: &[&Minutes], earlier: &[&Minutes], may_be_absent: bool| {
         let mut traffic = Traffic::new(system, recent, earlier);
+        // Stopped health checks and failing scrapes are signs about the whole service, not about some operations.
         let is_whole = recent.len() == sent.requests.len();
         traffic.is_unchecked = is_whole && last_probe > last_row(recent.iter().copied()).map(|last| last - LASTING);
         traffic.is_down = is_whole && sent.is_down;

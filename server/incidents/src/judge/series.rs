@@ -117,7 +117,10 @@ impl<'s> Series<'s> {
         }
     }
 
+    /// Returns the findings that answer `question`, with the oldest first.
     fn judge(&self, question: &Question<'_>) -> Vec<Finding> {
+        // If a continued finding had requests of users and only health checks are left, the checks are not judged in
+        // their place. Good health checks would otherwise end the finding.
         let had_users = question.earlier.is_some_and(|it| it.outcomes.keys().any(|name| !is_probe(name)));
         let has_only_probes = !had_users && self.members.iter().all(|member| member.is_probe);
         let members = Vec::from_iter(self.members.iter().filter(|member| match question.operation {
@@ -137,9 +140,9 @@ impl<'s> Series<'s> {
         let mut findings = Vec::from_iter(judged.episodes.iter().copied().map(finding));
         let Some(open) = findings.pop_if(|it| it.episode.until.is_none()) else { return findings };
         let minutes = merged(members.iter().map(|member| member.minutes));
-        // Below, a finding ends or is dropped once its rows have been missing for a while. But rows are also missing if
-        // the service has died, which is no recovery. So for a finding that has paged, that while is measured only up
-        // to the service's last user request.
+        // Below, an open finding ends or is dropped once its rows have been missing for long enough before `now`. But
+        // rows are also missing if the service has died, which is no recovery. So for a finding that has paged, `now`
+        // is the time of the service's last user request, and stands still while the service is dead.
         let users = self.members.iter().filter(|member| !member.is_probe).map(|member| member.minutes);
         let awaits_users = open.has_paged && self.measure == Measure::Requests;
         let now = if awaits_users { last_row(users).unwrap_or(open.episode.since) } else { end };

@@ -1,5 +1,8 @@
 //! The input of the rules: the [`Figures`], by minute, of all services and of the peers that the services call. A peer
 //! is a database, a cache, a queue or a host.
+//!
+//! The *recent* minutes are the last few hours, in which incidents are looked for. The *earlier days* are the same
+//! hours 1, 3, 7 and 14 days ago, and show what is usual.
 use super::days::{DAYS, on_earlier_days};
 use super::deploys::Deploy;
 use super::figures::{Figures, Micros, Minutes, merged};
@@ -96,7 +99,8 @@ impl Sent {
         let samples = |sent: &Sent, from: Micros| -> f64 {
             sent.requests.values().flat_map(|minutes| minutes.range(from..)).map(|(_, figures)| figures.stored).sum()
         };
-        // Sampling may have begun only lately, and a source that has stopped is of no use.
+        // Compare the last few minutes as well as the whole time, since the sampling of spans may have only just begun.
+        // `other` must also have samples in those last minutes, or the service would seem to have stopped.
         let has_more = |from: Micros| is_more_complete(samples(&other, from), samples(self, from));
         let is_better = samples(&other, lately) > 0.0 && (has_more(lately) || has_more(Micros::MIN));
         if self.requests.is_empty() || (self.source == Source::Spans && !other.lacks_statuses && is_better) {

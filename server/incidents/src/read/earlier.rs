@@ -1,4 +1,5 @@
-//! Reads what the services sent at the same time of day on earlier days.
+//! Reads what the services sent at the same time of day on earlier days. That shows what is usual for the *recent
+//! minutes*, the last few hours, in which incidents are looked for.
 //!
 //! Each query covers whole hours, in coarse buckets. The results are cached by [`Kept`], so most searches for incidents
 //! run none of these queries. The first search of an hour reads one more hour of each day.
@@ -26,7 +27,8 @@ const EARLIER_HOURS: [Micros; 4] = [HOUR, 3 * HOUR, 6 * HOUR, 12 * HOUR];
 /// Limits the result for an earlier day whose span names contained IDs. The rows with the most spans are enough.
 const ROWS_PER_HOUR_MAX: Micros = 3_000;
 
-/// Returns the times before the recent minutes that a judgement of `system` needs.
+/// Returns the times that must be read to know what is usual for `system`: some hours of each earlier day, and a bucket
+/// at each of a few hours before the recent minutes.
 pub fn earlier_times(system: &System) -> Vec<Range<Micros>> {
     let hours = EARLIER_HOURS.map(|ago| system.read_from - ago..system.read_from - ago + BUCKET);
     days::times(system).into_iter().chain(hours).collect()

@@ -30,7 +30,7 @@ pub(super) struct Kept<'w> {
 #[derive(Clone, Copy)]
 struct TimeColumn {
     name: &'static str,
-    /// The offset of a row's time from the start of the row's bucket.
+    /// How long after the start of its bucket a row is dated. PromQL dates a minute by its end, and SQL by its start.
     delay: Micros,
 }
 
