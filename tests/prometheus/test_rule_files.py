@@ -37,6 +37,7 @@ OF_LABELS = [
     r'{{ reReplaceAll "(\\w+):\\d+" "${1}!" $labels.instance }} {{ match "{id}" $labels.unit }}',
     '{{ $n := "43200" }}{{ humanizeDuration $n }} {{ humanize 1234 }}',
     "{{ humanize $labels.instance }}",
+    '{{ with .Labels }}{{ .instance }}{{ end }} {{ printf "%s %.2v" $labels $labels.instance }}',
 ]
 LABELS = [
     {"instance": "db1:9100", "unit": "mssql$sales"},
@@ -67,6 +68,7 @@ RULES = [
     },
     {"alert": "Dollar", "expr": 'state{unit="mssql$sales"} or state{unit="a$to"}', "labels": {"severity": "page"}},
     {"alert": "Dollar", "expr": 'absent(none{job="${job}"})', "for": "1s", "annotations": {"value": "own"}},
+    {"alert": "Exported", "expr": "prefixed", "annotations": {"own": "{{ $labels.exported_value }}"}},
     {"alert": "Waiting", "expr": "switch == 1", "for": "1h"},
     {"alert": "Kept", "expr": "switch == 1", "keep_firing_for": "1h"},
     {"alert": "Brief", "expr": "switch == 1", "keep_firing_for": "1s"},
@@ -126,6 +128,7 @@ def test_same_alerts_as_prometheus(start_metlog, tmp_path, way):
             request = series("switch", [(now, switch)])
             request += b"".join(series("reading", [(now, value)], of=str(value)) for value in values())
             request += b"".join(series("state", [(now, 0)], **labels) for labels in LABELS)
+            request += series("prefixed", [(now, 0)], exported_value="a", value="b")
             write(port, request)
             write(real.port, request)
 
@@ -157,7 +160,7 @@ def test_same_alerts_as_prometheus(start_metlog, tmp_path, way):
         else:
             for rule in RULES:
                 save(metlog, "/reports/-/new", {"sql": pasted(rule), "alert.every": "2s"})
-        lasting = len(values()) + 2 * len(LABELS) + 4
+        lasting = len(values()) + 2 * len(LABELS) + 5
         compare(lasting + 1)
         send(switch=0)
         compare(lasting)

@@ -1,5 +1,5 @@
 //! Makes an alert rule from a report, which is a TOML file with a query or chart, and from the file's `[alert]` table.
-use super::details::{DESCRIPTION, Details, RUNBOOK};
+use super::details::{DESCRIPTION, Details, PREFIXED, RUNBOOK};
 use super::instances::{Labels, label_name};
 use super::rule::{BUCKET, Comparison, DEFAULT_SEVERITY, PROMQL_MARK, Rule, RuleError};
 use super::template::Template;
@@ -143,11 +143,15 @@ fn details(report: &Report, alert: &mut Section<'_>) -> Details {
             }
         }
     }
+    let texts = Vec::from_iter(labels.values().chain(annotations.values()).chain([&report.query.text]));
+    let has_prefix = |name: &&str| texts.iter().any(|text| text.contains(&format!("exported_{name}")));
+    let written_with_prefix = PREFIXED.into_iter().filter(has_prefix).collect();
     Details {
         labels,
         annotations,
         keep_firing_for: alert.read("keep_firing_for", duration).unwrap_or(0),
         is_from_prometheus,
+        written_with_prefix,
         is_chart: report.description.as_ref().is_some_and(|chart| chart.keys.kind() != "incidents"),
     }
 }

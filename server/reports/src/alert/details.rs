@@ -21,6 +21,8 @@ use std::sync::LazyLock;
 pub(super) const SUMMARY: &str = "summary";
 pub(super) const DESCRIPTION: &str = "description";
 pub(super) const RUNBOOK: &str = "runbook_url";
+/// The labels of a series that get the prefix `exported_` in a query's result, because metlog uses these names itself.
+pub(super) const PREFIXED: [&str; 3] = ["alertname", "rule", "value"];
 /// The most actions that are filled in one by one, in a template that does not work as a whole.
 const ACTIONS_MAX: usize = 50;
 
@@ -42,6 +44,8 @@ pub struct Details {
     pub(super) keep_firing_for: Micros,
     /// True if the rule has `prometheus = true`.
     pub(super) is_from_prometheus: bool,
+    /// Those of [`PREFIXED`] that the rule itself writes with the prefix, as in `$labels.exported_value`.
+    pub(super) written_with_prefix: Vec<&'static str>,
     /// True if the rule's query is generated from a chart. The columns are then the chart's groups, whose names the
     /// author did not choose as labels. False for a chart of incidents, which has no groups.
     pub(super) is_chart: bool,
@@ -88,7 +92,7 @@ impl Details {
         let rows = breaches.len();
         let mut alerts = BTreeMap::new();
         for (row, value) in breaches {
-            let row = if self.is_from_prometheus { of_series(row) } else { self.with_valid_names(row) };
+            let row = if self.is_from_prometheus { self.of_series(row) } else { self.with_valid_names(row) };
             let mut labels = self.with_valid_names(row.clone());
             labels.extend(own_labels.iter_mut().map(|text| text.fill(&row, value)));
             if self.is_from_prometheus {
@@ -110,17 +114,19 @@ impl Details {
     fn with_valid_names(&self, row: Labels) -> Labels {
         row.into_iter().map(|(name, text)| (label_name(&name, self.is_chart), text)).collect()
     }
-}
 
-/// Returns the original labels of a PromQL series, given its row in the result. The row has `exported_value` for a
-/// label `value`, and likewise for `alertname` and `rule`, because metlog uses these names itself.
-fn of_series(mut row: Labels) -> Labels {
-    for name in ["alertname", "rule", "value"] {
-        if let Some(value) = row.remove(&format!("exported_{name}")) {
-            row.insert(name.to_owned(), value);
+    /// Returns the original labels of a PromQL series, given its row in the result. A column `exported_value` usually
+    /// holds the label `value`. But if a rule from Prometheus names `exported_value`, its series have a label of that
+    /// very name, and the column for `value` has the prefix twice.
+    fn of_series(&self, mut row: Labels) -> Labels {
+        for name in PREFIXED {
+            let prefix = if self.written_with_prefix.contains(&name) { "exported_exported_" } else { "exported_" };
+            if let Some(value) = row.remove(&format!("{prefix}{name}")) {
+                row.insert(name.to_owned(), value);
+            }
         }
+        row
     }
-    row
 }
 
 /// One label or annotation of a rule, during one evaluation.

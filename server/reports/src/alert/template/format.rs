@@ -15,6 +15,19 @@ use std::sync::LazyLock;
 static PIECE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"(?s)[^%]+|%([-+# 0-9]*)(\.[0-9]*)?(.?)").expect("a constant pattern is valid"));
 
+/// Matches the placeholders that give the same text as in Go. `gotmpl` differs for others, such as `%x` and `%#v`.
+static AS_IN_GO: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^%([-+0-9]*(d|(\.[0-9]*)?[eEfgG])|-?([1-9][0-9]*)?(q|t|(\.[0-9]*)?[sv]))$")
+        .expect("a constant pattern is valid")
+});
+
+/// Returns the first placeholder that may write one of so many `values` differently from Go. Placeholders without a
+/// value do not count, since they are often a stray percent sign, as in `%.1f% of`.
+pub(super) fn unlike_go(format: &str, values: usize) -> Option<&str> {
+    let pieces = PIECE.find_iter(format).map(|piece| piece.as_str());
+    pieces.filter(|it| it.starts_with('%') && !it.ends_with('%')).take(values).find(|it| !AS_IN_GO.is_match(it))
+}
+
 pub(super) fn printf(arguments: &[Value]) -> Result<Value> {
     let invalid = |why: &str| Err(TemplateError::Exec(why.to_owned()));
     let [Value::String(format), values @ ..] = arguments else { return invalid("`printf` needs a format") };
@@ -30,6 +43,8 @@ pub(super) fn printf(arguments: &[Value]) -> Result<Value> {
                 Some(Value::Float(number)) => {
                     float(&piece[1], piece.get(2).map_or("", |it| it.as_str()), verb, *number)?
                 }
+                Some(labels @ Value::Map(_)) if verb == "s" => plain(labels)?,
+                Some(string @ Value::String(_)) if verb == "v" => by_library(&piece[0].replace('v', "s"), string)?,
                 Some(other) => by_library(&piece[0], other)?,
                 None => format!("%!{verb}(MISSING)"),
             },

@@ -75,13 +75,13 @@ pub(super) struct Template {
 }
 
 impl Template {
-    /// Checks the syntax of a template, and that all of its functions and variables exist.
+    /// Checks that a template from Prometheus is valid, and uses only functions, fields and formats that metlog has.
     pub(super) fn check(text: &str) -> Result<(), Error> {
-        parse(text).map(drop)
+        parse(text, Style::Prometheus).map(drop)
     }
 
     pub(super) fn new(text: &str, style: Style) -> Result<Template, Error> {
-        let tree = parse(text)?;
+        let tree = parse(text, style)?;
         let work = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&work);
         let program = functions::add_to(gotmpl::Template::new(""))
@@ -132,24 +132,29 @@ fn printf(arguments: &[Value], style: Style) -> gotmpl::Result<Value> {
     }
 }
 
-fn parse(text: &str) -> Result<ListNode, Error> {
+fn parse(text: &str, style: Style) -> Result<ListNode, Error> {
     if text.matches("else").count() > BRANCHES_MAX {
         return Err(Error::Invalid(format!("the template has more than {BRANCHES_MAX} `else`")));
     }
     let (mut tree, _) = Parser::new(&format!("{PREAMBLE}{text}"), "{{", "}}")?.parse()?;
-    Rewriter { variables: vec!["$".to_owned()] }.list(&mut tree)?;
+    Rewriter { style, variables: vec!["$".to_owned()], is_dot_the_alert: true }.list(&mut tree)?;
     Ok(tree)
 }
 
 /// Checks a parsed template, and adds the calls of `checked` and `printed`.
 struct Rewriter {
+    style: Style,
     /// The variables that have been declared so far.
     variables: Vec<String>,
+    /// False inside `with` and `range`, where `.` stands for another value, whose fields may be any labels.
+    is_dot_the_alert: bool,
 }
 
 impl Rewriter {
     fn list(&mut self, list: &mut ListNode) -> Result<(), Error> {
+        let is_dot_the_alert = self.is_dot_the_alert;
         for node in &mut list.nodes {
+            let keeps_dot = matches!(node, Node::If(_));
             match node {
                 Node::Action(action) => {
                     self.pipe(&mut action.pipe)?;
@@ -159,7 +164,9 @@ impl Rewriter {
                 }
                 Node::If(branch) | Node::With(branch) | Node::Range(branch) => {
                     self.pipe(&mut branch.pipe)?;
+                    self.is_dot_the_alert &= keeps_dot;
                     self.list(&mut branch.body)?;
+                    self.is_dot_the_alert = is_dot_the_alert;
                     branch.else_body.iter_mut().try_for_each(|body| self.list(body))?;
                 }
                 Node::List(list) => self.list(list)?,
@@ -172,11 +179,15 @@ impl Rewriter {
 
     fn pipe(&mut self, pipe: &mut PipeNode) -> Result<(), Error> {
         for mut command in std::mem::take(&mut pipe.commands) {
-            if let [Expr::Identifier(_, function), Expr::String(_, text), ..] = &command.args[..]
+            if let [Expr::Identifier(_, function), Expr::String(_, text), values @ ..] = &command.args[..]
                 && function == "printf"
             {
                 // A run without values finds what the format has and metlog lacks.
                 format::printf(&[Value::String(Arc::clone(text))])?;
+                let piped = usize::from(!pipe.commands.is_empty());
+                if let (Style::Prometheus, Some(odd)) = (self.style, format::unlike_go(text, values.len() + piped)) {
+                    return Err(Error::Unsupported(odd.to_owned()));
+                }
             }
             command.args.iter_mut().try_for_each(|argument| self.expression(argument))?;
             for argument in command.args.iter_mut().skip(1) {
@@ -191,11 +202,14 @@ impl Rewriter {
     }
 
     fn expression(&mut self, expression: &mut Expr) -> Result<(), Error> {
+        let is_field_of_alert = |name: &str| matches!(name, "Labels" | "Value");
         let unknown = match expression {
             Expr::Pipe(_, pipe) => return self.pipe(pipe),
             Expr::Chain(_, inner, _) => return self.expression(inner),
             Expr::Identifier(_, name) if !functions::exists(name) => Some(&*name),
             Expr::Variable(_, name, _) if !self.variables.contains(&name.to_string()) => Some(&*name),
+            Expr::Field(_, path) if self.is_dot_the_alert => path.first().filter(|it| !is_field_of_alert(it)),
+            Expr::Variable(_, name, path) if name == "$" => path.first().filter(|it| !is_field_of_alert(it)),
             Expr::Field(_, path) | Expr::Variable(_, _, path) => {
                 path.first().filter(|field| matches!(field.as_str(), "ExternalLabels" | "ExternalURL"))
             }

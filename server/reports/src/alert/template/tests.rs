@@ -16,6 +16,18 @@ fn the_style_decides_how_values_are_written_and_labels_stay_text() {
 }
 
 #[test]
+fn labels_as_fields_and_stray_percent_signs_run_as_in_go() {
+    for (text, expected) in [
+        ("{{ with .Labels }}{{ if true }}{{ end }}{{ .zone }}{{ $.Labels.zone }}{{ end }}", "bb"),
+        ("{{ $value | printf `%.1f% busy` }}", "0.3%!b(MISSING)usy"),
+        ("{{ printf `%s %.2v` $labels `abc` }}", "map[job:{{ $value }} zone:b] ab"),
+    ] {
+        assert_eq!(run(text, Style::Prometheus).as_deref(), Ok(expected));
+    }
+    assert_eq!(run("{{ printf `%i` $value }}", Style::Rounded).unwrap(), "0.333");
+}
+
+#[test]
 fn what_metlog_lacks_is_named_even_in_a_branch_that_does_not_run() {
     for (action, name) in [
         ("query `up` | first", "query"),
@@ -27,6 +39,11 @@ fn what_metlog_lacks_is_named_even_in_a_branch_that_does_not_run() {
         ("template `other`", "template"),
         ("printf `%[1]f` $value", "[n]"),
         ("checked", "checked"),
+        (".Lables.job", "Lables"),
+        ("with $labels }}{{ $.value }}{{ end", "value"),
+        ("with $labels }}{{ else }}{{ .job }}{{ end", "job"),
+        ("printf `%x` $value", "%x"),
+        ("$value | printf `%s %% %#v` 1", "%#v"),
     ] {
         let why =
             Template::check(&format!("{{{{ if true }}}}{{{{ else }}}}{{{{ {action} }}}}{{{{ end }}}}")).unwrap_err();

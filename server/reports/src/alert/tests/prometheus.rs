@@ -1,6 +1,7 @@
 //! Tests of what rules from Prometheus need: `keep_firing_for`, long labels, and the limit on a file's rules. Also
 //! tests that other rules keep their labels and texts.
 use super::{SECOND, found, rows};
+use crate::alert::instances::Labels;
 use crate::alert::state::{Certainty, Finding};
 use crate::alert::{Definition, Details, Phase, RULES_MAX, RuleState, read_folder};
 use rand::rngs::StdRng;
@@ -91,6 +92,21 @@ fn an_invalid_template_in_another_rule_stays_as_written_and_is_noted() {
         ["The template of `summary` does not work: metlog's templates have no `x`; write the text without it."]
     );
     assert_eq!(Details::in_general(text), "‹team›|‹no›|‹value›|‹value›|{{ x }}");
+}
+
+#[test]
+fn a_label_with_the_prefix_exported_keeps_it_if_the_rule_names_that_label() {
+    let labels = |pairs: &[(&str, &str)]| Labels::from_iter(pairs.iter().map(|it| (it.0.to_owned(), it.1.to_owned())));
+    let alert = |label: &str, row: &[(&str, &str)]| {
+        let details = definition(&format!("prometheus = true\nlabels.copy = '{{{{ $labels.{label} }}}}'")).details;
+        details.describe([(labels(row), 1.0)].into(), &mut Vec::new()).into_keys().next().unwrap()
+    };
+    assert_eq!(alert("value", &[("exported_value", "a")]), labels(&[("copy", "a"), ("value", "a")]));
+    assert_eq!(alert("exported_rule", &[("exported_rule", "a")]), labels(&[("copy", "a"), ("exported_rule", "a")]));
+    assert_eq!(
+        alert("exported_value", &[("exported_value", "a"), ("exported_exported_value", "b")]),
+        labels(&[("copy", "a"), ("exported_value", "a"), ("value", "b")])
+    );
 }
 
 #[test]

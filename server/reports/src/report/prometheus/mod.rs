@@ -17,11 +17,18 @@ use super::is_built_in;
 use crate::parameter::{found_in_promql, name_at};
 use metlog_document::Problem;
 use metlog_model::duration::promql_millis;
+use regex::Regex;
+use std::sync::LazyLock;
 use toml::{Table, Value};
 use yaml::Node;
 
 /// The most bytes for all reports of a file. Each report repeats the labels of its group.
 const REPORTS_BYTES_MAX: usize = 4 << 20;
+
+/// Matches a string or a comment in PromQL.
+static NOT_CODE: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r#""(\\.|[^"\\])*"|'(\\.|[^'\\])*'|`[^`]*`|#.*"#).expect("a constant pattern is valid")
+});
 
 /// The rules of one file.
 #[derive(Debug, Default)]
@@ -168,6 +175,22 @@ fn duration(node: &Node) -> Result<Value, Problem> {
     }
 }
 
+/// Returns true if an expression has a range such as `[5m]` outside all function calls. Only a function can turn a
+/// range vector into an instant vector.
+fn is_range_vector(expression: &str) -> bool {
+    let code = NOT_CODE.replace_all(expression, "");
+    let mut depth_in_call = 0;
+    for (at, character) in code.char_indices() {
+        match character {
+            '(' if depth_in_call > 0 || code[..at].trim_end().ends_with(char::is_alphanumeric) => depth_in_call += 1,
+            ')' if depth_in_call > 0 => depth_in_call -= 1,
+            '[' if depth_in_call == 0 => return true,
+            _ => (),
+        }
+    }
+    false
+}
+
 /// Returns an expression with an escape for each dollar sign that a report would take for a parameter, as in `"a$to"`.
 fn promql(expression: &Node) -> Result<String, Problem> {
     let written = expression.text()?.trim();
@@ -175,7 +198,7 @@ fn promql(expression: &Node) -> Result<String, Problem> {
     if let Some(name) = words.find(|word| matches!(*word, "ALERTS" | "ALERTS_FOR_STATE")) {
         return Err(expression.problem(format!("metlog does not record its alerts in the metric `{name}`")));
     }
-    if written.ends_with(']') && !written.contains('#') {
+    if is_range_vector(written) {
         return Err(expression.problem("a rule needs an instant vector, not a range vector"));
     }
     let mut escaped = written.to_owned();

@@ -71,6 +71,22 @@ fn a_refusal_names_the_line_and_the_cause() {
 }
 
 #[test]
+fn only_a_range_outside_all_functions_is_refused() {
+    let refusal = |expression: &str| reports(&serde_json::json!({"alert": "A", "expr": expression}).to_string()).err();
+    for range in ["up[5m] offset 1m", "((up[5m]))", "up[5m] @ end() # why", "(rate(up[1m]))[5m:]", "up{a='f('}[5m]"] {
+        assert!(refusal(range).is_some_and(|why| why.contains("not a range vector")), "{range}");
+    }
+    for instant in [
+        "(up) + rate ((up[5m] offset 1m))",
+        "sum by (a) (rate # per second\n(up[5m]))",
+        r#"up{a=~"\"[a]", b=~'[b]', c=~`[c]`} # [d]"#,
+        "rate(up{a=')', b='#'}[5m])",
+    ] {
+        assert_eq!(refusal(instant), None, "{instant}");
+    }
+}
+
+#[test]
 fn a_small_file_cannot_fill_the_memory_or_the_stack() {
     let doubling: String = (1..60).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1)).collect();
     let labels = format!("labels: {{a: {}}}\nrules:\n{}", "x".repeat(100_000), "- {alert: A, expr: up}\n".repeat(99));
