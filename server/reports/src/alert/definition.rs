@@ -143,15 +143,13 @@ fn details(report: &Report, alert: &mut Section<'_>) -> Details {
             }
         }
     }
-    let texts = Vec::from_iter(labels.values().chain(annotations.values()).chain([&report.query.text]));
-    let has_prefix = |name: &&str| texts.iter().any(|text| text.contains(&format!("exported_{name}")));
-    let written_with_prefix = PREFIXED.into_iter().filter(has_prefix).collect();
+    let has_prefix = |name: &&str| report.text.contains(&format!("exported_{name}"));
     Details {
         labels,
         annotations,
         keep_firing_for: alert.read("keep_firing_for", duration).unwrap_or(0),
         is_from_prometheus,
-        written_with_prefix,
+        written_with_prefix: PREFIXED.into_iter().filter(has_prefix).collect(),
         is_chart: report.description.as_ref().is_some_and(|chart| chart.keys.kind() != "incidents"),
     }
 }

@@ -137,7 +137,7 @@ fn parse(text: &str, style: Style) -> Result<ListNode, Error> {
         return Err(Error::Invalid(format!("the template has more than {BRANCHES_MAX} `else`")));
     }
     let (mut tree, _) = Parser::new(&format!("{PREAMBLE}{text}"), "{{", "}}")?.parse()?;
-    Rewriter { style, variables: vec!["$".to_owned()], is_dot_the_alert: true }.list(&mut tree)?;
+    Rewriter { style, variables: vec!["$".to_owned()] }.list(&mut tree, true)?;
     Ok(tree)
 }
 
@@ -146,30 +146,26 @@ struct Rewriter {
     style: Style,
     /// The variables that have been declared so far.
     variables: Vec<String>,
-    /// False inside `with` and `range`, where `.` stands for another value, whose fields may be any labels.
-    is_dot_the_alert: bool,
 }
 
 impl Rewriter {
-    fn list(&mut self, list: &mut ListNode) -> Result<(), Error> {
-        let is_dot_the_alert = self.is_dot_the_alert;
+    /// `is_dot_the_alert` is false inside `with` and `range`, where `.` stands for another value, such as the labels.
+    fn list(&mut self, list: &mut ListNode, is_dot_the_alert: bool) -> Result<(), Error> {
         for node in &mut list.nodes {
             let keeps_dot = matches!(node, Node::If(_));
             match node {
                 Node::Action(action) => {
-                    self.pipe(&mut action.pipe)?;
+                    self.pipe(&mut action.pipe, is_dot_the_alert)?;
                     if action.pipe.decl.is_empty() {
                         action.pipe.commands.push(call(PRINTED, action.pos));
                     }
                 }
                 Node::If(branch) | Node::With(branch) | Node::Range(branch) => {
-                    self.pipe(&mut branch.pipe)?;
-                    self.is_dot_the_alert &= keeps_dot;
-                    self.list(&mut branch.body)?;
-                    self.is_dot_the_alert = is_dot_the_alert;
-                    branch.else_body.iter_mut().try_for_each(|body| self.list(body))?;
+                    self.pipe(&mut branch.pipe, is_dot_the_alert)?;
+                    self.list(&mut branch.body, is_dot_the_alert && keeps_dot)?;
+                    branch.else_body.iter_mut().try_for_each(|body| self.list(body, is_dot_the_alert))?;
                 }
-                Node::List(list) => self.list(list)?,
+                Node::List(list) => self.list(list, is_dot_the_alert)?,
                 Node::Template(_) | Node::Define(_) => return Err(Error::Unsupported("template".to_owned())),
                 Node::Text(_) | Node::Break(_) | Node::Continue(_) => (),
             }
@@ -177,7 +173,7 @@ impl Rewriter {
         Ok(())
     }
 
-    fn pipe(&mut self, pipe: &mut PipeNode) -> Result<(), Error> {
+    fn pipe(&mut self, pipe: &mut PipeNode, is_dot_the_alert: bool) -> Result<(), Error> {
         for mut command in std::mem::take(&mut pipe.commands) {
             if let [Expr::Identifier(_, function), Expr::String(_, text), values @ ..] = &command.args[..]
                 && function == "printf"
@@ -189,7 +185,7 @@ impl Rewriter {
                     return Err(Error::Unsupported(odd.to_owned()));
                 }
             }
-            command.args.iter_mut().try_for_each(|argument| self.expression(argument))?;
+            command.args.iter_mut().try_for_each(|argument| self.expression(argument, is_dot_the_alert))?;
             for argument in command.args.iter_mut().skip(1) {
                 let pos = argument.pos();
                 let commands = vec![CommandNode { pos, args: vec![argument.clone()] }, call(CHECKED, pos)];
@@ -201,18 +197,15 @@ impl Rewriter {
         Ok(())
     }
 
-    fn expression(&mut self, expression: &mut Expr) -> Result<(), Error> {
+    fn expression(&mut self, expression: &mut Expr, is_dot_the_alert: bool) -> Result<(), Error> {
         let is_field_of_alert = |name: &str| matches!(name, "Labels" | "Value");
         let unknown = match expression {
-            Expr::Pipe(_, pipe) => return self.pipe(pipe),
-            Expr::Chain(_, inner, _) => return self.expression(inner),
+            Expr::Pipe(_, pipe) => return self.pipe(pipe, is_dot_the_alert),
+            Expr::Chain(_, inner, _) => return self.expression(inner, is_dot_the_alert),
             Expr::Identifier(_, name) if !functions::exists(name) => Some(&*name),
             Expr::Variable(_, name, _) if !self.variables.contains(&name.to_string()) => Some(&*name),
-            Expr::Field(_, path) if self.is_dot_the_alert => path.first().filter(|it| !is_field_of_alert(it)),
+            Expr::Field(_, path) if is_dot_the_alert => path.first().filter(|it| !is_field_of_alert(it)),
             Expr::Variable(_, name, path) if name == "$" => path.first().filter(|it| !is_field_of_alert(it)),
-            Expr::Field(_, path) | Expr::Variable(_, _, path) => {
-                path.first().filter(|field| matches!(field.as_str(), "ExternalLabels" | "ExternalURL"))
-            }
             _ => None,
         };
         unknown.map_or(Ok(()), |name| Err(Error::Unsupported(name.to_string())))
