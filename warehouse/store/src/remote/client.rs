@@ -3,6 +3,7 @@
 //! Errors lose their credentials but keep their kinds, which callers branch on. Listings, deletes and copies are
 //! complete when they return, even on a store that would otherwise leave some work undone.
 use super::listings::{Offsets, list_level};
+use super::pages;
 use super::retry::Retries;
 use crate::class::mentions;
 use crate::secret::redact;
@@ -148,7 +149,13 @@ impl ObjectStore for Remote {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.client().list(prefix).map_err(redacted).boxed()
+        let client = self.client();
+        let directory = prefix.cloned();
+        let from = move |offset: Option<&Path>| match offset {
+            Some(offset) => client.list_with_offset(directory.as_ref(), offset),
+            None => client.list(directory.as_ref()),
+        };
+        pages::list(prefix.cloned().unwrap_or_default(), from).map_err(redacted).boxed()
     }
 
     fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, Result<ObjectMeta>> {

@@ -23,7 +23,7 @@ const PROBED_OBJECTS_MAX: usize = 1_000;
 /// A failed probe is repeated after this long, because a probe also fails if a key is deleted while it runs.
 const DISTRUST_TIME: Duration = Duration::from_secs(10 * 60);
 
-type Listing = BoxStream<'static, Result<ObjectMeta>>;
+pub type Listing = BoxStream<'static, Result<ObjectMeta>>;
 
 #[derive(Debug, Clone, Copy)]
 enum Verdict {

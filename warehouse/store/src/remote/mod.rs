@@ -3,6 +3,7 @@
 mod client;
 mod deletes;
 mod listings;
+mod pages;
 mod retry;
 #[cfg(test)]
 mod tests;
