@@ -54,6 +54,8 @@ impl FromRequestParts<Site> for RequestContext {
         let now = chrono::Utc::now().timestamp_micros();
         let mut parameters = pairs(parts.uri.query().unwrap_or_default());
         let is_browser = parts.headers.get(ACCEPT).is_some_and(|types| types.as_bytes().starts_with(b"text/html"));
+        // If the URL names no zone, or only `local`, take the zone from the cookie. A browser without a zone in either
+        // place gets UTC.
         let implied = match first_value(&parameters, "zone") {
             None => remembered_zone(parts).or(is_browser.then_some(Zone::Utc.name())),
             Some("local") => remembered_zone(parts),
@@ -224,8 +226,10 @@ impl RequestContext {
         self.run(&Statement { language: Language::Sql, text: sql }.over(range)).await
     }
 
-    /// Builds the query that a worker receives, after filling in the time zone and looking up any exceptions and
-    /// incidents that the query reads. `make` is [`Query::batches`] or [`Query::streamed`].
+    /// Builds the query to send to a query worker. Fills in the time zone, and the lists of exceptions and incidents if
+    /// the query refers to them, since these must be looked up first.
+    ///
+    /// `make` is [`Query::batches`] for a result in memory, or [`Query::streamed`].
     pub(crate) async fn query_of(
         &self,
         prepared: &Prepared,
@@ -263,6 +267,8 @@ impl RequestContext {
         self.site.pool.as_ref().ok_or_else(|| Error::new(ErrorKind::Request, message))
     }
 
+    /// Runs a query. If some rows cannot be read, a section of a page gets the remaining rows and a banner. Any other
+    /// caller, such as a download, gets an error.
     async fn rows(&self, query: Query) -> Result<ResultSet, Error> {
         let rows = crate::round::query(self.pool()?, query).await?;
         let Batches { schema, batches, partial } = match crate::partial::can_be_shown() {
@@ -272,10 +278,11 @@ impl RequestContext {
         Ok(ResultSet { schema, batches, partial })
     }
 
-    /// Runs a query with a small result for a part of a page. Also returns how much of the store was read, unless the
-    /// user is restricted.
+    /// Runs a query with a small result for a section of a page. Also returns how much stored data the query read,
+    /// unless the user may read only some loggers.
     pub(crate) async fn query_with_statistics(&self, sql: &str) -> Result<(ResultSet, Option<Scanned>), ViewError> {
         if let Some(pool) = self.site.pool.as_ref().filter(|_| !self.rights.is_restricted()) {
+            // Only a streamed query reports how much it has read.
             let (told, progress) = tokio::sync::watch::channel(Scanned::default());
             let read = async {
                 let begun = pool.query_stream(Query::streamed(sql, &self.rights), told).await?;

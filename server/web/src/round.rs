@@ -1,4 +1,7 @@
-//! Runs the queries of a page as one [`Round`], so that the page lists the store once instead of once for each query.
+//! Runs the queries of a page as one [`Round`]: a group of queries that share one listing of the stored files, instead
+//! of each making its own.
+//!
+//! The round is kept in a task-local, so that views need not pass it to their queries.
 use metlog_engine::output::MaybePartial;
 use metlog_engine::{Batches, Error, Pool, Query, Round};
 use std::sync::Arc;

@@ -1,7 +1,9 @@
-//! Samples the listener's state, and keeps the last hour: when each problem began, and how the counts changed. Also
-//! caches the warehouse's status and whether there is a mesh of network probers.
+//! Samples the state of the *listener*, the part of the server that receives data, and keeps the last hour: when each
+//! problem began, and how the counts changed.
 //!
-//! The history lives only in this process, so a freshly started server has none.
+//! The history lives only in this process, so a freshly started server has none. [`Watch`] also holds other state that
+//! all pages share: the status of the warehouse (the stored data), and whether a *mesh* of network probers is
+//! reporting.
 use crate::live::{Live, Snapshot, compat};
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
@@ -28,9 +30,9 @@ const MESH_KNOWN_FOR: i64 = 60_000_000;
 pub struct Sample {
     /// When the sample was taken, in µs since 1970 UTC.
     pub at: i64,
-    /// The ledger's count of received messages.
+    /// The listener's count of received messages.
     pub received: u64,
-    /// The ledger's count of stored messages.
+    /// The listener's count of stored messages.
     pub stored: u64,
     /// The sum of everything dropped, set aside, lost, and dropped by clients or the kernel. Rejected input is
     /// excluded, because that is the sender's mistake.
@@ -48,6 +50,7 @@ struct Seen {
     last_loss: Option<i64>,
     /// True if probers have reported recently.
     has_mesh: bool,
+    /// True after [`Watch::offer_only_logs`].
     has_only_logs: bool,
     /// When the last check for probers began.
     mesh_asked_at: Option<i64>,
@@ -83,7 +86,8 @@ impl Watch {
         self.warehouse.get_or_init(|| status);
     }
 
-    /// Returns a receiver of the findings of a compactor's last pass. The status is empty if no source is set.
+    /// Returns a receiver of what the compactor, which merges stored files, found when it last examined the warehouse.
+    /// The status is empty if no source is set.
     pub fn warehouse(&self) -> Receiver<WarehouseStatus> {
         self.warehouse.get().cloned().unwrap_or_else(|| channel(WarehouseStatus::default()).1)
     }
@@ -98,7 +102,8 @@ impl Watch {
         self.merging.get().map(|status| status.borrow().clone()).unwrap_or_default()
     }
 
-    /// Makes the pages offer only Logs, for a server that shows some files. The other views keep their addresses.
+    /// Reduces the navigation to Logs, for a server that only shows some log files. The other views can still be
+    /// reached by their URLs.
     pub fn offer_only_logs(&self) {
         self.seen.lock().has_only_logs = true;
     }
@@ -179,6 +184,7 @@ impl Watch {
     }
 }
 
+/// Takes a sample every [`SAMPLE_INTERVAL`], until the watch or the listener is dropped.
 async fn look_again_and_again(watch: Weak<Watch>, live: Weak<dyn Live>) {
     loop {
         let (Some(watch), Some(live)) = (watch.upgrade(), live.upgrade()) else { return };

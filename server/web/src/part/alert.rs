@@ -7,7 +7,7 @@ use metlog_reports::exceptions::PAGE;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a page waits for the silences.
+/// How long a page waits to read the *silences*, the saved requests to hold back a rule's notifications.
 const SILENCES_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) fn badge(phase: Phase) -> Markup {
@@ -23,8 +23,10 @@ pub(crate) fn state(alert: &Alert, is_silenced: Option<bool>) -> Markup {
     html! { (badge(alert.phase)) @if is_silenced == Some(true) { " " span.badge { "silenced" } } }
 }
 
-/// Returns the rules that the user may see. Refreshes the silences first, which otherwise happens only if a receiver is
-/// configured.
+/// Returns the name, state and definition of each rule that the user may see.
+///
+/// If there are alerts, reads the silences first, so that silenced alerts are shown as such. The server itself reads
+/// silences only if it has somewhere to send notifications.
 pub(crate) async fn with_silences(request: &RequestContext) -> Vec<(String, RuleState, Option<Rule>)> {
     let Some(alerts) = &request.site.alerts else { return Vec::new() };
     if alerts.snapshot_for(&request.rights).iter().any(|(_, state, _)| !state.alerts.is_empty()) {

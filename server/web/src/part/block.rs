@@ -1,4 +1,6 @@
 //! Notices that replace or accompany a result: loading, empty, failed, truncated, and how much was read.
+//!
+//! A *part* is a section of a page that runs its own queries, and is sent to the browser when it is ready.
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -8,8 +10,8 @@ use metlog_reports::calendar::unit_name;
 use metlog_reports::number::{bytes, counted, grouped};
 use metlog_reports::range::Micros;
 
-/// Renders the placeholder for a part of the page that has not arrived. The style sheet hides the placeholder for a
-/// moment at first, and for good once any content follows.
+/// Renders the placeholder for a part that has not arrived. The style sheet shows it only after a short delay, so that
+/// it does not flash, and hides it once the part follows.
 pub fn loading() -> Markup {
     html! { p.loading role="status" { "Loading…" } }
 }
@@ -19,8 +21,10 @@ pub fn empty(what: &str, advice: &str) -> Markup {
     html! { div.empty { p { strong { (what) } } @if !advice.is_empty() { p.note { (advice) } } } }
 }
 
-/// Returns whether a chart's first and last buckets are incomplete. `times` are the sorted starts of the buckets, and
-/// `from` is the time at which counting began.
+/// Returns whether a chart's first and last time buckets are incomplete. For example, with hourly counts from 10:20 to
+/// 12:40, the buckets that start at 10:00 and at 12:00 both are.
+///
+/// `times` are the sorted starts of the buckets, `seconds` is their length, and the query counts rows since `from`.
 pub(crate) fn cut_ends(request: &RequestContext, from: Micros, times: &[Micros], seconds: i64) -> [bool; 2] {
     let (Some(&first), Some(&last)) = (times.first(), times.last()) else { return [false; 2] };
     let calendar = request.calendar();
@@ -41,13 +45,13 @@ pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros
     } } }
 }
 
-/// Wraps notes on how a chart's numbers are counted. The notes wait behind [`extras`].
+/// Wraps notes on how a chart's numbers are counted. They are hidden until the user opens the [`extras`] toggle.
 pub(crate) fn footnotes(notes: Markup) -> Markup {
     html! { @if !notes.0.is_empty() { div.footnotes { (notes) } } }
 }
 
-/// Renders the "⋯" toggle for a card's heading. The style sheet shows the [`footnotes`] of the card's chart, and in a
-/// panel its data table and links, only while the toggle is open.
+/// Renders the "⋯" toggle for the heading of a chart's box. While the toggle is closed, the style sheet hides the
+/// chart's [`footnotes`], and on a dashboard also its data table and links.
 pub(crate) fn extras(title: &str) -> Markup {
     html! { details.extras { summary title="Data and notes" { "⋯" span.sr { " Data and notes of " (title) } } } }
 }
@@ -79,7 +83,8 @@ pub fn partial(why: Option<&str>) -> Markup {
     html! { @if let Some(why) = why { p class=(PARTIAL) { "Partial result: " (visible(why)) } } }
 }
 
-/// Tells a restricted user that the page counts only the loggers that the user may read.
+/// Renders a banner for a user who may read only some loggers, saying that the page counts only those. Renders nothing
+/// for other users.
 pub(crate) fn restricted(request: &RequestContext) -> Markup {
     html! { @if let Some(loggers) = request.rights.loggers() {
         p.banner.restricted { "Only what you may read is counted here: " @for logger in loggers { code { (visible(logger)) } " " } }
@@ -91,12 +96,13 @@ pub(crate) fn notes(rows: &ResultSet) -> Markup {
     html! { @for note in metlog_engine::notes(&rows.schema) { p.banner.warn { (visible(note)) } } }
 }
 
-/// Builds a part, or renders its error. Puts a banner above it if a query gave a partial result and the part shows no
-/// such banner.
+/// Awaits a part's HTML, or renders its error. If one of the part's queries could not read all rows, puts a [`partial`]
+/// banner above the part, unless the part already has one.
 pub(crate) async fn build(part: impl Future<Output = Result<Markup, ViewError>>) -> Markup {
     let (made, reason) = crate::partial::collect(part).await;
     let part = made.unwrap_or_else(|failure| error(&failure));
-    // A received text can have the banner's classes, but never its tag, since `<` is escaped.
+    // Search for the whole tag, not just the classes: a log message in the part could contain the class names, but not
+    // the tag, since its `<` is escaped.
     if reason.is_none() || part.0.contains(&format!("<p class=\"{PARTIAL}\">")) {
         return part;
     }

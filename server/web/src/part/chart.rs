@@ -1,5 +1,7 @@
 //! A time series chart. The server renders a static SVG with a data table below. A script replaces the SVG with an
 //! interactive chart, which shows values, selects a time range on a drag, and opens the rows behind a point on a click.
+//!
+//! Values are usually aggregated in *buckets*, consecutive intervals of time that each give one point.
 use crate::cell::time;
 use crate::part::colour;
 use crate::part::marks::Marks;
@@ -121,8 +123,8 @@ impl Chart {
         self.show_buckets(self.series.len(), links, &[], [false; 2])
     }
 
-    /// Returns the CSS colour class of each series. A series of an earlier period has the colour of the matching
-    /// current series.
+    /// Returns the CSS colour class of each series. The first `current` series belong to the chart's time range. Any
+    /// further ones show an earlier period for comparison, and repeat those colours in order.
     pub(crate) fn colours(&self, current: usize, links: &Links) -> Vec<&'static str> {
         let names: Vec<&str> = self.series.iter().take(current.min(SERIES_MAX)).map(|series| &*series.name).collect();
         let colours = colour::of_chart(&self.caption, &names, links.series.is_empty());
@@ -135,7 +137,8 @@ impl Chart {
         self.figure(current, links, None, levels, cut)
     }
 
-    /// Like [`Chart::show_buckets`], with the marks of an alert.
+    /// Like [`Chart::show_buckets`], with an alert's `marks`: a line at its threshold, and shading where it would have
+    /// fired.
     pub(crate) fn figure(
         &self,
         current: usize,
@@ -155,6 +158,7 @@ impl Chart {
         let style = |(at, colour): (usize, &&str)| format!("{colour}{}", if at < current { "" } else { " earlier" });
         let styles: Vec<String> = colours.iter().enumerate().map(style).collect();
         let bucket = if links.bucket > 0 { links.bucket } else { metlog_reports::bucket::length("", &self.times) };
+        // `chart.js` builds the interactive chart from this data, in which all times are in seconds.
         let data = json!({
             "times": self.times.iter().map(|at| seconds(*at)).collect::<Vec<_>>(),
             "names": names,

@@ -11,10 +11,11 @@ use metlog_model::wire::Severity;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// The general colours. None is red, which would suggest errors.
+/// The colours of series whose names have no special meaning. None is red, which would suggest errors.
 const PALETTE: [&str; 9] = ["s0", "s1", "s2", "s3", "s5", "s6", "s7", "s8", "s9"];
 /// The palette by hue: green, blue, amber and purple.
 const HUES: [&[&str]; 4] = [&["s0", "s5"], &["s1", "s6", "s9"], &["s2", "s7"], &["s3", "s8"]];
+/// The colour of each syslog severity, from 0 (emergency) to 7 (debug).
 const SEVERITIES: [&str; 8] = ["v0", "v1", "v2", "v3", "v4", "v5", "v6", "v7"];
 /// The colours of HTTP status classes 1xx to 5xx: grey, green, blue, amber and red. Several codes of one class get
 /// different shades.
@@ -42,8 +43,8 @@ fn is_about_failures(text: &str) -> bool {
     is_named && !is_denied
 }
 
-/// Like [`of_series`], but gives neighbouring series different hues. A single series is also red if the caption
-/// mentions failures.
+/// Like [`of_series`], which explains `is_fixed`, but gives neighbouring series different hues. A single series is also
+/// red if the caption mentions failures.
 pub(crate) fn of_chart(caption: &str, names: &[&str], is_fixed: bool) -> Vec<&'static str> {
     // An alert names a series `service=web` where the chart says `web`. Both must get the same colour.
     if let Some(values) = names.iter().copied().map(value_of_label).collect::<Option<Vec<&str>>>()
@@ -108,6 +109,7 @@ pub(crate) fn colour(name: &str) -> &'static str {
     PALETTE[place(name)]
 }
 
+/// Hashes a name with FNV-1a to an index into [`PALETTE`].
 fn place(name: &str) -> usize {
     let hash = name
         .bytes()

@@ -49,8 +49,11 @@ impl Marks {
         Marks { threshold, firing, condition: rule.condition(), hold: rule.hold, is_zero_a_breach, checked_every: None }
     }
 
-    /// Computes the marks for a chart of the columns `values`, whose points are `bucket` apart. Returns `None` if the
-    /// rule compares another column, or a total.
+    /// Computes the marks for a chart of `rows`, with the time column `time` and the plotted columns `values`. Its
+    /// points are `bucket` µs apart.
+    ///
+    /// Returns `None` if the points are not the values that the rule compares: if the rule compares another column, or
+    /// a total over its *window*, the span of time that each check of the rule reads.
     pub(crate) fn from_rows(
         rule: &Rule,
         rows: &ResultSet,
@@ -65,9 +68,12 @@ impl Marks {
         if !values.contains(&name.as_str()) || measure.is_total {
             return None;
         }
-        // A breaching bucket keeps the alert going for as long as the bucket is inside the rule's window.
+        // A SQL rule sees every bucket in its window, so one breaching bucket keeps the alert going until the bucket
+        // has left the window.
         let is_sql = rule.statement().language == Language::Sql;
         let window = if is_sql { rule.window } else { 0 };
+        // A rule such as `count < 10` ignores an incomplete bucket, whose count is too low. Its breach begins only when
+        // the bucket ends, and a bucket that starts before the time range is skipped.
         let waits = is_sql && rule.waits_for_buckets(measure);
         let mut breaches: BTreeMap<Vec<String>, Vec<Period>> = BTreeMap::new();
         for row in rows.iter() {
@@ -79,7 +85,8 @@ impl Marks {
                 breaches.entry(labels).or_default().push(period.map(|after| at.saturating_add(after)));
             }
         }
-        // A PromQL point describes an instant, so a breach is only known to last until the rule's next check.
+        // A PromQL point describes an instant, so a breach is only known to last until the rule's next check. If the
+        // points are further apart than the checks, cut the remainder off the end of each breach.
         let checked_every = (!is_sql && bucket > rule.every).then_some(rule.every);
         let unknown = checked_every.map_or(0, |every| bucket - every);
         let known = |periods: Vec<Period>| -> Vec<Period> {

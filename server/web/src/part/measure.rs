@@ -17,8 +17,8 @@ pub(crate) fn periods(request: &RequestContext) -> Periods<Range> {
     [pinned(request.range.start, request.range.end), request.shift().period(&request.range)]
 }
 
-/// Returns the time range, and an equally long period just before, which is cut off at the start of 1970. Comparing the
-/// two shows what is new in the range.
+/// Returns the time range, and an equally long period just before, which begins no earlier than 1970. Comparing the two
+/// shows what is new in the range.
 pub(crate) fn with_lead_up(range: &Range) -> Periods<Range> {
     let start = (range.start - (range.end - range.start)).max(range.start.min(0));
     [pinned(range.start, range.end), pinned(start, range.start)]

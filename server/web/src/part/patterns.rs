@@ -1,4 +1,6 @@
 //! Renders the most frequent message patterns, each with a count, a trend, and the first and last time seen.
+//!
+//! A *pattern* is a message's text with numbers, IDs and addresses masked: `took 12` and `took 7` are both `took <*>`.
 mod read;
 
 use super::measure::{self, Measure, Unit};
@@ -53,8 +55,10 @@ fn narrowed(filter: &Filter, pattern: &str) -> String {
     term.map_or_else(|_| filter.to_string(), |term| filter.clone().and(term).to_string())
 }
 
+/// Renders a pattern, with each `<*>` highlighted.
 fn masked(pattern: &str) -> Markup {
-    // The rest of an ANSI colour code contains a digit and is already masked, so drop the escape in front too.
+    // A terminal's colour code such as `ESC[31m` contains a digit, so the pattern has `ESC[<*>` in its place. Drop the
+    // leftover `ESC[`.
     let pattern = pattern.replace("\u{1b}[<*>", "<*>");
     html! {
         @if pattern.is_empty() { span.null { "(empty)" } }

@@ -33,6 +33,7 @@ pub(crate) struct Origin<'o> {
     pub(crate) request: &'o RequestContext,
     /// The statement with `:from`, `:to` and `:bucket` not yet filled in.
     pub(crate) statement: &'o Statement,
+    /// The table and the condition of the query, or `None` for PromQL and for SQL that is too complex to tell.
     source: Option<Source>,
     /// False if the query ignores the time range, so that the chart should span only the times in the rows.
     pub(crate) spans_range: bool,
@@ -53,7 +54,8 @@ impl<'o> Origin<'o> {
         (self.statement.language == Language::Promql).then(|| bucket_seconds(&self.request.range))
     }
 
-    /// Returns the bucket length in µs that the query states, if `times` fit such buckets.
+    /// Returns the bucket length in µs that the query itself states: the step of PromQL, or the interval that SQL
+    /// rounds times to. For SQL, returns `None` unless the result's `times` fit such buckets.
     pub(crate) fn declared(&self, times: &[i64]) -> Option<i64> {
         let of_sql = || bucket::declared(&fill(&self.statement.text, &of_range(&self.request.range)).sql, times);
         self.step().map(|seconds| seconds * 1_000_000).or_else(of_sql)
@@ -69,8 +71,9 @@ impl<'o> Origin<'o> {
         block::incomplete(self.request, from, &times, seconds)
     }
 
-    /// Returns the time at which the query starts counting, and the bucket length in seconds. Returns `None` unless the
-    /// query is SQL that uses `:from` and states a bucket length.
+    /// Returns the time from which the query counts rows, and the bucket length in seconds, which together show whether
+    /// the first bucket is complete. Returns `None` unless the query is SQL that uses `:from` and states a bucket
+    /// length.
     fn counting(&self, times: &[i64]) -> Option<(i64, i64)> {
         let sql = &self.statement.text;
         let length = self.declared(times).filter(|_| self.step().is_none() && names(sql).contains(&"from"))?;

@@ -19,9 +19,10 @@ const LINES_MAX: usize = 30;
 /// A rendered chart, and how much of the query's result the chart shows.
 pub(crate) struct Drawn {
     pub(crate) markup: Markup,
+    /// The names of the result's columns that the chart shows.
     pub(super) columns: Vec<String>,
     pub(crate) has_all_rows: bool,
-    /// True if the chart has the marks of an alert.
+    /// True if the chart shows an alert's threshold, and when the alert would have fired.
     pub(crate) is_marked: bool,
 }
 

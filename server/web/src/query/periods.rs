@@ -4,8 +4,8 @@ use metlog_reports::range::Range;
 /// Returns the union of one query for each range, with the range's index as a first column `period`. `select` receives
 /// the condition on time.
 ///
-/// One aggregate with a flag for the period would be shorter. However, the flag's expression would change with the
-/// clock, so neither cached aggregates nor rollups could serve the query.
+/// A single query with `group by timestamp >= start` would be shorter. However, `start` moves with the clock, so each
+/// request would group by a new expression, and the engine could reuse none of its cached or stored aggregates.
 pub(crate) fn over(ranges: &[Range], select: impl Fn(&str) -> String) -> String {
     let each = ranges.iter().enumerate();
     let each =

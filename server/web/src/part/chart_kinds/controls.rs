@@ -10,6 +10,7 @@ use crate::text::visible_plain;
 use maud::{Markup, html};
 use metlog_reports::chart::{COMPARISONS, Keys, MEASURE_KEYS, MEASURES, STEPS_MAX, Source, Statistic};
 
+/// The options of a menu, each with its value and its label.
 type Choices<'c> = [(&'c str, &'c str)];
 
 const SHOWS: [(&str, &str); 3] = [("time", "over time"), ("top", "table"), ("number", "one number")];
@@ -68,6 +69,7 @@ pub(crate) fn of_metrics(keys: &Keys, types: &[&str], groups: &Choices<'_>) -> M
 struct Controls<'c> {
     keys: &'c Keys,
     place: Place,
+    /// Whether the chart is of logs, spans or counters.
     source: Source,
 }
 
@@ -95,8 +97,10 @@ impl<'c> Controls<'c> {
         } }
     }
 
-    /// Renders the menu and the field of measure number `at`. For counters, which support only a count, renders nothing
-    /// unless the count is the only choice in `offered`.
+    /// Renders the controls of measure number `at`: a menu of the `offered` functions, such as count or sum, and a box
+    /// for the field that the function reads.
+    ///
+    /// A chart of counters supports only a count, so it gets these controls only if the caller offers nothing else.
     fn measure(&self, at: usize, offered: &Choices<'_>) -> Markup {
         let [key, field, _] = MEASURE_KEYS[at];
         let label = if at == 0 { "Measure".to_owned() } else { format!("Measure {}", at + 1) };
@@ -146,7 +150,8 @@ impl<'c> Controls<'c> {
         } }
     }
 
-    /// A ratio has no tab, since Divide does the same, but links and saved reports lead to these controls.
+    /// Renders the controls of a ratio, which shows the rows of one search as a share of those of another. [`KINDS`]
+    /// has no ratio, since dividing two measures does the same, but links and saved reports still describe such charts.
     fn ratio(&self) -> Markup {
         let part = self.example(["severity<=error", "status=error", "name=orders.failed"]);
         html! {
@@ -211,6 +216,8 @@ impl<'c> Controls<'c> {
         }
     }
 
+    /// Renders the controls for a metric that is pushed to metlog (kind `metric`), or for Prometheus samples
+    /// (`scraped`).
     fn metric(&self) -> Markup {
         let is_scraped = self.keys.kind() == "scraped";
         let types: &[&str] =
@@ -229,12 +236,14 @@ impl<'c> Controls<'c> {
         }
     }
 
-    /// Renders the measures that suit all of these types of metrics, then the control `by`, and those for display.
+    /// Renders menus of the statistics that suit every one of the metric `types`, such as `counter` and `timer`. The
+    /// grouping control `by` and the display controls follow.
     fn statistics(&self, types: &[&str], by: Markup) -> Markup {
         let mut suited = Statistic::suited(types.first().unwrap_or(&"gauge"));
         suited.retain(|(name, _)| types.iter().all(|kind| Statistic::suited(kind).iter().any(|it| it.0 == *name)));
         let further = [&[("", "none")], &suited[..]].concat();
-        // The default has no value in the menu, so that the next metric that the user selects gets its own default.
+        // The default statistic has an empty value in the menu, so submitting the form does not put it in the URL. If
+        // the user then selects a metric of another type, that metric gets its own default.
         if types.len() != 1 {
             suited.insert(0, ("", "usual"));
         } else if self.keys.get("stat").is_none() {
@@ -261,10 +270,13 @@ impl<'c> Controls<'c> {
         if self.keys.kind() == "scraped" { 1 } else { self.keys.all(key).len() + 1 }
     }
 
+    /// Returns the form field's name for value number `at` of a key. A report's form has other fields too, so there the
+    /// name gets a prefix.
     fn name(&self, key: &str, at: usize) -> String {
         Keys::field_name(if self.place == Place::Page { "" } else { PREFIX }, key, at)
     }
 
+    /// Picks the placeholder text for the chart's source.
     fn example(&self, [logs, spans, counters]: [&'static str; 3]) -> &'static str {
         match self.source {
             Source::Logs => logs,

@@ -2,6 +2,9 @@
 //!
 //! A *line* is the table's entry for one group, such as one service, and a *column* is one measure, such as a count.
 //! Each pair of a line and a column becomes a series or a big number.
+//!
+//! In a chart over time, each series has a value for each *bucket*, an interval such as an hour. A *total* is a measure
+//! that is 0 without rows, such as a count or a sum.
 use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::{Cell, time, to_the_second};
 use crate::part::bars::{link_to, track};
@@ -51,6 +54,7 @@ pub(super) struct Order {
 /// A line, and the index of one of its columns.
 pub(super) type Pair<'p> = (&'p Line, usize);
 
+/// A table, with the choice of columns and the appearance to draw it with.
 pub(super) struct Drawing<'d> {
     request: &'d RequestContext,
     table: &'d ChartTable,
@@ -95,6 +99,8 @@ impl<'d> Drawing<'d> {
         }
     }
 
+    /// Returns the report's legend template, such as `{{service}}`, filled in for a line. Falls back to the name `own`
+    /// if there is no template, and for the line that combines all other groups.
     fn in_legend(&self, line: &Line, own: &str) -> String {
         if line.group.is_empty() && !self.table.keys.is_empty() {
             return own.to_owned();
@@ -119,7 +125,8 @@ impl<'d> Drawing<'d> {
         block::cut_ends(self.request, self.request.range.start, &buckets.starts, buckets.seconds)
     }
 
-    /// Returns the pairs of each plot: one plot for each unit, in the order of the columns. Times make no plot.
+    /// Splits the pairs into plots: one for each unit, since a plot has one axis, in the order of the columns. Columns
+    /// whose values are times, such as "last seen", are left out.
     pub(super) fn plots(&self) -> Vec<Vec<Pair<'d>>> {
         let unit = |&(line, column): &Pair<'d>| self.table.unit(line, column);
         let mut pairs = self.pairs();
@@ -152,6 +159,7 @@ impl<'d> Drawing<'d> {
             }))
         };
         let mut series = series_of(CURRENT);
+        // Even if the report asks for a stack, draw one only if the sum of the series means something.
         let has_sum = pairs.len() == 1 || columns.iter().all(|column| table.columns[*column].adds_up);
         let shape = match self.look.form {
             Form::OverTime(shape) if has_sum => shape,
@@ -183,7 +191,8 @@ impl<'d> Drawing<'d> {
         (chart, links)
     }
 
-    /// Returns true if the series should be stacked by default. Distinct counts become bars only without groups,
+    /// Returns true if the series should be drawn as stacked bars when the report does not say. That suits a single
+    /// column of totals, without negative values or a previous period. Distinct counts become bars only without groups,
     /// because one user can be in several groups.
     fn stacks_by_itself(&self, columns: &[usize], series: &[Series]) -> bool {
         let [column] = columns else { return false };

@@ -1,4 +1,8 @@
 //! Draws a funnel: a bar for each step with the number of users who dropped out, and a table by group.
+//!
+//! A funnel follows users through a sequence of searches, its *steps*. If 100 users visit, 40 of them then fill a cart
+//! and 10 of those pay, the steps have 100, 40 and 10 users. The 60 and the 30 who *left* each link to a list of these
+//! users.
 use super::ONLY_STORED;
 use super::drawing::period_note;
 use super::groups::value_label;
@@ -40,6 +44,7 @@ pub(super) struct Drawing<'d> {
 }
 
 impl Drawing<'_> {
+    /// Renders the funnel, or the list of the users who left after a step if the chart's key `left` names one.
     pub(super) async fn draw(&self) -> Result<Markup, ViewError> {
         let Drawing { request, funnel, shift, .. } = *self;
         if funnel.left.is_some() {
@@ -118,6 +123,7 @@ impl Drawing<'_> {
         described::address(self.request, &self.chart.keys.clone().with("left", &step.to_string()).with("group", group))
     }
 
+    /// Renders the table of steps. `users` has the count at each step, and `previous` has those of the previous period.
     fn steps(&self, users: &[u64], previous: Option<&[u64]>) -> Markup {
         let events = &self.funnel.events;
         let headings = ["users", "of the first", "of the one before", "left"].into_iter().chain(self.funnel.previous);
@@ -144,6 +150,7 @@ impl Drawing<'_> {
         )
     }
 
+    /// Renders a table with the counts at each step for each value of `field`.
     fn groups(&self, field: &str, groups: &[Steps]) -> Markup {
         let (named, others) = groups.split_at(groups.len().min(GROUPS_MAX));
         let row = |label: &str, users: &[u64], value: Option<&str>| {
@@ -170,6 +177,7 @@ impl Drawing<'_> {
         })
     }
 
+    /// Lists the users who left after one step, each with a link to all of the user's rows.
     async fn those_who_left(&self) -> Result<Markup, ViewError> {
         let Drawing { request, chart, funnel, .. } = *self;
         let rows = self.rows().await?;

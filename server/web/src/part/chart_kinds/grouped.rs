@@ -1,4 +1,5 @@
-//! Draws a chart of measures or of a ratio, with notes on how the numbers are counted.
+//! Draws a chart of measures, such as the count and the mean duration by service, or of a ratio. Adds notes on how the
+//! numbers are counted.
 use super::ONLY_STORED;
 use super::drawing::{Drawing, Form, Look, Order};
 use super::groups::Reader;
@@ -14,7 +15,8 @@ use maud::{Markup, html};
 use metlog_reports::chart::{Grouped, Keys, Measure, Show, Source};
 use std::collections::BTreeSet;
 
-/// Draws the reader's chart, which `keys` describe.
+/// Runs the chart's queries through `reader`, and draws the result. `keys` are the chart's settings as they appear in a
+/// URL, and `look` has a report's choices of appearance.
 pub(super) async fn draw(reader: Reader<'_>, keys: &Keys, look: &Look) -> Result<Markup, ViewError> {
     let request = reader.request;
     let mut chart = reader.chart.clone();
@@ -25,11 +27,15 @@ pub(super) async fn draw(reader: Reader<'_>, keys: &Keys, look: &Look) -> Result
     let count = chart.names().len();
     // If one measure is divided by another, only a table shows both as well. Other charts show just the quotient.
     let shown = if chart.has_quotient() && chart.show != Show::Top { count - 1..count } else { 0..count };
+    // Each group takes a series for each shown measure, or two with a previous period. Name only as many groups as fit
+    // in the limit on series, leaving room for the group "(other)".
     let groups_max =
         (SERIES_MAX / (shown.len() * (1 + usize::from(chart.previous.is_some())))).saturating_sub(1).max(1);
     let top = if chart.show == Show::Time { chart.top.min(groups_max) } else { chart.top };
     let table = Reader { chart, ..reader }.leading(top).await?;
     let drawing = Drawing::new(request, &table, look, shown)?;
+    // If there are no values, or a grouping field is null in every group, the user may have mistyped a field's name.
+    // Checking that takes further queries, so it is done only then.
     let lacks_group = |at: usize| table.lines.iter().all(|line| line.group.get(at) == Some(&None));
     let may_lack_field = !table.lines.iter().any(|line| table.has_data(line)) || (0..chart.by.len()).any(lacks_group);
     let missing = match may_lack_field && !table.lines.is_empty() {

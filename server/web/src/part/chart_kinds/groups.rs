@@ -1,5 +1,8 @@
-//! Runs the queries for a chart of measures or of a ratio. A page gets the top groups and one line (an entry of the
-//! [`ChartTable`]) for the rest, and a download gets every group.
+//! Runs the queries for a chart of measures or of a ratio, and collects the numbers in a [`ChartTable`].
+//!
+//! A *group* is the rows with the same values of the grouping fields, such as one service, and has one *line* in the
+//! table. A download gets every group. A page gets only the top groups, in two steps: one query ranks the groups, and
+//! another reads their values, with all remaining rows combined in a line "(other)".
 use super::table::{CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::Cell;
 use crate::part::colour::severity_label;
@@ -18,6 +21,7 @@ const OTHER: &str = "(other)";
 /// The group and bucket that a row of [`Grouped::folded_sql`] belongs to.
 #[derive(Deserialize)]
 struct Position {
+    /// The group's index among those given to the query, or their number for the remaining rows.
     place: usize,
     time: Option<Micros>,
 }
@@ -26,6 +30,7 @@ struct Position {
 pub(super) struct Reader<'r> {
     pub(super) request: &'r RequestContext,
     pub(super) chart: &'r Grouped,
+    /// Maps the time range to the previous period.
     pub(super) shift: Shift,
 }
 
@@ -58,7 +63,8 @@ impl Reader<'_> {
     /// Reads the table with up to `top` named groups, and a last line for all other groups if there are any.
     pub(super) async fn leading(&self, top: usize) -> Result<ChartTable, ViewError> {
         let (mut table, mut has_others) = self.ranked(top, false).await?;
-        // A frequent group without the measured field must not displace a group that has the field.
+        // When groups are ranked by their number of rows, a top group may have no row with the measured field. It would
+        // draw nothing and displace a group that has values, so rank again, counting only the rows with the field.
         let named = &table.lines[..table.lines.len() - 1];
         if has_others && self.chart.ranks_by_rows() && named.iter().any(|line| !table.has_data(line)) {
             (table, has_others) = self.ranked(top, true).await?;
@@ -129,6 +135,7 @@ impl Reader<'_> {
         Vec::from_iter(words).join(" · ")
     }
 
+    /// Gives the table, and each column of each line, the URL of a search for the rows behind its values.
     fn add_links(&self, table: &mut ChartTable) {
         let Reader { request, chart, .. } = *self;
         let link = |narrowing: &[&str]| {
@@ -137,8 +144,8 @@ impl Reader<'_> {
         };
         let named = table.lines.iter().filter(|line| !line.group.is_empty());
         let of_others = all_of(named.map(|line| format!("not ({})", chart.group_search(&line.group))));
-        // When grouping by tokens, one row can be in a top group and in another group, so no search selects exactly the
-        // other groups.
+        // A list field, such as a message's tokens, puts one row in several groups. Excluding the top groups would then
+        // also exclude rows that count for "(other)", so that line gets no link.
         let is_by_list = chart.by.iter().any(|field| field.is_list());
         for line in table.lines.iter_mut().filter(|line| !line.group.is_empty() || !is_by_list) {
             let of_group = if line.group.is_empty() { of_others.clone() } else { chart.group_search(&line.group) };

@@ -1,8 +1,12 @@
-//! Draws a heat map: a column for each bucket of time, a row for each bin of numbers, and darker cells for more
-//! numbers.
+//! Draws a heat map: a column for each *bucket* of time, a row for each *bin* (a range of values, such as 20 to 30 ms),
+//! and darker cells where more values fall.
 //!
-//! Logs and spans have the bins of their histogram, and a scraped histogram has its own. A timer's are cut from its
-//! sketches.
+//! Where the bins come from depends on the data:
+//!
+//! - For a field of logs or spans, the histogram query chooses them.
+//! - A Prometheus histogram (a *scraped* metric) has bins of its own.
+//! - A timer metric is stored as *sketches*, which count its values in very narrow bins. This file merges those into
+//!   bins with round bounds.
 use super::histogram::{self, Bin};
 use super::points::{self, Point, Survey};
 use super::table::{result_of, times};
@@ -27,7 +31,7 @@ const STEPS: [f64; 6] = [1.0, 1.5, 2.0, 3.0, 5.0, 7.0];
 /// The most labels on the axis of numbers, and on the axis of time.
 const LABELS_MAX: (usize, usize) = (6, 3);
 
-/// Reads the cells, and the unit of their bounds.
+/// Reads the cells, each a count for one bin in one bucket, and the unit of the bins' bounds.
 async fn cells(request: &RequestContext, chart: &Description) -> Result<(Vec<Bin>, String), ViewError> {
     let query = described::prepared(request, chart);
     let Some(metric) = chart.metric() else {
@@ -45,7 +49,8 @@ async fn cells(request: &RequestContext, chart: &Description) -> Result<(Vec<Bin
     Ok((cells, unit.ok_or_else(|| ViewError::new(points::MIXED_UNITS))?))
 }
 
-/// Converts the points of a Prometheus histogram, each of which counts all numbers up to its label `le`.
+/// Converts the points of a Prometheus histogram into cells. Each point counts all values up to its label `le`, so a
+/// bin's own count is the difference from the point with the next lower bound.
 fn of_cumulative(points: Vec<Point>) -> Vec<Bin> {
     let read = |it: &Point| Some((it.time, promql_label(&it.series, "le")?.parse::<f64>().ok()?, it.values[0]?));
     let mut totals = Vec::from_iter(points.iter().filter_map(read));
@@ -69,11 +74,13 @@ fn of_sketches(rows: &ResultSet) -> Result<Vec<Bin>, ViewError> {
         let Some(bytes) = bytes else { continue };
         read.read(bytes).ok_or_else(|| ViewError::new("A timer's sketch cannot be read."))?;
         for (value, count) in &read.bins {
-            // A sketch has 19.9 for 20. The greatest number that a value stands for keeps round numbers in their bin.
+            // A sketch's values are up to 1 % off, so 20 may come back as 19.9 and fall below the bound 20. Raise each
+            // value to the greatest number that it can stand for, so that round numbers land in the right bin.
             *counts.entry((time, bounds.partition_point(|bound| *bound <= 1.0102 * value))).or_default() += count;
         }
     }
-    // Zeros have the bin below all others, and the empty bins in between are listed once.
+    // Bin 0 holds the zeros, and is stretched up to the lowest other bin in use. From there to the highest, add a cell
+    // with no time and a count of 0 for each bin, so that empty bins get a row too.
     let used = BTreeSet::from_iter(counts.keys().map(|(_, bin)| *bin).filter(|bin| *bin > 0));
     let [first, last] = [used.first(), used.last()].map(|bin| bin.copied().unwrap_or(1));
     counts.extend((first..last).map(|bin| ((None, bin), 0.0)));
@@ -107,10 +114,12 @@ pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &
     let unit = style.or_unit(&unit).unit;
     let of_events = if let Kind::Histogram(histogram) = &chart.kind { Some(histogram) } else { None };
     let lower = |bin: &Bin| bin.at_least.unwrap_or(f64::MIN);
+    // The rows of the map are the distinct bins, in ascending order and without gaps.
     let mut bins = cells.clone();
     bins.sort_by(|one, two| lower(one).total_cmp(&lower(two)));
     bins.dedup_by_key(|bin| bin.at_least);
     let bins = histogram::filled(bins);
+    // `grid` maps the start of each bucket to its count in each bin.
     let empty = vec![0.0; bins.len()];
     let mut grid = BTreeMap::from_iter(request.bucket_starts(seconds).into_iter().map(|start| (start, empty.clone())));
     for (start, cell) in cells.iter().filter_map(|cell| Some((cell.time?, cell))) {

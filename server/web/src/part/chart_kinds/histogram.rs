@@ -17,9 +17,10 @@ use serde::Deserialize;
 /// The most labels on the horizontal axis.
 const LABELS_MAX: usize = 6;
 
+/// A range of values, and how many values fall in that range.
 #[derive(Clone, Copy, Deserialize)]
 pub(super) struct Bin {
-    /// The start of the bucket, in a heat map.
+    /// In a heat map, the start of the interval of time that the count is for.
     pub(super) time: Option<Micros>,
     /// The lower bound, or `None` for a first bin that collects all smaller numbers.
     pub(super) at_least: Option<f64>,

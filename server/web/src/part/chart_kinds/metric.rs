@@ -1,4 +1,8 @@
 //! Draws metrics, whether they were sent or scraped: over time, as bars or as big numbers.
+//!
+//! *Sent* metrics are pushed to metlog, as with statsd, and are queried with SQL. *Scraped* metrics are Prometheus
+//! samples, and are queried with PromQL. Both are read into a [`ChartTable`], which has a *line* for each metric and
+//! group, and a column for each statistic.
 use super::drawing::{Drawing, Form, Look, Order};
 use super::points::{self, Point, Survey};
 use super::table::{Buckets, CURRENT, ChartTable, Line};
@@ -25,7 +29,9 @@ pub(crate) async fn columns(request: &RequestContext, chart: &Description) -> Re
     let Kind::Metric(metric) = &chart.kind else { return Ok(chart.columns()) };
     let mut survey = Survey::read(request, chart).await?;
     if survey.is_empty() {
-        // The timer of a nightly job is idle now. Guessing ms would make `2s` a threshold of 2,000 seconds.
+        // The metric has no rows in the time range, as with the timer of a nightly job, so look for its unit in the
+        // last month. A guess is not safe: assuming ms for a timer in seconds would turn the threshold `2s` into 2,000
+        // seconds.
         let range = Range::from_instants(request.now - 31 * DAY, request.now);
         survey = Survey::read(&RequestContext { range, ..request.clone() }, chart).await?;
     }
@@ -50,6 +56,8 @@ pub(super) async fn draw(reader: Reader<'_>, look: &Look) -> Result<Markup, View
     let survey = Survey::read(request, chart).await?;
     let every = survey.buckets(metric, &request.range);
     let is_sent = matches!(chart.kind, Kind::Metric(_));
+    // The table below the chart (see `ends`) has each series' value over the whole range. That takes a second query
+    // without buckets, since a percentile, for example, cannot be computed from the points.
     let has_ends = is_sent && every.is_some() && look.form == Form::Auto;
     let of_range = async { if has_ends { read(reader, None).await.map(Some) } else { Ok(None) } };
     let (Read { mut table, is_truncated, warnings }, whole) = futures::try_join!(read(reader, every), of_range)?;
@@ -59,6 +67,7 @@ pub(super) async fn draw(reader: Reader<'_>, look: &Look) -> Result<Markup, View
     if drawing.pairs().is_empty() {
         return Ok(html! { (warnings) (block::empty("No data in this time range.", "")) });
     }
+    // If no series has a value for the grouping field, the user may have mistyped its name.
     let may_lack_field = table.lines.iter().all(|line| line.label.ends_with("(none)"));
     let missing = if may_lack_field { names::missing_fields(request, &chart.keys).await } else { Markup::default() };
     Ok(html! {
@@ -116,7 +125,8 @@ fn set_units(table: &mut ChartTable, chart: &Description, survey: &Survey, chose
             }
             _ => chart.columns(),
         };
-        // Beside a timer's durations, the number of samples is not in the report's unit.
+        // A report's unit, such as ms, is meant for the measured values. Do not apply it to a count or a rate of
+        // samples, unless the chart has nothing else.
         let counts = |column: &Column| [Statistic::Count, Statistic::Rate].iter().any(|it| it.name() == column.name);
         let all_count = columns.iter().all(counts);
         for column in columns.iter_mut().filter(|column| !chosen.is_empty() && (all_count || !counts(column))) {
@@ -143,6 +153,7 @@ pub(super) async fn all(reader: Reader<'_>) -> Result<ChartTable, ViewError> {
 
 struct Read {
     table: ChartTable,
+    /// True if a query reached the limit on rows, so that points may be missing.
     is_truncated: bool,
     warnings: BTreeSet<String>,
 }
@@ -180,7 +191,8 @@ async fn read(Reader { request, chart, metric, shift }: Reader<'_>, every: Optio
         };
         is_truncated |= scraped.is_none() && points.len() == ROWS_MAX;
         for Point { series, time, values } in points {
-            // A flush window that overlaps the range may end after the range, which adds a bucket.
+            // A row of a sent metric sums up a short interval, and has the time at which that interval ends. An
+            // interval that overlaps the range may end after the last bucket, so add a bucket for it.
             if let Some((buckets, time)) = table.buckets.as_mut().zip(time).filter(|_| period == CURRENT)
                 && let Err(at) = buckets.starts.binary_search(&time)
             {
@@ -206,7 +218,8 @@ fn sort_by_size(lines: &mut Vec<Line>) {
     lines.extend(sized.into_iter().map(|(_, line)| line));
 }
 
-/// Renders a table with each series' value over the whole range, and the last, lowest and highest point.
+/// Renders a table with each series' value over the whole range, which `whole` holds, and the series' last, lowest and
+/// highest point.
 fn ends(drawing: &Drawing<'_>, table: &ChartTable, buckets: &Buckets, whole: &ChartTable) -> Markup {
     let numbers = |line: &Line, column: usize| {
         let course = table.course(line, CURRENT, column);

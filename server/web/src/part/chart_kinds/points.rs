@@ -1,4 +1,7 @@
-//! Reads the points of a metric's chart: from the table `metrics` with SQL, or from scraped samples with PromQL.
+//! Reads the points of a metric's chart: *sent* metrics with SQL, and *scraped* ones (Prometheus samples) with PromQL.
+//!
+//! Sent metrics are those that programs push to metlog, and are in the table `metrics`. Each row there sums up the
+//! samples of a short interval, its *window*.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
@@ -9,12 +12,13 @@ use std::collections::BTreeSet;
 
 pub(super) const MIXED_UNITS: &str = "These series have different units. Choose one with a filter such as tags.unit=s.";
 
-/// The values of one line in one bucket.
+/// The values of one series in one bucket of time.
 #[derive(Deserialize)]
 pub(super) struct Point {
     pub(super) series: String,
     /// The start of the bucket, or `None` for the whole time range.
     pub(super) time: Option<Micros>,
+    /// A value for each of the chart's statistics.
     #[serde(skip)]
     pub(super) values: Vec<Option<f64>>,
 }
@@ -31,7 +35,7 @@ pub(super) async fn sent(
     Ok(rows.parse::<Point>()?.into_iter().zip(values).map(|(point, values)| Point { values, ..point }).collect())
 }
 
-/// Reads the points of a scraped metric in the same buckets, until now. Adds the queries' warnings to `warnings`.
+/// Like [`sent`], for a scraped metric, and no further than the present. Adds the queries' warnings to `warnings`.
 pub(super) async fn scraped(
     request: &RequestContext,
     scraped: &Scraped,
@@ -48,6 +52,7 @@ pub(super) async fn scraped(
         let rows = request.run(&query).await?;
         warnings.extend(metlog_engine::notes(&rows.schema).map(str::to_owned));
         for (point, values) in rows.parse::<Point>()?.into_iter().zip(rows.numbers(&["value".to_owned()])) {
+            // PromQL dates a value at the end of its bucket, but a `Point` has the start.
             let time = every.zip(point.time).map(|(seconds, end)| calendar.start(seconds, end - 1));
             // The mean of an idle histogram is NaN.
             points.extend(values[0].is_some_and(f64::is_finite).then_some(Point { time, values, ..point }));
@@ -61,6 +66,7 @@ pub(super) async fn scraped(
 struct Sent {
     name: String,
     unit: String,
+    /// The usual length of the metric's windows.
     seconds: Option<f64>,
 }
 
@@ -85,12 +91,12 @@ impl Survey {
         units.all(|unit| unit == first).then(|| visible_plain(&first))
     }
 
-    /// Returns the chart's bucket length. For a total, a bucket is no shorter than the sender's windows, or the buckets
-    /// between two reports would look idle.
+    /// Returns the chart's bucket length in seconds. For a count or a sum, a bucket is no shorter than the windows.
+    /// Otherwise a metric that is sent once a minute would show 0 in five of six buckets of 10 s.
     pub(super) fn buckets(&self, metric: &Metric, range: &Range) -> Option<i64> {
         let has_total = metric.kind != "gauge" && metric.statistics.iter().any(Statistic::is_total);
         let windows = self.0.iter().filter(|_| has_total).filter_map(|it| it.seconds);
-        // A tenth allows for windows that close late.
+        // Take a tenth off, so that a window that closed a little late does not force the next longer round length.
         let least = Range::from_instants(0, (0.9 * 1e6 * windows.fold(0.0, f64::max)) as Micros).bucket_seconds(1);
         metric.buckets(range).map(|seconds| seconds.max(least))
     }

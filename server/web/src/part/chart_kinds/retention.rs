@@ -17,8 +17,8 @@ use std::collections::HashMap;
 
 /// The most periods in a table, whose size grows with the square of this number.
 const PERIODS_MAX: i64 = 100;
-/// The most periods for which the in-memory query is tried. This is the limit of the SQL function `cohorts`, less the
-/// incomplete periods at the ends of the time range and one period for earlier users.
+/// The most periods for which the faster, in-memory query is tried. Its SQL function `cohorts` handles 128 periods. Of
+/// these, two are reserved for incomplete periods at the ends of the time range, and one for users who began earlier.
 const IN_MEMORY_PERIODS_MAX: i64 = 125;
 /// The number of the darkest shade in the style sheet.
 const SHADES: f64 = 9.0;
@@ -52,6 +52,7 @@ pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Res
     if (range.end.min(request.now) - range.start) / SECOND / retention.every > PERIODS_MAX {
         return Err(ViewError::new(format!("The time range has more than {PERIODS_MAX} {period}s.")));
     }
+    // Cohorts begin inside the time range, but their returns are followed for `beyond` seconds after it.
     let end = (range.end + retention.beyond * SECOND).min(request.now);
     let rows = read(request, retention).await?;
     let cells: HashMap<[Micros; 2], &Returned> = rows.iter().map(|row| ([row.cohort, row.period], row)).collect();

@@ -1,7 +1,8 @@
 //! Holds the numbers of a grouped chart. Pages and panels are drawn from this table whatever the type of chart, and so
 //! are the downloads that one query cannot produce.
 //!
-//! Requests by service, in two buckets, give two lines:
+//! The table has a *line* for each group, and a *cell* for each line and time bucket. A cell has a value for each
+//! *column*, which is a measure such as a count. Requests by service, in two buckets, give two lines:
 //!
 //! | line | 10:00 | 11:00 |
 //! |---|---|---|
@@ -137,10 +138,13 @@ impl ChartTable {
         }
     }
 
+    /// Returns one value of a line, or `None` for a gap. `period` is [`CURRENT`] or [`PREVIOUS`].
     pub(super) fn value(&self, line: &Line, period: usize, bucket: usize, column: usize) -> Option<f64> {
         if let Some(values) = line.cells[period].get(&bucket) {
             return values[column];
         }
+        // There is no cell. A total is then 0, provided that its bucket exists and has begun, or has ended if the
+        // column shows only finished buckets.
         let exists = match &self.buckets {
             None => period == CURRENT || self.previous.is_some(),
             Some(buckets) if period == PREVIOUS => buckets.earlier.get(bucket).is_some_and(Option::is_some),

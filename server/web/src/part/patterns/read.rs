@@ -1,4 +1,6 @@
 //! Queries the most frequent patterns of the messages that match a filter.
+//!
+//! A *pattern* is a message's text with numbers, IDs and addresses masked, such as `took <*>`.
 use crate::part::measure::periods;
 use crate::query::ViewError;
 use crate::query::periods::over;
@@ -39,7 +41,8 @@ pub(super) async fn most_frequent(
     limit: usize,
 ) -> Result<(Vec<(String, Pattern)>, u64), ViewError> {
     let start = request.calendar().bucket_sql(bucket, "timestamp");
-    // The engine takes the pattern from the search index only if the pattern is a column of a subquery.
+    // Compute the pattern in a subquery of its own. Only in that form can the engine read patterns from the search
+    // index, instead of computing one for each message.
     let buckets = over(&periods(request), |time| {
         format!(
             "select pattern, {start} as at, count(*) as n, \
@@ -49,6 +52,8 @@ pub(super) async fn most_frequent(
             filter.to_sql()
         )
     });
+    // `period` is 0 for the time range, and 1 for the previous period. Fold each pattern's buckets into arrays, so that
+    // the limit counts patterns, and then unnest the arrays into rows again.
     let sql = format!(
         "select pattern, n, before, earliest, latest, patterns, unnest(ats) as at, unnest(ns) as in_bucket from ( \
            select *, count(*) over () as patterns from ( \

@@ -1,5 +1,8 @@
 //! Builds the links of a described chart (a chart defined by keys instead of SQL): to the chart's controls, rows and
 //! query, and to the forms that save the chart.
+//!
+//! The *keys* are settings such as `kind=measure` and `by=service`. They appear as the parameters of a chart page's
+//! URL, and with a prefix as the fields of the report form.
 use super::{alert_link, report_links};
 use crate::part::block;
 use crate::part::source::in_explore;
@@ -68,6 +71,7 @@ pub(crate) fn fields(keys: &Keys, title: &str) -> Fields {
     fields
 }
 
+/// Returns the initial fields of the alert form for a chart.
 fn alert_fields(chart: &Description) -> Fields {
     // An alert has one value, so it takes the last of several statistics or percentiles.
     let single = match &chart.kind {
@@ -76,7 +80,7 @@ fn alert_fields(chart: &Description) -> Fields {
     };
     let single = single.and_then(Result::ok);
     let chart = single.as_ref().unwrap_or(chart);
-    // Without a title, the alert is named after the measure and the filter that it has when it is saved.
+    // Leave the title empty. Saving then names the alert after its measure and filter, which the user may still change.
     let mut fields = fields(&chart.keys, "");
     fields.extend(chart.alert_window().map(|seconds| ("alert.window".to_owned(), length(seconds))));
     match &chart.kind {
@@ -106,7 +110,8 @@ pub(crate) fn file(request: &RequestContext, chart: &Description, format: &str) 
     request.link_with_range("/explore/export", &[&[("format", format)], borrowed(&fields).as_slice()].concat())
 }
 
-/// Renders links that open the chart's query in the editor, and download the numbers, and the toggle of the footnotes.
+/// Renders a link that opens the chart's query in Explore, a link that downloads the numbers, and the toggle that shows
+/// the chart's footnotes.
 pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Markup {
     let read = with_its_range(request, chart);
     let statement = chart.statement(&read.range, read.now);

@@ -11,7 +11,8 @@ pub(crate) const NEW_ALERT: &str = "/alerts/new";
 /// The URL parameter that makes the form continue to the choice of a dashboard.
 pub(crate) const FOR_DASHBOARD: &str = "for-dashboard";
 
-/// Renders a button that opens a form, unless the user cannot save, or `metlog open` serves the page.
+/// Renders a button that opens a form. Renders nothing if the user cannot save, or if the server only shows some log
+/// files, as under `metlog open`. With `has_menu`, `menus.js` shows the linked page as a menu in place.
 fn button(request: &RequestContext, label: &str, address: &str, has_menu: bool) -> Markup {
     html! { @if request.rights.can_edit() && !request.site.watch.has_only_logs() {
         a.button.save href=(address) data-menu[has_menu] { (label) } " "

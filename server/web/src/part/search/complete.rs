@@ -1,5 +1,8 @@
 //! Finds the fields and values that occur in the time range, for completion in a search box and for resolving short
 //! field names.
+//!
+//! A *field* is a key in a map column, and its full name has that column as a *prefix*: `fields.user` in messages, or
+//! `attributes.user` in spans. Users usually type only the short name, `user`.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::Json;
@@ -83,6 +86,8 @@ async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<V
         let Some((map, key)) = field.split_once('.') else { continue };
         let is_plain =
             key.starts_with(char::is_alphabetic) && key.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+        // Offer the short name, unless it has unusual characters or is also a column's name, or the user has begun to
+        // type the full name.
         let needs_prefix = !is_plain || prefix.starts_with(&format!("{map}.")) || columns.iter().any(|it| it == key);
         names.push(if needs_prefix { format!("{map}.{}", quoted(key)) } else { key.to_owned() });
     }

@@ -19,7 +19,7 @@ pub(super) struct MatchingRows {
 
 impl MatchingRows {
     pub(super) fn words(&self, table: Table) -> String {
-        // Say "row" for metrics, because a row is one flush window and not a whole metric.
+        // Say "row" for metrics, because one metric has many rows, one for each interval in which it was sent.
         let noun = if table == Table::Metrics { "row" } else { table.name().trim_end_matches('s') };
         let more = if self.count > COUNT_MAX { "More than " } else { "" };
         format!("{more}{} {noun}{}", grouped(self.count.min(COUNT_MAX)), if self.count == 1 { "" } else { "s" })

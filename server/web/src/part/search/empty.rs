@@ -34,9 +34,11 @@ fn list(items: Vec<Markup>) -> Markup {
     html! { @if !items.is_empty() { ul.elsewhere { @for item in items { li { (item) } } } } }
 }
 
-/// Renders links to the views that contain a pasted ID, for a search box that has no table of its own.
+/// If the URL parameter `name` holds an ID, such as a trace's, renders links to the logs and spans that contain it.
+/// This serves a search box that searches neither of these.
 pub(crate) async fn with_pasted_id(request: RequestContext, name: &'static str) -> Markup {
     let mut items = Vec::new();
+    // The searched table is skipped, so name one that is not in `WITH_IDS`.
     Searched::new(&request, Table::Metrics, name).in_other_views(&mut items).await;
     list(items)
 }
@@ -74,6 +76,7 @@ impl Searched {
         self.request.get(self.name).unwrap_or_default()
     }
 
+    /// Suggests variants of the filter that find rows, such as one that ignores capitalization.
     async fn with_other_filters(&self, items: &mut Vec<Markup>) {
         let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
         let mut in_other_case = 0;
@@ -104,7 +107,8 @@ impl Searched {
         }
         let Ok(known) = complete::fields(&self.request, self.table, None).await else { return };
         let (longer, mut missing) = typed::with_longer_names(self.table, self.text(), &known);
-        // `version:1` is written out with many alternatives, of which only the first is worth naming.
+        // A short name such as `version` expands to several fields that might hold it. If no row has any of them,
+        // report only the first.
         let firsts = typed::missing_names(self.table, self.text(), &known);
         missing.retain(|key| firsts.iter().any(|name| places::key_of(self.table, name).as_ref() == Some(key)));
         let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
@@ -122,6 +126,7 @@ impl Searched {
         }
     }
 
+    /// If the search is for an ID, links to the other views that have rows with that ID.
     async fn in_other_views(&self, items: &mut Vec<Markup>) {
         let Some(id) = typed::pasted_id(self.table, self.text()) else { return };
         for (table, path) in WITH_IDS {
@@ -137,6 +142,8 @@ impl Searched {
         }
     }
 
+    /// Suggests a time range in which the same search finds rows. The result for all time replaces that for the
+    /// neighbouring days, if it arrives before the timeout.
     async fn outside_the_range(&self, items: &mut Vec<Markup>) {
         let range = &self.request.range;
         let others = &self.others;

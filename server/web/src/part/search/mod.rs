@@ -110,7 +110,7 @@ impl Search {
         // Group the chart only if the user chose a grouping, since a threshold would apply to each group separately.
         let by = request.get("by").filter(|by| matches!(*by, "type" | "severity")).unwrap_or_default();
         let histogram = Keys::new([("filter", self.text.as_str()), ("by", by)]);
-        // An alert counts all matches, however the chart is grouped.
+        // An alert counts all matches, so it gets the chart without its grouping.
         let Ok(count) = Description::from_keys(&histogram.clone().with("by", "")) else { return html! {} };
         let columns = request.get("columns").unwrap_or(List::USUAL_COLUMNS);
         described::save_links(request, &count, &histogram.with("columns", columns))
@@ -127,6 +127,8 @@ impl Search {
         } span.note { "of the newest " (grouped(DOWNLOAD_MAX)) } } }
     }
 
+    /// Renders each condition of the filter as a label with a button that removes it, followed by links to watch, save
+    /// and download the search, and by its SQL.
     fn chips(&self, request: &RequestContext) -> Markup {
         let parts = self.filter.parts();
         let without = |at: usize| {

@@ -1,4 +1,8 @@
-//! Resolves the names in a chart's keys against the fields that its rows have, and says which names the rows lack.
+//! Resolves the short field names in a chart's settings to full names, and says which names the chart's rows lack.
+//!
+//! The settings are called *keys*, as in `by=route`. If the rows have only `fields.http.route`, the name `route`
+//! resolves to that field. If they have nothing like it, the name is [`Missing`]. The keys that hold a search, such as
+//! `filter`, are *written out*: translated from the free-form text of a search box into a filter with full names.
 //!
 //! [`metlog_read::places`] has the rules. A name is resolved when it is typed, so that what is saved means the same in
 //! a chart, a file and an alert.
@@ -21,6 +25,7 @@ pub(crate) struct Missing {
     /// The chart's key that holds the name.
     pub(crate) key: String,
     name: String,
+    /// A similar name that the user may have meant.
     meant: Option<String>,
     /// True if the name has a prefix, as in `fields.panic`, and so will match the rows that get the field later.
     pub(crate) is_explicit: bool,
@@ -55,7 +60,8 @@ pub(crate) async fn resolve(request: &RequestContext, keys: &Keys) -> Resolved {
     resolve_for(request, keys, &keys.only(&["kind", "of", "type", "name"])).await
 }
 
-/// Like [`resolve`], for the keys in an address, whose searches are filters already and must keep their meaning.
+/// Like [`resolve`], for the keys in a URL. The searches there are already written out, and are left unchanged so that
+/// the URL keeps its meaning.
 pub(crate) async fn resolve_address(request: &RequestContext, keys: &Keys) -> Resolved {
     let resolved = resolve(request, keys).await;
     let searches = keys.pairs().filter(|(key, _)| is_search(key));
@@ -76,8 +82,10 @@ pub(crate) async fn missing_metric(request: RequestContext, keys: Keys) -> Marku
     html! { @if is_missing { p.banner.warn { "No metric of this name and type has data in this time range." } } }
 }
 
-/// Returns true if the filter of a metric's chart has words that the metric's name lacks. A word that the name has is
-/// harmless, and is left over from finding the metric in Metrics.
+/// Returns true if the filter of a metric's chart has plain words that rule out all of the chart's metrics.
+///
+/// Metrics have no text, so words are matched against their names. For `api.time`, the word `timeout` leaves no rows.
+/// The word `api` is harmless, and is often left over from the search that found the metric.
 pub(crate) async fn has_stray_words(request: &RequestContext, keys: &Keys) -> bool {
     let has_variable = keys.get("find").is_some_and(|find| find.contains('$'));
     let chart = Description::from_keys(keys).ok().filter(|_| !has_variable);
@@ -85,7 +93,7 @@ pub(crate) async fn has_stray_words(request: &RequestContext, keys: &Keys) -> bo
     request.query(&sql).await.is_ok_and(|rows| rows.is_empty())
 }
 
-/// Writes out a search for the rows of a chart, unless those rows lack one of its names.
+/// Writes out the `typed` search for the rows of a chart. Fails with the first name that those rows lack.
 pub(crate) async fn write_out_for(
     request: &RequestContext,
     chart: &Description,
@@ -100,10 +108,11 @@ fn without_searches(keys: &Keys) -> Keys {
     Keys::new(keys.pairs().filter(|(key, _)| !is_search(key)))
 }
 
-/// Resolves `keys` against the rows of the chart `source`. Reads no rows if all names are columns, and only the newest
-/// rows if they have every name.
+/// Resolves `keys` against the rows of the chart `source`, reading as little as possible: no rows if no name depends on
+/// the fields, then the newest rows, and the whole time range only if those leave a doubt.
 async fn resolve_for(request: &RequestContext, keys: &Keys, source: &Keys) -> Resolved {
     let is_short = |(key, text): (&str, &str)| is_search(key) && has_short_names(keys.table(), text);
+    // A result is final if no name is missing, and none outside the searches had to be replaced.
     let is_settled = |it: &Resolved| it.missing.is_empty() && without_searches(&it.keys) == without_searches(keys);
     let needs_fields = keys.pairs().any(is_short) || !is_settled(&among(keys, &[], true));
     let newest = if needs_fields { fields(request, source, Some(SAMPLE)).await } else { None };
@@ -112,12 +121,14 @@ async fn resolve_for(request: &RequestContext, keys: &Keys, source: &Keys) -> Re
     if is_settled(&resolved) {
         return resolved;
     }
-    // Only the whole range shows that no row has a field under the very name that was typed.
+    // A name is missing from the newest rows, or was replaced with a longer one. An older row may still have the name
+    // exactly as typed, so check the whole range.
     let all = tokio::time::timeout(TIME_MAX, fields(request, source, None)).await.ok().flatten();
     all.map_or(resolved, |all| among(keys, &all, all.len() < FIELDS_MAX))
 }
 
-/// Resolves `keys` for rows with the `known` fields. Unless these `are_all` fields, other names may exist too.
+/// Resolves `keys` for rows with the `known` fields. `are_all` means that this list is complete. Otherwise a name that
+/// is not in the list may still exist, so a measured or grouping field is left as typed.
 fn among(keys: &Keys, known: &[String], are_all: bool) -> Resolved {
     let table = keys.table();
     let mut missing = Vec::new();
@@ -127,7 +138,9 @@ fn among(keys: &Keys, known: &[String], are_all: bool) -> Resolved {
         let mut resolved = value.to_owned();
         if is_search(key) {
             resolved = write_out(table, value, known);
-            // `severity<=error` is no valid filter for spans, whichever fields they have.
+            // If the search does not parse, report its unknown names even when `known` is incomplete. For example,
+            // `severity<=error` is invalid for spans, whichever fields they have. A search with a `$variable` cannot be
+            // judged before the variable is filled in.
             if are_all || (!value.contains('$') && Filter::parse(table, &resolved).is_err()) {
                 lacking = typed::missing_names(table, value, known);
             }
@@ -147,7 +160,8 @@ fn among(keys: &Keys, known: &[String], are_all: bool) -> Resolved {
     Resolved { keys: Keys::new(pairs.iter().map(|(key, value)| (*key, value.as_str()))), missing }
 }
 
-/// Returns the field that a key's value names, if the chart reads it. A form keeps a field even for a count.
+/// Returns the field that a key's value names, if the chart reads that field. For example, a form still sends
+/// `field=ms` after the user has switched the measure to a count, which reads no field.
 fn field_in(keys: &Keys, key: &str, value: &str) -> Option<Field> {
     let measure = MEASURE_KEYS.iter().find(|[_, field, _]| *field == key).and_then(|[measure, ..]| keys.get(measure));
     let is_read = match (keys.kind(), key) {

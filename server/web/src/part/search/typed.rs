@@ -51,7 +51,8 @@ pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: 
             tokio::time::timeout(FIELDS_TIMEOUT, complete::fields(&request, table, Some(complete::SAMPLE))).await
     {
         known = fields;
-        // The search also selects scraped metrics, whose labels are not among these fields.
+        // A search of metrics also applies to Prometheus samples, whose labels are not in `fields`. Treat the standard
+        // names, such as `host`, as known, because a label may have them.
         let standard = places::STANDARD.iter().filter(|_| table == Table::Metrics);
         known.extend(standard.flat_map(|name| places::of(table, name, &[])));
     }
@@ -66,6 +67,7 @@ pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: 
 /// of fields.
 pub(super) fn has_short_names(table: Table, text: &str) -> bool {
     let written = typed::write_out(table, text);
+    // The translation has added a prefix if the name of a map column, such as `fields`, now occurs more often.
     let has_more = |map: &String| written.matches(map.as_str()).count() > text.matches(map.as_str()).count();
     complete::maps(table).iter().any(has_more) || Filter::parse(table, &written).is_err()
 }

@@ -45,6 +45,8 @@ impl Source {
     pub(super) fn from_sql(sql: &str) -> Option<Source> {
         // Keep the escapes in strings, so that the tokens can be written back unchanged.
         let tokens = Tokenizer::new(&GenericDialect {}, sql).with_unescape(false).tokenize().ok()?;
+        // `words` has the positions of the tokens other than white space. `reads` finds each `from` or `join` that
+        // names one of metlog's tables.
         let words: Vec<usize> = (0..tokens.len()).filter(|at| !is_space(&tokens[*at])).collect();
         let mut reads = words.windows(2).enumerate().filter_map(|(nth, pair)| match &tokens[pair[1]] {
             Token::Word(name) if is_any(&tokens[pair[0]], &[Keyword::FROM, Keyword::JOIN]) => {
@@ -60,6 +62,7 @@ impl Source {
             Some((first, _)) if !is_end(first) => return None,
             _ => "true".to_owned(),
         };
+        // Walk back from `from` to its `select`, and split the list in between at its outermost commas.
         let before = &tokens[..words[from]];
         let length = outermost(before.iter().rev(), |token| is_any(token, &[Keyword::SELECT, Keyword::DISTINCT]));
         let mut list = &before[before.len() - length..];
@@ -78,6 +81,7 @@ impl Source {
         let equal = |(column, value): &(&str, &str)| {
             let expression = self.expression(column)?;
             let literal = string(value);
+            // A value of `unnest(list)` comes from the rows whose list contains it. An empty value may stand for null.
             Some(match expression.get(..7).filter(|start| start.eq_ignore_ascii_case("unnest(")) {
                 Some(_) => format!("array_has({}, {literal})", &expression[6..]),
                 None if value.is_empty() => format!("coalesce(cast({expression} as varchar), '') = ''"),

@@ -1,4 +1,6 @@
 //! The card of current alerts: firing, pending, and resolved but not yet accepted by a receiver.
+//!
+//! A *receiver* is a destination of notifications, such as a webhook. A *restricted* user may read only some loggers.
 use crate::part::alert::{labels, link, runbook_of, state};
 use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;

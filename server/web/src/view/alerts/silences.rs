@@ -71,6 +71,7 @@ fn end_of(calendar: Calendar, typed: &str, now: Micros) -> Result<Micros, Silenc
     let invalid = || {
         SilenceError::Invalid("The end must be a duration such as 2h, or a time such as 2030-01-31 18:00.".to_owned())
     };
+    // `moment` parses relative times such as `-2h`. Counted from time 0, that gives the negated duration.
     moment(&format!("-{}", typed.trim()), 0)
         .map(|ago| now.saturating_sub(ago))
         .ok()

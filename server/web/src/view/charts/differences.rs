@@ -1,5 +1,8 @@
 //! Finds the values that some messages or spans have more often, or less often, than the rest. The selected rows and
 //! the rest are the two *sides*.
+//!
+//! For example, if 90 % of the selected errors but only 10 % of the other messages have `hostname=web-3`, that value
+//! differs by 80 points and is listed near the top.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_read::filter::Filter;
@@ -47,11 +50,16 @@ struct Counted {
     all_rest: u64,
 }
 
-/// Returns the SQL for two parallel lists: a row's keys, and the row's values. The keys name the row's columns and
-/// fields.
+/// Returns the SQL for two parallel lists: the names of a row's columns and fields (its *keys*), and their values.
+/// Unnesting both gives a pair of a key and a value for each:
 ///
-/// A column's key begins with [`COLUMN`]. The first key is the bare prefix, and serves to count the rows. Tokens come
-/// last among the values and have no keys, so unnesting gives them a null key.
+/// ```text
+/// keys:   [COLUMN, COLUMN + 'service', …, 'user']
+/// values: ['',     'web',              …, 'u3',  'login']
+/// ```
+///
+/// Every row has the first pair, so counting that pair counts the rows. A message's tokens, such as `login`, come last
+/// and have no keys, so unnesting gives them a null key.
 fn lists(source: Source) -> [String; 2] {
     let (columns, maps, tokens): (&[&str], &[&str], &str) = match source {
         Source::Spans => (&["service", "name"], &["attributes", "resource_attributes"], ""),
@@ -70,6 +78,7 @@ fn lists(source: Source) -> [String; 2] {
 /// The prefix that distinguishes a column's key from a field of the same name.
 const COLUMN: &str = "metlog column ";
 
+/// Compares the `selected` rows with the rest, among the rows of the time range that match `among`.
 pub(super) async fn read(
     request: &RequestContext,
     source: Source,
@@ -85,6 +94,8 @@ pub(super) async fn read(
     // Sample at random. Stored objects are sorted, so the first rows would all be alike.
     let [of_selected, of_rest] = [all.selected, all.rest].map(|rows| SAMPLE / rows.max(1) as f64);
     let [keys, values] = lists(source);
+    // `counts` has how often each pair occurs among the selected rows (`a`) and the rest (`b`). `sized` adds the number
+    // of examined rows on each side, so that the pairs can be ranked by the difference in their shares.
     let sql = format!(
         "with pairs as (select case when {selected} then 1 else 0 end as is_selected, \
            unnest({keys}) as named, unnest({values}) as value \

@@ -70,7 +70,7 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
     });
     page.begin("redrawn");
     let names::Resolved { keys, missing } = names::resolve_address(&request, &keys).await;
-    // The chart itself names the missing fields that it measures or groups by.
+    // Warn here only about unknown fields in searches. `draw` warns about those that the chart measures or groups by.
     page.now(html! { @for missing in missing.iter().filter(|it| is_search(&it.key)) { (missing.banner()) } });
     match Description::from_keys(&keys) {
         Ok(chart) => page.card("Result", described::actions(&request, &chart), async move {
@@ -84,6 +84,7 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
     page
 }
 
+/// Renders links to each kind of chart, which keep the settings that the kinds have in common.
 fn kinds(request: &RequestContext, keys: &Keys) -> Markup {
     let kept = keys.only(&["filter", "field", "user", "by", "previous"]);
     let link = |kind: &str| request.link(&request.path, &Vec::from_iter(kept.clone().with("kind", kind).pairs()));

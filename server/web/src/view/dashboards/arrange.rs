@@ -15,7 +15,8 @@ use maud::{Markup, html};
 use metlog_reports::report::Report;
 use metlog_reports::saved::Kind;
 
-/// The URL parameter for the version that is being edited. A report's parameter cannot have a name with a hyphen.
+/// The URL parameter that switches the page to editing, and holds the dashboard's version at that moment. The hyphen
+/// avoids a clash with the reports' parameters, whose names cannot have one.
 pub(super) const VERSION: &str = "edit-version";
 /// The URL parameter for the unsaved panels, as JSON.
 const LAYOUT: &str = "edit-layout";
@@ -31,6 +32,7 @@ pub(super) fn apply(request: &RequestContext, dashboard: &mut Dashboard) {
 /// Renders the toolbar above the panels.
 pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &ReportCatalog) -> Markup {
     let settings = format!("{}/edit", request.path);
+    // The links to the form for a new panel carry the dashboard's parameters, so that the new query can use them.
     let variables = Vec::from_iter(dashboard.parameters(catalog).iter().flat_map(fields_of_parameter));
     let mut variables = Vec::from_iter(variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     variables.extend([(KEEP_RANGE, "false"), (AS_PANEL, "true")]);

@@ -66,6 +66,8 @@ fn first_range(request: &RequestContext, catalog: &ReportCatalog) -> Fields {
     fields
 }
 
+/// Handles every button of the form, and also a choice in the "Add to dashboard" menu. `name` is `None` for a new
+/// dashboard.
 pub(super) async fn submit(
     name: Option<Path<String>>,
     library: Library,
@@ -76,6 +78,7 @@ pub(super) async fn submit(
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
     let mut draft = Draft::new(Kind::Dashboard, name.map(|Path(name)| name), Fields::posted(&body));
+    // The "Add to dashboard" menu posts the chosen dashboard as a field, and names the report in the URL.
     if let Some(panel) = draft.fields.find(CHOSEN).and(added(&request)) {
         return add_to_chosen(&request, &library, &draft.fields, panel).await.into_response();
     }
@@ -127,6 +130,7 @@ fn rearrange(panels: &mut Vec<Panel>, action: &str) -> Option<String> {
     Some(format!("{verb} {to}"))
 }
 
+/// Converts a dashboard into form fields, such as `title` and `panels.0.report`. [`dashboard_of`] does the reverse.
 pub(super) fn fields_of(dashboard: &Dashboard) -> Fields {
     let mut fields = Fields::default();
     fields.set("title", &dashboard.title);
@@ -173,6 +177,7 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
     }
 }
 
+/// Renders the form. `focus` is the action of the control that gets the keyboard's focus, such as `up 1`.
 fn show(
     request: &RequestContext,
     catalog: &ReportCatalog,

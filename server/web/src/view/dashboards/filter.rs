@@ -1,5 +1,8 @@
-//! A dashboard's search box, which filters the panels at once. The search applies only to charts that are defined
-//! without SQL.
+//! A dashboard's search box, which narrows all panels at once.
+//!
+//! A search for `country:DE` turns a panel with the filter `severity<=error` into one of the errors from that country.
+//! This works for charts that are defined by settings, one of which is a filter. Any other panel, such as one of
+//! hand-written SQL, stays as it is and gets a "not filtered" badge.
 use super::variables::Filled;
 use crate::part::search::names;
 use crate::query::ViewError;
@@ -10,35 +13,40 @@ use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_read::labels;
 
-/// The URL parameter of the search. A report's parameter cannot have such a name.
+/// The URL parameter of the search. The reports' parameters are in the same URL, but their names cannot have a hyphen.
 const NAME: &str = "panel-filter";
 
+/// Renders the search box. Submitting it keeps all other URL parameters.
 pub(super) fn form(request: &RequestContext) -> Markup {
     html! { form.search.panel-filter method="get" action=(request.path) role="search" {
         @for (key, value) in request.parameters.iter().filter(|(key, _)| key != NAME) {
             input type="hidden" name=(key) value=(value);
         }
-        // This disabled input only selects the completions. Each panel translates the search for the panel's own table.
+        // `search.js` reads this input to learn which table's fields to suggest. If the input were submitted, the
+        // server would translate the form's searches for that one table. It is disabled because panels read different
+        // tables, so `apply` translates the search for each.
         input type="hidden" name="typed" value=(Table::Messages.name()) disabled;
         input name=(NAME) type="search" value=[request.get(NAME)] data-search aria-label="Filter all panels"
             placeholder="Filter all panels, such as country:DE" autocomplete="off" spellcheck="false" maxlength="4096";
     } }
 }
 
-/// Adds the dashboard's search, if any, to a panel's query. If the search cannot apply, leaves the query as it is, and
-/// returns the words that say so.
+/// Adds the dashboard's search, if any, to a panel's query in `filled`. If the search does not suit the panel, leaves
+/// the query as it is, and returns the text for the "not filtered" badge.
 pub(super) async fn apply(request: &RequestContext, filled: &mut Filled) -> Result<Option<String>, ViewError> {
     let Some(typed) = request.get(NAME).filter(|typed| !typed.trim().is_empty()) else { return Ok(None) };
     let Some(chart) = filled.query.chart.as_ref().filter(|chart| chart.search_key().is_some()) else {
         return Ok(Some("not filtered".to_owned()));
     };
+    // Translate the typed text into a filter with full field names. This fails if the panel's rows lack a field.
     let written = match names::write_out_for(request, chart, typed).await {
         Ok(written) => written,
         Err(missing) => return Ok(Some(format!("not filtered: {}", missing.in_short()))),
     };
     let more =
         Filter::parse(chart.keys.table(), &written).map_err(|error| ViewError::new(format!("filter: {error}")))?;
-    // Words would be searched in the names of the metrics, which the panel has already chosen.
+    // Metrics have no message text, so a plain word such as `timeout` is matched against their names. The panel has
+    // already chosen its metrics by name, so such a term would keep or drop whole metrics instead of narrowing them.
     if more.table() == Table::Metrics && more.parts().iter().flat_map(Filter::parts).any(|it| labels::is_of_names(&it))
     {
         return Ok(Some("not filtered: metrics have no text".to_owned()));

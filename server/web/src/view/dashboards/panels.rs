@@ -1,4 +1,4 @@
-//! The cards of a dashboard's panels.
+//! Renders the grid of a dashboard. Each *panel* is a card in that grid, and shows one report.
 use super::variables::{Filled, Variables};
 use super::{arrange, filter};
 use crate::part::block;
@@ -22,6 +22,7 @@ pub(super) struct Panels<'p> {
     pub(super) request: &'p RequestContext,
     pub(super) library: &'p Library,
     pub(super) catalog: &'p ReportCatalog,
+    /// The values of the parameters that the user sets once for the whole dashboard.
     pub(super) variables: Variables,
     pub(super) is_editing: bool,
 }
@@ -30,8 +31,9 @@ pub(super) struct Panels<'p> {
 struct Prepared {
     report: Report,
     request: RequestContext,
+    /// The report's query with its parameters filled in, or the error to show in the panel.
     filled: Result<Filled, ViewError>,
-    /// The words that say that the filter does not apply, if so.
+    /// The text of the "not filtered" badge, if the dashboard's search does not apply to this panel.
     unfiltered: Option<String>,
 }
 
@@ -41,7 +43,8 @@ impl Panels<'_> {
         // These tags are raw HTML because they stay open while the cards are streamed. Only numbers and constants go
         // into them.
         page.now(PreEscaped(format!("<div class=\"panels\" data-version=\"{version}\">")));
-        // Each panel may have to look up the fields of its rows.
+        // Prepare the panels concurrently, because applying the search can take a query for the fields of each panel's
+        // rows.
         let prepared = join_all(Vec::from_iter(panels.iter().map(|panel| self.prepare(panel)))).await;
         for (panel, prepared) in panels.iter().zip(prepared) {
             let class = if panel.wide { "panel wide" } else { "panel" };
@@ -78,6 +81,8 @@ impl Panels<'_> {
     fn add_report(&self, page: &mut Page, panel: &Panel, Prepared { report, request, filled, unfiltered }: Prepared) {
         let title = panel.title(Some(&report));
         let own_path = path(Kind::Report, &report.name);
+        // "Open" leads to the report's page. If that page cannot show the same result, as after a dashboard's search,
+        // the link opens the changed query instead.
         let link = match &filled {
             Ok(filled) if filled.differs_from_report => match &filled.query.chart {
                 Some(chart) => described::address(&request, &chart.keys),

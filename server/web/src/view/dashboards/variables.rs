@@ -21,6 +21,7 @@ use metlog_reports::statement::Statement;
 
 #[derive(Clone)]
 struct Variable {
+    /// The type, default and choices of the variable, taken from one of the reports that declare it.
     declared: Parameter,
     /// The user's choice. For a variable with several values, an empty choice means all.
     text: String,
@@ -31,8 +32,8 @@ impl Variable {
         fields::chosen(&self.text).count()
     }
 
-    /// Returns true if a report's parameter should become a list like this variable. That requires a parameter without
-    /// choices, and a query that can take a list in the parameter's place.
+    /// Returns true if the report's parameter `own` should accept several values, because this variable does. That
+    /// requires a parameter without choices, and a query that can be rewritten to take a list in the parameter's place.
     fn is_adopted_by(&self, own: &Parameter, query: &Statement) -> bool {
         let is_only_named = !own.is_multiple && own.query.is_none() && own.choices.is_empty();
         // If the report has a default, the default stands for "all", so a list is needed only for several chosen
@@ -46,6 +47,8 @@ impl Variable {
         if self.declared.is_multiple && !own.is_multiple {
             return self.single_value_for(own);
         }
+        // Choosing nothing means all choices. The dashboard has only read those of the variable, which would be the
+        // wrong ones for a report that lists its choices with another query.
         let has_other_choices = own.query.is_some() && own.query != self.declared.query;
         if own.is_multiple && has_other_choices && self.chosen_count() == 0 {
             return Err(ViewError::new(format!("Choose values of {}: another report lists them.", own.title)));

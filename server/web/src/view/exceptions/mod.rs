@@ -1,5 +1,8 @@
 //! Lists exceptions across services. `one` is the page of a single exception, `decisions` resolves and ignores
 //! exceptions, and `news` is the card on the overview.
+//!
+//! An *exception* here stands for all occurrences of the same error in one service. A user can *mark* it as resolved or
+//! ignored, and it has *regressed* if it occurs again after being resolved.
 mod decisions;
 pub(super) mod news;
 mod one;
@@ -43,10 +46,12 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The exceptions of a time range, most urgent first, with earlier occurrences and *marks* (resolved or ignored).
+/// The exceptions of a time range, most urgent first, with their marks and their *history*: the occurrences before the
+/// range, which show whether an exception is new.
 struct Inbox {
     all: Vec<Exception>,
     range: Range,
+    /// False if the history could not be read.
     has_history: bool,
     /// Banners about any history or marks that could not be read.
     warnings: Markup,
@@ -175,6 +180,7 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Markup, Vie
     })
 }
 
+/// Renders a warning if the marks could not be read.
 fn unknown_marks(request: &RequestContext, read: Result<(), MarkError>) -> Markup {
     html! { @if let Err(error) = read { p.banner.warn {
         "Resolved and ignored exceptions may be shown as open. "

@@ -200,6 +200,8 @@ fn table_row(batch: &RecordBatch, row: usize) -> Markup {
     } }
 }
 
+/// Renders the summary and the chart of a finished query. Of its `count` rows, `shown` are in the table, and `kept` has
+/// those that were kept for the chart.
 fn done(
     request: &RequestContext,
     statement: &Statement,

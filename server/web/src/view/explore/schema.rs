@@ -27,10 +27,14 @@ const SENDERS: [(&str, &str, &str); 12] = [
     ("implausible", "bigint", "rejected: implausibly high sequence number"),
 ];
 
+/// A table, as the editor's side panel and its completions show it.
 pub(super) struct Listed {
     pub(super) name: &'static str,
+    /// A description of what one row of the table is.
     pub(super) row: &'static str,
+    /// A query for a few example rows.
     pub(super) sample: String,
+    /// The name, type and meaning of each column.
     pub(super) columns: Vec<(String, String, String)>,
 }
 

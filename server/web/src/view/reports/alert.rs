@@ -1,4 +1,7 @@
 //! Shows a report's alert on the report's page: the current state, and the query for a chart with its threshold.
+//!
+//! A report with an `[alert]` table is also a *rule*: the server runs its query regularly, over a *window* of recent
+//! time, and compares the result with a threshold. Each series that crosses the threshold is an *alert*.
 use crate::cell::to_the_second;
 use crate::part::alert::{self, badge, labels};
 use crate::part::bars::link_to;
@@ -69,8 +72,10 @@ pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Opti
     Some(split.flatten().map_or((query, rule), |rule| (rule.statement(), rule)))
 }
 
-/// Renders the rule's error, notes and current alerts. If the URL names an alert by labels and that alert has resolved,
-/// says so too.
+/// Renders the error, notes and current alerts of the rule `name`. `description` is the text at the top of the page.
+///
+/// The URL can name one alert by its labels, as in `label.service=web`. That alert is listed first, or is shown as
+/// resolved if it has ended.
 pub(super) async fn status(request: RequestContext, name: String, description: String) -> Markup {
     let Some((_, state, _)) = alert::with_silences(&request).await.into_iter().find(|(rule, ..)| *rule == name) else {
         return html! {};
@@ -114,6 +119,7 @@ pub(super) async fn status(request: RequestContext, name: String, description: S
 pub(super) async fn rows(request: &RequestContext, rule: &Rule, at: Micros) -> Result<Vec<RecordBatch>, ViewError> {
     let run = |query: Prepared| async move {
         let mut found = request.run(&query).await?;
+        // Add an empty batch, so that the caller can check the columns even if there are no rows.
         found.batches.push(RecordBatch::new_empty(found.schema));
         Ok(found.batches)
     };

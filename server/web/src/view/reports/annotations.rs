@@ -1,7 +1,9 @@
-//! The fields of the alert form for annotations, `keep_firing_for` and `prometheus`.
+//! The fields of the alert form for settings that come from Prometheus rules: annotations (texts such as a summary that
+//! go with a notification), `keep_firing_for`, and the flag `prometheus`, which makes templates behave as they do
+//! there.
 //!
-//! An annotation may have several lines, so each has a field of its own, such as `alert.annotations.summary`. So has a
-//! label that does not fit on one `name=value` line.
+//! An annotation may have several lines, so each has a field of its own, such as `alert.annotations.summary`. Labels
+//! share one field of `name=value` lines, except that a label whose value has several lines also gets its own field.
 use super::draft::Fields;
 use maud::{Markup, html};
 use toml::{Table, Value};

@@ -30,6 +30,7 @@ pub(in crate::view) async fn fill(request: &RequestContext, parameters: &mut [Pa
     join_all(each.collect::<Vec<_>>()).await;
 }
 
+/// Translates `label_values(selector, label)` into PromQL. Any other query is SQL.
 fn statement(query: &str) -> Statement {
     let call = query.trim().strip_prefix("label_values(").and_then(|rest| rest.strip_suffix(')')?.rsplit_once(','));
     match call {

@@ -1,4 +1,8 @@
-//! The one value that an alert compares: its name and unit, its condition in words, and its course over time.
+//! Describes the value that an alert rule compares with its threshold: the value's name and unit, the condition in
+//! words, and a chart of past values.
+//!
+//! A report's result can have several values, such as a count and a mean, and the rule compares one of them. The chart
+//! is made by evaluating the rule for a series of earlier times.
 use super::alert::rows;
 use super::draft::Fields;
 use super::{fields, form};
@@ -33,7 +37,8 @@ const WINDOWS: i64 = 6;
 /// The values that a report's alert can compare.
 #[derive(Default)]
 pub(super) struct Values {
-    /// The columns of a described chart. Those of a query are unknown until it runs.
+    /// The name and unit of each value, if the report's chart is defined by settings. Empty for a hand-written query,
+    /// whose columns are unknown until it runs.
     columns: Vec<Column>,
     /// The unit that the report's `[chart]` gives.
     unit: String,
@@ -42,10 +47,11 @@ pub(super) struct Values {
 impl Values {
     pub(super) async fn from_report(request: &RequestContext, report: &Report) -> Values {
         let unit = report.chart.clone().unwrap_or_default().unit;
-        // A type of chart can change the measure that is drawn, but not the one that is compared.
+        // Ignore the report's `[chart]`. A chart type can change the measure that is drawn, as from a rate to a count,
+        // but the rule still compares the original measure.
         let query = fields::read(&report.parameters, &[]).fill(&Report { chart: None, ..report.clone() });
         let Some(chart) = query.ok().and_then(|query| query.chart) else { return Values { columns: Vec::new(), unit } };
-        // The chart itself shows any error.
+        // Ignore an error here, since drawing the chart will show it.
         let mut columns = chart_kinds::columns(request, &chart).await.unwrap_or_default();
         // PromQL calls every result "value".
         if let (Kind::Scraped(scraped), [column]) = (&chart.kind, &mut columns[..]) {
@@ -69,7 +75,8 @@ impl Values {
         self.columns.iter().map(|column| column.name.as_str())
     }
 
-    /// Returns the value that a rule with this `column` compares.
+    /// Returns the value that a rule compares: the one named `column`, or else the last. The report's unit replaces the
+    /// value's own, unless there are several values.
     pub(super) fn compared(&self, column: Option<&str>) -> Column {
         match self.columns.iter().rfind(|it| column.is_none_or(|name| it.name == name)) {
             Some(found) if self.unit.is_empty() || self.columns.len() > 1 => found.clone(),
@@ -84,7 +91,8 @@ impl Values {
     /// If a threshold's unit does not suit its value.
     pub(super) fn in_numbers(&self, fields: &Fields) -> Result<Fields, Vec<String>> {
         let compared = self.compared(fields.text("alert.column").as_deref());
-        // A chart's own thresholds are those of its first plot, which is the quotient if there is one.
+        // The warning and critical lines are drawn on the chart's first plot, and so take its unit. That plot shows the
+        // first value, or the quotient (the last value) if one measure is divided by another.
         let drawn = self.compared(self.names().next().filter(|_| fields.text("query.divide").is_none()));
         let mut plain = fields.clone();
         // A comparison that is typed with the threshold, as in `> 2s`, replaces that of the menu.
@@ -124,7 +132,8 @@ fn seconds(length: Micros) -> String {
     span(length as f64 / 1e6)
 }
 
-/// Returns true if the rule can be evaluated for an earlier time.
+/// Returns true if the rule can be evaluated for an earlier time. PromQL always can. SQL must use `:to` or the list of
+/// exceptions, since it would otherwise read up to the present in every evaluation.
 pub(super) fn has_past(rule: &Rule) -> bool {
     let Statement { language, text } = rule.statement();
     language == Language::Promql

@@ -28,6 +28,7 @@ pub(in crate::view) const PANELS_MAX: usize = 24;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::view) struct Dashboard {
     pub(in crate::view) title: String,
+    /// The description: the question that the dashboard answers.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(in crate::view) answers: String,
     /// The start of the time range, used unless the URL gives a range.
@@ -43,6 +44,7 @@ pub(in crate::view) struct Dashboard {
     pub(in crate::view) panels: Vec<Panel>,
 }
 
+/// One report's place on a dashboard.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::view) struct Panel {
     /// The name of a report, which can be built in, a file or saved.
@@ -210,6 +212,7 @@ pub(in crate::view) async fn add_to_chosen(
     fields: &Fields,
     panel: Panel,
 ) -> Redirect {
+    // Redirects to a page that finishes the job, with the panel in the URL.
     let continue_at =
         |path: &str| Redirect::to(&request.link(path, &[("add", &panel.report), (ADD_WITH, &panel.parameters_json())]));
     let Some(name) = fields.text(CHOSEN) else { return continue_at("/dashboards") };

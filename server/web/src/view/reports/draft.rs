@@ -1,5 +1,8 @@
 //! The common part of the forms for reports and dashboards: the fields, saving and deleting. After a failure, the form
 //! is shown again with everything that the user typed.
+//!
+//! Saved items have numbered versions. A form remembers the version that it was opened with, so saving fails if someone
+//! else has saved in the meantime. The user then sees the other version, and may replace it.
 use crate::cell::to_the_second;
 use crate::part::block;
 use crate::request::{RequestContext, pairs, segment};
@@ -92,6 +95,7 @@ impl Fields {
     }
 }
 
+/// Why the form shows an error: its content has problems, or the library of saved items refused the change.
 #[derive(Debug)]
 enum Failure {
     Invalid(Vec<String>),
@@ -114,7 +118,8 @@ pub(in crate::view) struct Draft {
 
 impl Draft {
     pub(in crate::view) fn new(kind: Kind, name: Option<String>, mut fields: Fields) -> Draft {
-        // Only the button "Replace their version" overwrites a version that someone else has saved in the meantime.
+        // After a conflict, the button "Replace their version" posts the other person's version number as `replace`.
+        // Saving on top of that version overwrites it.
         let replaced = fields.get("replace").to_owned();
         if !replaced.is_empty() {
             fields.set("version", replaced);
@@ -221,12 +226,15 @@ impl Draft {
         }
     }
 
+    /// Returns the redirect to the path `target` after a change, or records the failure for the form.
     fn finish(&mut self, request: &RequestContext, target: Result<String, Error>) -> Option<Redirect> {
         let error = match target {
             // Omit the time range, so that the item opens with the range that was saved.
             Ok(path) => return Some(Redirect::to(&request.link(&path, &[("from", ""), ("to", "")]))),
             Err(error) => error,
         };
+        // The item is gone, or this user may not change it. Forget its version, so that saving again creates a new
+        // item.
         if matches!(error, Error::Deleted | Error::OtherLoggers) {
             self.fields.set("version", "");
         }

@@ -89,6 +89,7 @@ fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'
     Ok(origin.show(drawn, &pivot, rows))
 }
 
+/// Returns the index of a column that the report's `[chart]` names, or an error for the report's author.
 pub(super) fn column(rows: &ResultSet, name: &str) -> Result<usize, ViewError> {
     rows.column(name)
         .ok_or_else(|| ViewError::new(format!("[chart] names the column `{name}`, which is not in the result")))
@@ -113,6 +114,7 @@ fn barred(chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Drawn,
     Ok(Drawn::new(bars([name, value], &drawn), [name, value], drawn.len() == rows.len()))
 }
 
+/// Draws a heat map, in which two columns of the result give each value's row and column.
 fn grid(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Drawn, ViewError> {
     let value = chart.values.first().map(String::as_str).unwrap_or_default();
     let row_at = column(rows, &chart.rows)?;

@@ -1,4 +1,7 @@
 //! The handlers that create, copy, change and delete a saved report, with previews of the result and the alert.
+//!
+//! An alert is a report with a threshold, and a dashboard's panel is a report too, so these handlers serve all three. A
+//! report has either the text of a query, or a chart that is defined by settings called *keys*, such as `query.by`.
 use super::catalog::ReportCatalog;
 use super::compared::{self, Values};
 use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
@@ -65,12 +68,13 @@ pub(in crate::view) async fn new_alert(library: Library, mut request: RequestCon
     new(library, request).await
 }
 
-/// Shows the form for a new report, filled in from the URL. A chart that only lacks a dashboard gets a menu instead.
+/// Shows the form for a new report, filled in from the URL. After "Add to dashboard" the query is already complete, so
+/// this shows only a menu of dashboards to choose from.
 pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     let mut fields = Fields(request.parameters.clone());
     fields.set_range(&request.range);
-    // Keep the range on dashboards for a report such as yesterday's revenue, and for retention, which would be a single
-    // cell in a dashboard's usual day.
+    // A panel normally follows the dashboard's time range. Keep the report's own if that does not end now, as for
+    // yesterday's revenue. Keep it for a retention table too, which would be a single cell in a dashboard's usual day.
     let is_retention = form::keys(&fields).is_some_and(|keys| keys.kind() == "retention");
     if fields.find(KEEP_RANGE).is_none() && (is_retention || !request.range.is_trailing()) {
         fields.set(KEEP_RANGE, "true");
@@ -88,8 +92,10 @@ pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     show(request, library, Draft::new(Kind::Report, None, fields)).await
 }
 
-/// Expands a pasted Prometheus rule. In a new PromQL alert, also replaces an empty threshold or the example's threshold
-/// with "returned at all", which is how Prometheus alerts work.
+/// Adjusts the fields to what the user means. A Prometheus rule that was pasted as the query is expanded into fields.
+///
+/// In a new PromQL alert, a threshold that is empty or still the example's becomes "returned at all". As in Prometheus,
+/// a query such as `up < 1` then fires for every series that it returns.
 fn as_meant(request: &RequestContext, fields: Fields) -> Fields {
     // Ignore errors in a pasted rule here, since `form::read` reports them.
     let mut fields = pasted::adopt(&fields).ok().flatten().unwrap_or(fields);
@@ -146,8 +152,8 @@ pub(in crate::view) async fn submit(
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
     let mut fields = as_meant(&request, Fields::posted(&body));
-    // The URL declares the dashboard's variables. Take the declarations that the form does not have yet, in case the
-    // query now uses one.
+    // A form that was opened from a dashboard has the declarations of the dashboard's parameters in its URL. Add those
+    // that the posted fields lack, in case the query now uses one.
     let is_unset = |key: &str| {
         key.rsplit_once('.').is_some_and(|(parameter, _)| fields.find(&format!("{parameter}.type")).is_none())
     };
@@ -186,20 +192,24 @@ pub(in crate::view) async fn submit(
     }
 }
 
-/// Resolves the names in a chart's boxes, as the chart's own page does. Returns the names that no row of the last day,
-/// or of a longer range or window, has.
+/// Replaces the short field names in the chart's keys with full ones, such as `fields.user` for `user`, as the chart's
+/// own page does.
+///
+/// Returns the names that no recent row has. That covers the last day, or the time range or the alert's window if one
+/// of these reaches further back.
 ///
 /// # Errors
-/// If an alert has such a name without a prefix, and so would never fire, or searches a metric for words. The boxes
-/// then stay as they were typed.
+/// If the draft is an alert that would never fire: it has such an unknown name without a prefix like `fields.`, or it
+/// searches a metric for words. The keys then stay as they were typed.
 async fn resolve_names(request: &RequestContext, draft: &mut Draft) -> Result<Vec<Missing>, Vec<String>> {
     let Some(keys) = form::keys(&draft.fields) else { return Ok(Vec::new()) };
     let window =
         millis(draft.fields.get("alert.window")).unwrap_or_default().saturating_mul(1_000).min(request.now).max(DAY);
     let range = Range::from_instants(request.range.start.min(request.now - window), request.now);
     let Resolved { keys, missing } = names::resolve(&RequestContext { range, ..request.clone() }, &keys).await;
-    // A saved alert stays editable while the field that it measures or groups by is absent. A service's page offers
-    // alerts by `instance`, which a single process may lack.
+    // An unknown name in a search is always refused. One that is measured or grouped by is accepted in two cases. A
+    // saved alert must stay editable while its field is absent. And a service's page suggests alerts by `instance`, a
+    // field that a service with a single process may lack.
     let is_offered = |key: &str| key == "by" && keys.all(key) == ["instance"] && request.get(SUGGEST).is_some();
     let is_needed = |key: &str| is_search(key) || (draft.base().is_none() && !is_offered(key));
     let refused = missing.iter().find(|it| !it.is_explicit && is_needed(&it.key));
@@ -280,7 +290,8 @@ async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft
     }
 }
 
-/// Returns the request with the permissions that the draft's rule will run with.
+/// Returns the request with the permissions that the draft's rule will run with. A saved rule stays limited to the
+/// loggers that it was saved with, even if the user who edits it may read more.
 async fn as_rule(request: &RequestContext, library: &Library, draft: &Draft) -> RequestContext {
     let mut request = request.clone();
     if let Some((name, _)) = draft.base()
@@ -298,6 +309,7 @@ async fn evaluate(request: &RequestContext, rule: &Rule) -> Result<Evaluation, V
     Ok(instances(rule, &batches)?)
 }
 
+/// Renders the form with previews of the result and the alert, or with the problems that prevent a preview.
 async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -> Response {
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
@@ -383,6 +395,7 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     draft.respond(page)
 }
 
+/// Renders whether the rule would fire now, its condition in words, and a chart of its past values.
 async fn alert_preview(request: RequestContext, rule: Rule, value: Column) -> Result<Markup, ViewError> {
     let Evaluation { breaches, worst } = evaluate(&request, &rule).await?;
     let chart = compared::chart(&request, &rule, &value).await.unwrap_or_else(|error| block::error(&error));

@@ -26,7 +26,8 @@ struct Values {
 /// A report's query for some values of its parameters.
 pub(in crate::view) struct ReportQuery {
     pub(in crate::view) statement: Statement,
-    /// The chart's description, from which `statement` is made. `None` if the report has the text of a query.
+    /// The settings of a chart that is defined without SQL, from which `statement` is generated. `None` if the report
+    /// has the text of a query.
     pub(in crate::view) chart: Option<Description>,
 }
 
@@ -47,7 +48,8 @@ impl Typed {
     }
 }
 
-/// Adjusts a chart's description to produce the shape of data that the report's chart type needs.
+/// Adjusts a chart's description to produce the shape of data that the report's chart type needs. For example, lines
+/// need a value for each point in time, and bars need one value for each group.
 fn as_chart_type(chart: Description, report: &Report) -> Result<Description, InvalidChart> {
     let Some(settings) = &report.chart else { return Ok(chart) };
     match (&chart.kind, settings.kind) {
@@ -79,7 +81,8 @@ fn as_chart_type(chart: Description, report: &Report) -> Result<Description, Inv
     }
 }
 
-/// The input of a multi-valued parameter when nothing is chosen. Links would drop an empty string.
+/// The input of a multi-valued parameter when nothing is chosen. An empty string would be dropped from links, and the
+/// parameter would then revert to its default.
 const NONE_CHOSEN: &str = "\n";
 
 /// Parses the values of `parameters` from name-value pairs, such as a URL's query.
@@ -112,6 +115,8 @@ pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, 
     html! {
         @if !parameters.is_empty() {
             form.fields method="get" action=(request.path) {
+                // Keep the page's own settings, such as `auto-refresh`. Their names have a hyphen, unlike those of
+                // parameters.
                 (request.hidden(|key| matches!(key, "from" | "to" | "zone") || key.contains('-')))
                 @for (parameter, text) in parameters.iter().zip(&typed.texts) {
                     (field(parameter, &parameter.name, text))
@@ -132,6 +137,7 @@ pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> M
         _ => parameter.choices.iter().map(String::as_str).collect(),
     };
     let title = visible(&parameter.title);
+    // Without a complete list of choices, the user gets a text box instead of a menu.
     let is_free = choices.is_empty() || parameter.unlisted.is_some();
     let given: Vec<&str> = if parameter.is_multiple { chosen(text).collect() } else { vec![text] };
     if parameter.query.is_some() {

@@ -19,9 +19,11 @@ use toml::{Table, Value};
 /// The default window of a new alert. This is shorter than most reports' ranges, so that an alert resolves soon after
 /// the cause has gone.
 pub(super) const WINDOW: &str = "5m";
+/// The keys of `[chart]` whose fields hold plain text. [`fields_of`] lists their values in the same order.
 const CHART_KEYS: [&str; 9] = ["time", "name", "rows", "columns", "unit", "legend", "warning", "critical", "summary"];
+/// The keys of `[alert]` whose fields hold plain text.
 const ALERT_KEYS: [&str; 6] = ["column", "window", "for", "every", "severity", "runbook"];
-/// The field for a rule's first receiver.
+/// The field for a rule's first *receiver*, a configured destination of notifications.
 const RECEIVER: &str = "alert.receiver";
 /// The field that is repeated for each further receiver.
 const ALSO: &str = "alert.also";
@@ -41,15 +43,18 @@ const COMPARISONS: [(&str, &str); 7] = [
     (ANY, "returned at all"),
 ];
 
+/// A report's TOML, as the form writes it.
 #[derive(Serialize)]
 struct File<'f> {
     title: &'f str,
+    /// The description: the question that the report answers.
     answers: Option<String>,
     from: Option<String>,
     to: Option<String>,
     keep_range: Option<bool>,
     sql: Option<&'f str>,
     promql: Option<&'f str>,
+    /// The keys of a described chart, in place of `sql` and `promql`.
     query: Option<Table>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     parameters: Vec<Table>,
@@ -101,6 +106,7 @@ fn table<'k>(entries: impl IntoIterator<Item = (&'k str, Option<Value>)>) -> Tab
 /// # Errors
 /// A message for each problem found.
 pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Definition>), Vec<String>> {
+    // Only report the errors of a pasted Prometheus rule. The caller has already expanded a valid one into fields.
     super::pasted::adopt(fields).map_err(|error| vec![error.to_string()])?;
     let labels = labels(fields)?;
     let description = keys(fields).map(|keys| Template::from_keys(&keys, |name| is_declared(fields, name))).transpose();
@@ -177,6 +183,7 @@ fn labels(fields: &Fields) -> Result<Option<Value>, Vec<String>> {
     Ok((!labels.is_empty()).then_some(Value::Table(labels)))
 }
 
+/// Parses a report and its rule. The problems omit line numbers, since the form's user does not see the TOML.
 fn parse(text: &str) -> Result<(Report, Option<Definition>), Vec<String>> {
     let without_lines = |problems: Vec<Problem>| Vec::from_iter(problems.iter().map(Problem::without_line));
     let report = Report::read("", text).map_err(without_lines)?;
@@ -338,11 +345,13 @@ fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
     }
 }
 
-/// Renders the alert's condition and receiver. `redraw.js` renews what depends on the chart's `values`.
+/// Renders the alert's condition and receiver. The menu of values and the threshold's unit depend on the chart's
+/// `values`, so they are marked `data-follows`, and `redraw.js` replaces them when the chart changes.
 fn condition(fields: &Fields, values: &Values, receivers: &[String]) -> Markup {
     let column = fields.text("alert.column");
     let mut names = Vec::from_iter(values.names().map(|name| (name, name)));
-    // Without a column the rule compares the last value, which stays valid when the measures change.
+    // A rule without a column compares the last value. Give that option an empty value, so that the rule stays valid
+    // when the measures change. A chosen column that the chart no longer has stays in the menu.
     match &column {
         None => {
             let last = names.pop();
@@ -379,8 +388,8 @@ fn alert_settings(fields: &Fields, receivers: &[String]) -> Markup {
     } }
 }
 
-/// Renders the fields of `[chart]`. A described chart has controls of its own for all but the legend and the
-/// thresholds. It shows another field only if that is set, so that the user can clear it.
+/// Renders the fields of `[chart]`. A described chart gets only the legend and the thresholds, since its own controls
+/// cover the rest. Another field appears there only if it is already set, so that the user can clear it.
 fn chart_settings(fields: &Fields) -> Markup {
     let is_offered = |name: &str| keys(fields).is_none() || fields.text(name).is_some();
     let inputs = [
@@ -409,7 +418,7 @@ pub(super) fn with_the_rest(fields: &Fields, shown: &Markup) -> Markup {
     };
     let mut rest = keys(fields).unwrap_or_default().to_fields(PREFIX);
     rest.extend(fields.0.iter().filter(|(name, value)| is_setting(name) && !value.is_empty()).cloned());
-    // Quotes in a user's text are escaped, so only an attribute can match.
+    // Search the HTML for each field's `name` attribute. A user's text cannot match, because its quotes are escaped.
     rest.retain(|(name, _)| !shown.0.contains(&format!(" name=\"{name}\"")));
     html! { (shown) @for (name, value) in rest { input type="hidden" name=(name) value=(value); } }
 }

@@ -30,7 +30,8 @@ pub(in crate::view) async fn submit(library: Library, request: RequestContext, b
         Ok(items) => items,
         Err(error) => return form(&request, &fields, Some(&error.to_string())),
     };
-    // The same text with other loggers is another rule.
+    // A rule reads only the loggers that it was saved with, so an earlier report counts as a duplicate only if it has
+    // this user's loggers.
     let own = items.iter().filter(|item| item.origin.loggers.as_ref() == request.rights.loggers());
     let earlier = own.filter_map(|item| Report::read(&item.name, item.text.as_ref().ok()?).ok()).collect();
     let in_use = request.site.alerts.as_ref().map_or(0, |alerts| alerts.rule_count());
@@ -79,7 +80,7 @@ struct Import<'r> {
     receiver: Option<String>,
     /// The reports that were saved before this upload.
     earlier: Vec<Report>,
-    /// How many more rules the server evaluates.
+    /// How many more rules can be added before the server's limit is reached.
     room: usize,
 }
 
@@ -99,7 +100,8 @@ impl Import<'_> {
             return Err(format!("there are already {RULES_MAX} rules, which is the limit"));
         }
         let definition = Definition::from_translated("", &text).map_err(|error| error.message)?;
-        // Only a query worker may parse PromQL. An evaluation for 1970 does that without reading any samples.
+        // Check the PromQL by running it, because only the processes that run queries may parse it. An evaluation for
+        // 1970 finds any syntax error without reading samples.
         if let Err(error) = alert::rows(self.request, &definition.rule, 0).await
             && !error.is_temporary
         {

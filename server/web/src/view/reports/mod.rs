@@ -128,6 +128,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     let mut parameters = report.parameters.clone();
     choices::fill(&request, &mut parameters).await;
     let typed = fields::read(&parameters, &request.parameters);
+    // The report's alert rule, if any, and the value that the rule compares with its threshold.
     let mut watched = None;
     if let Some(rule) = alert::rule_of(report) {
         let value = Values::from_report(&request, report).await.compared(rule.column.as_deref());
@@ -144,6 +145,8 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     page.now(fields::form(&parameters, &request, &typed));
     match typed.fill(report) {
         Ok(query) => {
+            // "Add to dashboard" fixes the parameters that the user has changed, so that the panel shows the same
+            // result.
             let chosen = parameters.iter().zip(&typed.texts).filter(|(it, text)| it.default.trim() != text.trim());
             let own = chosen.map(|(parameter, text)| (parameter.name.clone(), text.clone())).collect();
             let panel = Panel { parameters: own, ..Panel::default() };
@@ -205,8 +208,9 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Rep
     }
 }
 
-/// Adds the card with a report's chart and table. If this chart does not mark the rule in `watched`, also adds a
-/// chart of the rule's value.
+/// Adds the card with a report's chart and table. `watched` is the report's alert rule, with the value that it
+/// compares. If the report's chart does not show the rule's threshold, a second card follows with a chart of that
+/// value.
 fn add_result(
     page: &mut Page,
     title: &str,
@@ -215,6 +219,7 @@ fn add_result(
     query: ReportQuery,
     watched: Option<(Rule, Column)>,
 ) {
+    // Whether the second card is needed is known only after the query has run, so the first card signals it.
     let (unmarked, is_unmarked) = tokio::sync::oneshot::channel();
     let shown = report.clone();
     let asking = request.clone();
@@ -262,7 +267,7 @@ struct ResultParts {
     table: Markup,
     /// A description of the rows and columns that only the table shows.
     left_out: Option<Markup>,
-    /// True if the alert needs no separate chart.
+    /// True if an alert needs no separate chart, because this chart shows its threshold or there are no rows.
     is_marked: bool,
 }
 
@@ -294,6 +299,7 @@ async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> 
     }
     let query = &query.statement;
     let is_over_time = !matches!(settings.kind, ChartKind::None | ChartKind::Bars | ChartKind::Heat);
+    // For a report with an alert, run the query as the rule does, so that the chart can show the rule's threshold.
     let charted = alert::charted(report, query, &request.range).filter(|_| is_over_time);
     let query =
         &charted.as_ref().map_or_else(|| alert::with_its_buckets(report, query, &request.range), |it| it.0.clone());
@@ -325,6 +331,7 @@ async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> 
         "" => Some(html! { "All " (counted(rows.len() as u64, "row")) }),
         columns => Some(html! { "All " (counted(rows.len() as u64, "row")) ", with " (visible(columns)) }),
     });
+    // If the query reads the list of exceptions, link each cell of the column `exception` to the exception's page.
     let has_exceptions = query.language.names(&query.text).contains(&exceptions::PARAMETER);
     let link = |column: &str, row: &[Cell]| {
         let value = |name: &str| Some(row.get(rows.column(name)?)?.text());

@@ -61,6 +61,7 @@ fn values_and_time<'c>(chart: &'c Chart, rows: &'c ResultSet) -> (Vec<&'c str>, 
     (values, time)
 }
 
+/// Renders a big number for each series of a result over time, such as its latest value or its sum.
 fn over_time(
     chart: &Chart,
     rows: &ResultSet,
@@ -75,6 +76,7 @@ fn over_time(
     let declared = origin.declared(&drawn.times);
     let mut gaps: Vec<i64> = bucket::gaps(&drawn.times).collect();
     gaps.sort_unstable();
+    // The distance between points is the bucket length that the query states, or else the median gap.
     let length = declared.or(gaps.get(gaps.len().saturating_sub(1) / 2).copied()).unwrap_or_default();
     spread(&mut drawn, declared, Some(&request.range));
     let end = request.range.end.min(request.now);
@@ -93,6 +95,7 @@ struct Named {
     is_temporal: bool,
 }
 
+/// Lists each row's cells in the columns `values`, labelled with the row's text in the column `name` if given.
 fn named(rows: &ResultSet, (name, values): (Option<&str>, &[&str])) -> Vec<Named> {
     let temporal = &columns_of(rows, DataType::is_temporal);
     let of_row = rows.rows().flat_map(|row| {
@@ -108,6 +111,8 @@ fn named(rows: &ResultSet, (name, values): (Option<&str>, &[&str])) -> Vec<Named
     of_row.collect()
 }
 
+/// Renders a big number for each value of a result without times. If the query uses `:from` and `:to`, runs it again
+/// for the previous period to show the change.
 async fn compared(rows: &ResultSet, origin: &Origin<'_>, columns: (Option<&str>, &[&str])) -> Vec<Markup> {
     let Origin { style, statement: query, .. } = origin;
     let [_, before] = periods(origin.request);

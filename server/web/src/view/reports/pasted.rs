@@ -46,15 +46,16 @@ pub(super) fn adopt(fields: &Fields) -> Result<Option<Fields>, Error> {
     Ok(Some(adopted))
 }
 
-/// Returns true if `$name` is only text in the PromQL of an alert, and so must not become a new parameter.
+/// Returns true if `$name` is only text in the PromQL of an alert, as in `{db="mssql$sales"}`, and so must not become a
+/// new parameter.
 pub(super) fn is_plain_text(fields: &Fields, name: &str) -> bool {
     let is_alert = form::has_alert(fields);
     let is_declared = fields.0.iter().any(|(field, _)| field.starts_with(&format!("parameters.{name}.")));
     is_alert && !is_declared && form::language(fields) == Language::Promql && may_be_text(fields.get("sql"), name)
 }
 
-/// Restores the indentation of the first line. Text selected in an editor often begins at the name of a rule or group,
-/// without the spaces before.
+/// Restores the indentation of the first line, so that its key lines up with the second line's as YAML requires. Text
+/// selected in an editor often begins at the name of a rule or group, without the spaces before.
 fn with_first_line_indented(text: &str) -> String {
     let column_of_key = |line: &str| line.len() - line.trim_start_matches([' ', '-']).len();
     let mut lines = text.lines().filter(|line| !line.trim().is_empty() && !line.trim().starts_with('#'));

@@ -1,5 +1,8 @@
 //! Suggests a threshold for a new alert, from the *usual value*: the median of the worst values that the alert's query
 //! found over the last hour. The time range on screen is ignored.
+//!
+//! For example, with a factor of 2, a latency that is usually 150 ms gets the threshold 300. The *worst* value of an
+//! evaluation is the one that is nearest to firing, such as the highest for `>`.
 use super::alert;
 use super::compared::CONCURRENT_EVALUATIONS;
 use super::draft::Fields;

@@ -1,5 +1,8 @@
 //! Draws the selected metrics, with one chart for each type, since milliseconds and counts cannot share an axis. A
 //! scraped metric gets a chart of its own for each statistic.
+//!
+//! *Scraped* metrics are Prometheus samples, and *sent* metrics are pushed to metlog, as with statsd. A chart is
+//! described by settings called *keys*, such as `name=api.time` and `stat=p95`.
 use super::choice::Choice;
 use super::names::{self, Name};
 use crate::part::block;
@@ -36,6 +39,7 @@ pub(super) async fn all(request: RequestContext, choice: Choice) -> Result<Marku
     })
 }
 
+/// Returns the keys of each chart to draw for these metrics, including the `shared` keys from the page's form.
 fn describe(shared: &Keys, names: &[Name]) -> Vec<Keys> {
     let statistics = Vec::from_iter(shared.all("stat").iter().flat_map(|names| names.split(',')));
     let (scraped, sent): (Vec<&Name>, Vec<&Name>) = names.iter().partition(|it| it.is_scraped);
@@ -54,7 +58,8 @@ fn describe(shared: &Keys, names: &[Name]) -> Vec<Keys> {
 
 async fn one(request: &RequestContext, keys: &Keys) -> Result<Markup, ViewError> {
     let chart = Description::from_keys(&resolve_address(request, keys).await.keys)?;
-    // A total depends on the bucket length, so a saved report must fix the length that is on screen.
+    // A count or a sum per bucket depends on the bucket length, which normally follows the time range. Fix the length
+    // that is on screen, so that a report saved from this chart shows numbers of the same size.
     let shown = match chart.buckets(&request.range).filter(|_| chart.is_per_interval()) {
         Some(seconds) => chart.with("every", &length(seconds))?,
         None => chart.clone(),

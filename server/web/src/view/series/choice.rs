@@ -18,18 +18,19 @@ use std::collections::BTreeSet;
 pub(super) const NAMES_MAX: usize = 10;
 /// The most statistics that can be selected at once.
 const STATISTICS_MAX: usize = 6;
-/// The URL parameters that are keys of every chart on the page as they stand.
+/// The URL parameters that are copied unchanged into the settings of every chart on the page.
 const KEYS: [&str; 7] = ["find", "by", "gaps", "per", "milliseconds", "show", "previous"];
 
 /// The metrics that the user has selected, and how to draw them.
 #[derive(Debug, Clone)]
 pub(super) struct Choice {
+    /// The text of the search box.
     pub(super) text: String,
     /// The parsed search, which limits both the list of names and the drawn series.
     pub(super) filter: Filter,
     pub(super) error: Option<FilterError>,
     pub(super) names: Vec<String>,
-    /// The keys that all charts of the page share.
+    /// The settings that all charts of the page share, such as the statistics and the grouping.
     pub(super) keys: Keys,
     /// The prefix of the names that the tree currently shows, such as `api.`.
     pub(super) under: String,

@@ -21,6 +21,8 @@ struct Level {
     leaves: Vec<(String, String)>,
 }
 
+/// Returns the children of the prefix `under`. For `api.`, the name `api.db.time` counts for the branch `db.`, and
+/// `api.time` is a leaf. With `is_list`, every name is a leaf.
 fn level(names: &[(String, String)], under: &str, is_list: bool) -> Level {
     let mut level = Level::default();
     for (name, kind) in names {
@@ -64,6 +66,7 @@ pub(super) async fn names(request: RequestContext, choice: Choice) -> Result<Mar
     })
 }
 
+/// Renders the path from the root of the tree to the prefix `under`, with a link to each level.
 fn crumbs(request: &RequestContext, under: &str) -> Markup {
     let parts: Vec<&str> = under.split_inclusive('.').collect();
     html! {

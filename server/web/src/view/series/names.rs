@@ -1,5 +1,7 @@
 //! Reads the names and tags of the available metrics, both sent (the table `metrics`) and scraped (the table
 //! `samples`).
+//!
+//! *Sent* metrics are pushed to metlog, as with statsd. *Scraped* metrics are Prometheus samples.
 use super::choice::Choice;
 use crate::query::ViewError;
 use crate::request::RequestContext;
