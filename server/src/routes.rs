@@ -54,6 +54,7 @@ pub fn router(
     api.merge(pages).layer(axum::middleware::from_fn_with_state(results, within_budget))
 }
 
+/// Supplies `/health` and `/metrics` with the state of the warehouse, the query workers and the alerts.
 struct Monitored {
     pool: Option<Arc<Pool>>,
     alerts: Option<Arc<Alerts>>,

@@ -75,6 +75,8 @@ impl Server {
     fn serve_zipkin(&self, listener: &Listener, pool: &Arc<Pool>) {
         let bound = listener.addresses().into_iter().filter(|(key, _)| key == "zipkin");
         let bound: Vec<SocketAddr> = bound.filter_map(|(_, address)| address.parse().ok()).collect();
+        // Guard the routes as for the most exposed address. Beyond loopback, queries are served only if clients must
+        // authenticate, or the configuration allows anyone to read.
         let is_open = |address: &&SocketAddr| !address.ip().to_canonical().is_loopback();
         let open = bound.iter().find(is_open);
         let Some(address) = open.or(bound.first()) else { return };

@@ -1,8 +1,10 @@
-//! Implements the engine's `Cluster` trait, which gives a worker two roles.
+//! Implements the query engine's `Cluster` trait, through which a *worker* (a process that executes SQL) shares a query
+//! with the workers of other servers. A worker can have either of two roles.
 //!
-//! As the coordinator of an attempt (one run of a query), a worker borrows workers from other servers at the first
-//! large scan, and returns them when the attempt ends. That arrangement is a *loan*, and all workers in the attempt
-//! know it by the same random ID. As a lent worker, a worker runs the coordinator's tasks until the loan ends.
+//! The worker that receives a query is the *coordinator* of each *attempt* (one run of the query). At the first large
+//! scan it borrows workers from other servers, and it returns them when the attempt ends. That arrangement is a *loan*,
+//! and all workers in the attempt know it by the same random ID. A *lent* worker runs the pieces of the plan that the
+//! coordinator sends, until the loan ends.
 use crate::link::{Peer, Request};
 use crate::nodes::Plan;
 use crate::plan::{Planner, Thresholds, has_large_scan};
@@ -26,6 +28,7 @@ pub fn join(settings: Value, socket: UnixStream) -> io::Result<Arc<dyn Cluster>>
     Ok(Arc::new(Joined { thresholds: serde_json::from_value(settings)?, process: Process::start(socket)? }))
 }
 
+/// A worker that is set up for distributed queries.
 struct Joined {
     process: Arc<Process>,
     thresholds: Thresholds,
@@ -53,11 +56,12 @@ impl Cluster for Joined {
     }
 }
 
+/// The coordinator's state for one attempt. Dropping it ends the loan.
 struct Coordination {
     process: Arc<Process>,
     thresholds: Thresholds,
     attempt: Arc<Attempt>,
-    /// Created on first use, because small queries never need other servers.
+    /// This worker's tasks and calls in the loan. Created on first use, because small queries never need other servers.
     member: OnceLock<Arc<Member>>,
     /// The lines that EXPLAIN shows, collected from all plans of the attempt so far.
     notes: Mutex<Vec<String>>,
@@ -81,6 +85,11 @@ impl Coordination {
         self.ask_for_servers(request, &terms).await
     }
 
+    /// Returns the plan with its large scans distributed over the borrowed workers.
+    ///
+    /// The plan stays on this server if the store could not be listed and the query uses an earlier listing. That
+    /// listing may name old versions of objects, which other servers may have cached with rows that have since been
+    /// erased.
     async fn spread_plan(&self, plan: Plan) -> Result<Plan> {
         if !has_large_scan(&plan, self.thresholds) || !self.attempt.has_current_listings() {
             return Ok(plan);

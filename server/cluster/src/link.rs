@@ -1,6 +1,8 @@
-//! The socket between a server and one of its workers, on which both sides make requests.
+//! The *link*: a socket between a server and one of its workers (the processes that execute SQL), on which both sides
+//! make requests. Workers use it to reach the workers of other servers in a distributed query.
 //!
-//! The worker's query result travels on a separate channel, so a client that reads slowly holds up no other server.
+//! The query's result does not travel on the link but on a separate channel. A client that reads the result slowly
+//! therefore cannot block the link, and hold up other servers.
 //!
 //! Most requests name a *loan*: the arrangement in which other servers lend workers for one run of a query. The field
 //! `loan` is its ID.
@@ -33,8 +35,8 @@ pub(crate) struct Peer {
 pub(crate) enum Request {
     /// Asks for a list of [`Peer`]s: this server, followed by the servers that can be given work.
     Peers,
-    /// Borrows a worker from each usable server that agrees within `wait` to the terms in the body. The reply lists this
-    /// server and the lenders.
+    /// Borrows a worker from each usable server that agrees within `wait`. The body has the query's settings, which all
+    /// workers must share. The reply lists this server and the servers that have lent a worker.
     Borrow { loan: String, wait: Duration },
     /// Announces that the sender is the worker that was lent for this loan. The reply comes when the loan ends.
     Join { loan: String },
@@ -46,6 +48,7 @@ pub(crate) enum Request {
     Leave { loan: String, objects: u64, bytes: u64, failure: Option<String> },
 }
 
+/// The start of a message. The number is the request's ID, which the reply or refusal repeats.
 #[derive(Serialize, Deserialize)]
 enum Head {
     Request(u64, Request),

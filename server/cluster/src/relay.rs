@@ -1,5 +1,6 @@
-//! The server's part in distributed queries: borrows and lends workers, and forwards calls between workers without
-//! decoding the calls.
+//! The server's part in distributed queries: borrows and lends *workers* (the processes that execute SQL), and forwards
+//! calls between workers without decoding the calls. A server reaches each of its own workers through a socket, the
+//! [`Link`].
 //!
 //! In a *loan*, other servers each lend one worker to the borrower, the server that coordinates a query. A loan lasts
 //! for one run of the query, and has the same ID on all servers.
@@ -38,6 +39,7 @@ struct State {
     pool: OnceLock<Weak<Pool>>,
     /// The loans that a worker of this server takes part in, as the borrower or as a lent worker.
     loans: Mutex<HashMap<String, Loan>>,
+    /// The counts of queries, objects and bytes that the status shows.
     work: Mutex<ServerWork>,
 }
 
@@ -148,6 +150,7 @@ async fn supervise(mut working: BoxFuture<'static, ()>, worker: watch::Receiver<
     }
 }
 
+/// Waits until the loan has ended, which drops the channel's sender.
 async fn end_of(mut worker: watch::Receiver<Option<Arc<Link>>>) {
     while worker.changed().await.is_ok() {}
 }

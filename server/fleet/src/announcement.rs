@@ -35,7 +35,8 @@ pub(crate) struct Announcement {
     /// announcement's age plus the lag in `report` exceeds this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) overdue_seconds: Option<u32>,
-    /// Where the listener's metrics go, so that listeners that overwrite each other in Graphite can be found.
+    /// Where the listener's metrics go. Profiles are compared to find listeners that overwrite each other's points in
+    /// Graphite.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) profile: Option<Profile>,
     /// How many messages the listener has received and stored, and how far behind it is with storing.

@@ -25,8 +25,9 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
-/// A peer that timed out last time, or is *silent* (not heard from for `gone_after`), is awaited for at most the
-/// timeout divided by this number. The call then continues in the background.
+/// The wait for a peer that is unlikely to respond is the timeout divided by this number. That is a peer whose last
+/// call timed out, or a *silent* peer, which has not been heard from for `gone_after`. After the shorter wait, the call
+/// continues in the background.
 const IMPATIENCE: u32 = 8;
 /// How often a peer that is gone is called again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);

@@ -81,7 +81,7 @@ impl Profile {
 pub struct KnownListener {
     /// The listener's row in the fleet's status.
     pub row: ListenerRow,
-    /// `None` if the listener, or its gateway, runs a release that announces no profile.
+    /// `None` if the announcement was written by a release that announces no profile.
     pub profile: Option<Profile>,
 }
 
@@ -114,9 +114,10 @@ impl<'a> RunningSink<'a> {
 
     /// Whether the two sinks overwrite each other's points.
     ///
-    /// Each must have been heard from since the other started. A listener that cannot be called from here is known only
-    /// by its announcement, so it still looks alive for a while after it is killed. Without this check, it would seem
-    /// to conflict with the listener that replaced it.
+    /// Both must have been running at the same time, so each must have been heard from since the other started. A
+    /// listener that cannot be called from here is known only by the state that it last wrote to the warehouse, so it
+    /// still looks alive for a while after it is killed. Without this check, it would seem to conflict with the
+    /// listener that replaced it.
     fn overwrites(&self, other: &RunningSink<'_>) -> bool {
         self.name != other.name
             && self.started_at <= other.last_contact
@@ -171,7 +172,7 @@ pub(crate) fn predict_overwriting(name: &str, profile: &Profile, listeners: &[Kn
     for listener in listeners {
         let Some(announced) = &listener.profile else { continue };
         let stored_name = &listener.row.name;
-        // A stored name may be the configured one followed by an ID.
+        // A listener can be announced under its configured name followed by an ID, as in `web.3f9c`.
         let has_name = stored_name == name || stored_name.rsplit_once('.').is_some_and(|(start, _)| start == name);
         let is_own = announced.hostname == profile.hostname && (has_name || announced.data == profile.data);
         if is_own && matches!(listener.row.state, State::Up | State::Isolated) && announced.started_at > own.started_at

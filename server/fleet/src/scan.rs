@@ -1,4 +1,5 @@
-//! Reads the rows of one table scan from many peers, within bounded memory and a bounded wait.
+//! Reads the rows of one table scan from many *peers*, within bounded memory and a bounded wait. Peers are the other
+//! listeners of the warehouse, and each sends the rows that it has not stored yet.
 //!
 //! Two limits bound the wait. Each peer must send every message within its own `limit`, and all peers together must
 //! finish within the scan's `patience`. A peer that misses a limit is reported as failed, and the scan continues.
@@ -19,7 +20,8 @@ use tonic::Status;
 const READS_AT_ONCE: usize = 32;
 /// How many received messages can wait for the query to take them.
 const PIECES_MAX: usize = 8;
-/// The number of slices that a scan's patience is divided into. A slice counts only if the scan was waiting for peers.
+/// The wait for `patience` is measured in this many steps. A step does not count if the peers were waiting for the
+/// query to take their rows.
 const CHECKS: u32 = 64;
 
 /// What a scan requests from each peer.

@@ -1,7 +1,11 @@
 //! A listener's side of the [protocol](crate::protocol): authenticates peers, keeps their snapshots, and sends rows.
 //!
-//! A peer's query first opens a *snapshot*, which pins the rows that are unstored at that moment. Each scan of the
+//! The *peers* here are the other servers of the warehouse, whose queries need the rows that this listener has not
+//! stored yet. A query first opens a *snapshot*, which pins the rows that are unstored at that moment. Each scan of the
 //! query then requests rows from that snapshot. Closing the snapshot's response releases the rows.
+//!
+//! Unstored rows are kept in the listener's journal, a series of files called *segments*. Most are in memory too. A
+//! segment whose rows are not is *cold*, and is decoded for each request.
 use crate::config::Config;
 use crate::member::{Member, blocking};
 use crate::protocol::{CONTROL_BYTES_MAX, Call, MESSAGE_BYTES, Request, Summary};
@@ -39,7 +43,7 @@ const SNAPSHOTS_MAX: usize = 256;
 /// Batches are combined up to this many rows. There can be many small ones, because each snapshot makes the listener
 /// finish the batch that it is filling.
 const BATCH_ROWS_MIN: usize = 1_024;
-/// The memory for decoding a *segment*, a file of the listener's journal, as a multiple of the file's size.
+/// The memory for decoding a segment, as a multiple of the file's size.
 const DECODING_FACTOR: u64 = 3;
 
 type Batches = BoxStream<'static, Result<RecordBatch, ArrowError>>;
@@ -106,8 +110,8 @@ pub(crate) const CLOSED: &str = "it requires authentication, and has no fleet.to
 pub(crate) const OTHER_TOKEN: &str = "it has another fleet.token";
 
 impl Service {
-    /// Checks the `authorization` header. A signed call passes here, and is verified in `respond`, which has the
-    /// ticket.
+    /// Checks the `authorization` header. A signature covers the ticket (the request's body), which has not been read
+    /// yet. So a signed call passes here, and is verified in `respond`.
     fn authenticate(&self, headers: &HeaderMap) -> Result<(), Status> {
         let problem = match (&self.token, headers.get(header::AUTHORIZATION)) {
             (Some(token), Some(given)) if token.is_bearer(given.as_bytes()) => return Ok(()),
@@ -237,7 +241,8 @@ impl Chosen {
     }
 }
 
-/// Returns the requested portion of the selected rows of these batches. The rows are computed as the stream is read.
+/// Returns the rows of these batches that `selector` selects. `portion` says whether to send all of them, only the
+/// newest, or only the rest. The rows are computed as the stream is read.
 fn select(selector: Arc<Selector>, portion: Portion, batches: Vec<RecordBatch>) -> Batches {
     // A batch holds the fields that its rows share only once, but selecting gives each row its own copy, which can be
     // far larger than the batch. So first cut the batches into pieces whose copies are of bounded size.

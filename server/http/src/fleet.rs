@@ -32,7 +32,8 @@ use tower::ServiceExt;
 pub(crate) const OPENAPI: Description = Description::new(include_str!("fleet.json"));
 
 const KEY: &str = "fleet.listen";
-/// The sink whose lag is reported as the listener's lag.
+/// The name of the sink (the listener's output) that writes to the warehouse. Its lag is reported as the listener's
+/// lag.
 const STORE_SINK: &str = "parquet";
 
 /// The address at which a listener serves its peers, bound but not yet served.

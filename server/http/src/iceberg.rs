@@ -178,8 +178,9 @@ async fn load_table(
     Ok(Json(json!({"metadata-location": location, "metadata": metadata, "config": {}})))
 }
 
-/// Returns the location of the metadata's versioned file. Clients detect a new version by a new location, so the
-/// location of the copy that is overwritten in place would not do.
+/// Returns the location of the metadata's versioned file. The export writes the metadata twice: under a name with the
+/// version, and under a fixed name that the catalog reads. Clients detect a new version by a new location, so they must
+/// be given the versioned name.
 fn versioned_location(metadata: &Value) -> Option<String> {
     let version = metadata["current-snapshot-id"].as_u64()?;
     Some(format!("{}/metadata/v{version}.metadata.json", metadata["location"].as_str()?))

@@ -72,15 +72,15 @@ async fn health(
     let without_listener = || Health { ok: true, problems: Vec::new(), warnings: Vec::new() };
     let mut health = monitored.listener.as_ref().map_or_else(without_listener, Listener::health);
     let is_stopping = health.is_stopping();
-    // An invalid certificate is listed as a problem, but leaves `ok` true, as does a failed input of the listener. A
-    // failed health check would cause a restart, which would not renew the certificate.
+    // An invalid certificate is listed as a problem, but leaves `ok` true. A failed health check would cause a restart,
+    // which would not renew the certificate.
     for certificate in reloading.iter().flat_map(|process| process.certificates()) {
         health.problems.extend(certificate.problem());
         health.warnings.extend(certificate.warning());
     }
     health.warnings.extend(reloading.as_ref().and_then(|process| process.warning()));
-    // A refused configuration file leaves `ok` true as well. The process works, and a restart with that file would
-    // fail.
+    // A configuration file that a reload has refused leaves `ok` true as well. The process still works with its earlier
+    // settings, whereas a restart with that file would fail.
     let Pending { problems, warning } = reloading.map(|process| process.pending()).unwrap_or_default();
     health.problems.extend(problems);
     health

@@ -60,8 +60,9 @@ impl Readiness {
         if let Some(check) = last.as_ref().filter(|check| check.ended_at.elapsed() < REUSE_TIME) {
             return check.problem.clone();
         }
-        // Use a listing, since only a listing tells a missing bucket from a missing object. `MISSING_KEY` is a prefix
-        // that queries list too, so the server has the permission, and that is usually empty, so the listing is cheap.
+        // Check the store with a listing, since only a listing tells a missing bucket from a missing object. List the
+        // directory `MISSING_KEY` for two reasons: queries list it too, so the server has the permission, and it is
+        // usually empty, so the listing is cheap.
         let mut listing = self.store.objects.list(Some(&self.store.path(MISSING_KEY)));
         let problem = match metlog_store::timeout(STORE_WAIT, listing.try_next()).await {
             Ok(outcome) => outcome.err().map(|error| format!("the warehouse cannot be read: {error}")),

@@ -1,7 +1,8 @@
 //! Checks that a decoded expression computes the same values as the original.
 //!
-//! Plain equality is too strict, since `==` also compares the session options in each function call, and the identity
-//! of a dynamic filter.
+//! Plain equality is too strict, since `==` also compares two things that differ after decoding: the session options in
+//! each function call, and the identity of a *dynamic filter*. That is a filter which an operator such as a sort
+//! tightens while the query runs.
 use super::{Expression, Plan};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;

@@ -16,26 +16,30 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+/// Tells the receiver how to find or rebuild a scalar function.
 #[derive(Serialize, Deserialize)]
 enum Scalar {
     /// The function that SQL calls by this name.
     Listed,
-    /// The function at this index in [`unlisted_functions`].
+    /// A function that only the optimiser or an operator puts into plans, by its index in [`unlisted_functions`].
     Unlisted(usize),
     /// An expression that the engine has *sealed*, that is, wrapped in a function. A [`SealedBody`] follows.
     Sealed(SealedOutline),
 }
 
+/// Tells the receiver how to find or rebuild an aggregate function.
 #[derive(Serialize, Deserialize)]
 enum Aggregate {
     /// The function that SQL calls by this name.
     Listed,
     /// DataFusion's own function of this name.
     Default,
-    /// A function that the engine has wrapped with [`sound_groups`]. The encoding of the wrapped function follows.
+    /// A function that the engine has wrapped with [`sound_groups`], which disables DataFusion's shortcuts that give
+    /// wrong results. The encoding of the wrapped function follows.
     SoundGroups,
 }
 
+/// The expression inside a sealed function, and the schema of the columns that the expression refers to.
 #[derive(Message)]
 struct SealedBody {
     #[prost(bytes = "vec", tag = "1")]
@@ -66,7 +70,8 @@ impl Codec {
             returns: encode_schema(&Schema::new(vec![Field::new("", parts.returns, true)]))?,
         };
         let body = body.encode_to_vec();
-        // Sealing restores details that the protobuf drops, so compare the two bodies only after both are sealed.
+        // Check that the receiver will get the same expression. The protobuf drops some details, which sealing
+        // restores. So decode and seal the expression as the receiver will, and only then compare.
         let received = SealedParts::from_function(&self.decode_sealed(parts.outline.clone(), &body)?);
         if !received.is_some_and(|received| super::comparison::is_same(&parts.body, &received.body)) {
             return not_impl_err!("{} would change on its way", parts.body);

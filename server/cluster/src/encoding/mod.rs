@@ -1,9 +1,9 @@
-//! Encodes and decodes physical plans. DataFusion's protobuf covers the built-in operators and expressions, and the
-//! [`Codec`] adds metlog's.
+//! Encodes and decodes physical plans, so that other servers can run them. DataFusion's protobuf covers the built-in
+//! operators and expressions, and the [`Codec`] adds metlog's.
 //!
 //! The protobuf silently drops some details, such as whether arithmetic fails on overflow, and finds functions by name
-//! alone. A node is therefore sent only after a trial copy has been [decoded and compared](comparison) with the
-//! original.
+//! alone. Before a node is sent, it is therefore encoded and decoded as a trial, and [compared](comparison) with the
+//! original. A node that comes back changed is not distributed.
 mod comparison;
 mod functions;
 mod scan;
@@ -35,8 +35,9 @@ use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// Preserves the sharing of expressions, so that a decoded sort or aggregate still updates the dynamic filter of the
-/// scan below.
+/// Decodes an expression that two nodes share as one object again. A sort or an aggregate can share a *dynamic filter*
+/// with the scan below, and tightens that filter as it runs so that the scan skips rows. With two separate copies, the
+/// scan would never see the updates.
 const CONVERTER: DeduplicatingProtoConverter = DeduplicatingProtoConverter {};
 
 /// The kinds of nodes that DataFusion cannot encode itself.

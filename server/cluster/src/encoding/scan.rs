@@ -11,7 +11,8 @@ use metlog_engine::distribution::{ScanParts, StoredScan};
 use prost::Message;
 use std::sync::Arc;
 
-/// The schemas and expressions of [`ScanParts`] as protobuf. The rest, the outline, goes in the message's JSON head.
+/// The schemas and expressions of [`ScanParts`] as protobuf. The remaining field, `outline`, lists the objects and how
+/// to read them, and is sent as JSON in front of this body.
 #[derive(Message)]
 struct ScanBody {
     #[prost(bytes = "vec", tag = "1")]
@@ -40,7 +41,8 @@ impl Codec {
             columns: columns.iter().map(|column| encode(&column.expr)).collect::<Result<_>>()?,
             aliases: columns.iter().map(|column| column.alias.clone()).collect(),
             filters: filters.iter().map(encode).collect::<Result<_>>()?,
-            // Hints are optional, so drop any that cannot be encoded, such as a lookup in a join's hash table.
+            // Hints are filters that only save work and never change the result. So drop any that cannot be encoded,
+            // such as a lookup in a join's hash table.
             hints: hints.iter().filter_map(|hint| encode(hint).ok()).collect(),
             conditions: conditions.iter().map(encode).collect::<Result<_>>()?,
         };

@@ -1,7 +1,9 @@
-//! The boundaries between stages: the library's shuffle, and the node that brings all servers' rows to the coordinator.
+//! The plan nodes that move rows between servers in a distributed query.
 //!
-//! A stage is a part of a query's plan that every server runs on its own share of the rows. A shuffle redistributes the
-//! rows between the servers by a hash of their keys. "The library" is `datafusion-distributed`.
+//! A *stage* is a part of the plan that every server runs on its own share of the rows, as its *task*. A stage ends at
+//! one of two boundaries. A *shuffle* redistributes the rows between the servers by a hash of their keys. A *gather*
+//! brings all rows to the coordinator, the worker that received the query. Both are built from the nodes of
+//! `datafusion-distributed` ("the library").
 use crate::nodes::{Plan, with_inputs};
 use crate::worker::{Member, Rows};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -91,8 +93,8 @@ fn is_unknown(key: &Arc<dyn PhysicalExpr>) -> bool {
 fn rows_of(member: Arc<Member>, distributed: Plan) -> Rows {
     let started = async move {
         let rows = execute_stream(distributed, member.coordinator_context()?)?;
-        // The library reports a task that could not be sent only after the last row, which would never come. So wait
-        // for the first recorded failure alongside each batch.
+        // If a task cannot be sent, the library reports that only after the last row, which then never comes. The
+        // member records such a failure at once, so wait for either the next batch or a failure.
         let next = |(mut rows, member): (SendableRecordBatchStream, Arc<Member>)| async move {
             let batch = tokio::select! {
                 batch = rows.try_next() => batch?,

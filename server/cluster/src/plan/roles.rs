@@ -1,5 +1,11 @@
-//! Decides which operators can run on several servers. The functions list the operators that are known to be safe, so
-//! an operator that is new to DataFusion or to the engine stays on the coordinator.
+//! Decides which operators of a query's plan can run on several servers.
+//!
+//! Each server runs such an operator on its own *share* of the rows, and the results are then *gathered* on the
+//! coordinator, the worker that received the query. An operator that needs all rows with the same key can run after a
+//! *shuffle*, which redistributes the rows between the servers by a hash of the key.
+//!
+//! The functions list the operators that are known to be safe, so an operator that is new to DataFusion or to the
+//! engine stays on the coordinator.
 use crate::nodes::{Plan, with_inputs};
 use datafusion::error::Result;
 use datafusion::physical_expr::AcrossPartitions;

@@ -1,4 +1,8 @@
 //! Decides which scans are worth distributing, and which server reads which object.
+//!
+//! The objects that one server reads are its *share* of the scan. The *coordinator* is the worker that received the
+//! query. To *shuffle* an aggregate or a join is to redistribute its input between the servers by key, so that it runs
+//! on all of them and not only on the coordinator.
 use crate::link::Peer;
 use crate::nodes::Plan;
 use metlog_engine::distribution::StoredScan;
@@ -58,9 +62,11 @@ impl Thresholds {
     }
 }
 
-/// Returns the index of the server that reads an object, by rendezvous hashing. An object thus goes to the same server,
-/// and hits the caches there, whichever server coordinates. When a server joins or leaves, only that server's objects
-/// move.
+/// Returns the index of the server that reads an object, by rendezvous hashing: the server with the highest hash of its
+/// ID and the object's path.
+///
+/// Whichever server coordinates, an object thus goes to the same server, which may have it cached. When a server joins
+/// or leaves, only that server's objects move.
 fn reader_of(object: &Path, servers: &[Peer]) -> Option<usize> {
     let weight = |server: &usize| {
         let mut hasher = DefaultHasher::new();

@@ -1,7 +1,11 @@
 //! Implements the transport through which `datafusion-distributed` ("the library") calls other workers.
 //!
-//! A call for this worker's own task stays in the process. The coordinator's task is therefore never encoded, and may
-//! hold data that only the coordinator has, such as recent rows that are not in the warehouse yet.
+//! A *task* is the piece of a query's plan that one server runs. The library makes two kinds of calls: one starts a
+//! task, and one fetches the task's rows. Both go through the [`Member`], this worker's state in the running query.
+//!
+//! A call for this worker's own task stays in the process. The task of the coordinator (the worker that received the
+//! query) is therefore never encoded, and may hold data that only the coordinator has, such as recent rows that are not
+//! in the warehouse yet.
 //!
 //! The library's traits are implemented without `#[async_trait]`, to save compile time. rustc takes seconds to prove
 //! that a `Member` is `Send`, and repeats that proof in every function with lifetime bounds. The trait methods have
@@ -64,8 +68,8 @@ fn task_of(key: TaskKey) -> Task {
 }
 
 impl Channel {
-    /// Starts a task. The stream of updates is always empty, because a task lasts until this run of the query ends, and
-    /// statistics arrive together with the rows.
+    /// Starts a task, and returns an empty stream of updates. No updates are needed, because a task lasts until this
+    /// run of the query ends, and statistics arrive together with the rows.
     fn open(&self, request: SetPlanRequest) -> BoxFuture<'_, Result<Updates>> {
         Box::pin(async move {
             self.start(request).await.map_err(|error| self.member.fail(format!("a task was not started: {error}")))?;
@@ -97,6 +101,8 @@ impl Channel {
         partitions
     }
 
+    /// Returns the rows of this worker's own task, and records how long they took. That time is the yardstick for
+    /// whether other servers lag.
     fn own_rows(&self, task: Task, partition: usize) -> Rows {
         let member = Arc::clone(&self.member);
         let began = Instant::now();
@@ -104,6 +110,7 @@ impl Channel {
         Arc::clone(&self.member).rows(task, partition).chain(end.filter_map(|()| ready(None))).boxed()
     }
 
+    /// Returns the rows of another server's task, with one call for each chunk of rows.
     fn remote_rows(&self, task: Task, partition: usize) -> Rows {
         let chunks = stream::try_unfold((self.clone(), Some(0)), move |(channel, sequence)| async move {
             let Some(sequence) = sequence else { return Result::<_>::Ok(None) };

@@ -2,10 +2,10 @@
 //! workers, and answers calls from them.
 //!
 //! The worker either coordinates the attempt, or was lent to the coordinator by another server. The *loan* of workers
-//! lasts as long as the attempt. "The library" is `datafusion-distributed`.
+//! lasts as long as the attempt. Tasks are executed by `datafusion-distributed`, called "the library" below.
 //!
-//! The query's plan is cut into *stages*. A *task* is one stage's work on one server, and its output has several
-//! partitions, which other workers fetch chunk by chunk.
+//! The query's plan is cut into *stages*, such as a scan with a filter and a partial count. A *task* is one stage's
+//! work on one server, and its output has several partitions, which other workers fetch chunk by chunk.
 use super::channel::{Resolver, url_of};
 use super::outlet::{Chunk, Outlet};
 use super::pace::Pace;
@@ -54,7 +54,7 @@ pub(crate) struct Member {
     place: AtomicUsize,
     /// The number that the next stage gets.
     stages: AtomicUsize,
-    /// `None` once the member has left.
+    /// `None` once [`Member::leave`] has been called.
     running: Mutex<Option<Running>>,
     /// The plans of this worker's tasks, by stage.
     plans: watch::Sender<HashMap<usize, Plan>>,
@@ -70,8 +70,9 @@ struct Running {
     worker: Worker,
     /// The library keeps a task until the task's message stream ends. Dropping a sender ends one such stream.
     open_tasks: Vec<oneshot::Sender<()>>,
-    /// The output of this worker's tasks, by stage and partition.
+    /// The buffers from which other workers fetch the output of this worker's tasks, by stage and partition.
     outlets: HashMap<(usize, usize), Arc<tokio::sync::Mutex<Outlet>>>,
+    /// The futures that fill the outlets, which are cancelled when this set is dropped.
     work: JoinSet<()>,
 }
 
@@ -176,8 +177,11 @@ impl Member {
         Ok(partitions.pop().ok_or_else(|| internal_datafusion_err!("a task has no partition {partition}"))?.boxed())
     }
 
-    /// Waits for a stage's plan, and returns how the stage's output is partitioned. The plan of a shuffled stage
-    /// already ends in the repartition, so calls do not need to carry the partitioning.
+    /// Waits for a stage's plan, and returns how the stage's output is partitioned.
+    ///
+    /// The library expects each request for rows to state this. If the stage's rows are redistributed between servers,
+    /// its plan already ends in the repartition. So the answer is read from the plan, and calls between workers need
+    /// not carry it.
     async fn head_of(&self, stage: usize) -> Result<ProducerHead> {
         let mut plans = self.plans.subscribe();
         let plans = plans.wait_for(|plans| plans.contains_key(&stage)).await;
@@ -244,8 +248,9 @@ impl Member {
     /// to do all the work alone. The query can then start over without the other servers.
     pub(crate) fn fail_if_lagging(&self, patience: Duration) {
         let Some(servers) = self.servers.get() else { return };
-        // This server may have finished early only because its share of the scan was small or cached. So unless
-        // `patience` is zero, another server lags only if it has read fewer bytes than this one fetched from the store.
+        // Being slower does not prove that another server lags: this server's share of the scan may just have been
+        // small or cached. So also require that the other server has read fewer bytes than this one has fetched from
+        // the store. With a `patience` of zero, being slower is enough.
         let uncached = self.scanned_here().bytes.min(self.attempt.fetched_bytes());
         let read_by = |server: &Peer| self.scanned_by_others.lock().get(&server.id).map_or(0, |read| read.bytes);
         for place in self.pace.lock().lagging(servers.len(), patience) {

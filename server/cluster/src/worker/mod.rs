@@ -1,5 +1,21 @@
-//! Runs tasks in a confined worker process and exchanges rows with other workers, both as the coordinator of a query
-//! and as a worker that was lent to another server's coordinator.
+//! The part of a distributed query that runs in a *worker*, one of the sandboxed processes in which a server executes
+//! SQL.
+//!
+//! The worker that receives a query is the *coordinator*. It borrows a worker from each of several other servers, and
+//! sends each one *tasks*: pieces of the query's plan, to be run on that server's share of the data. This arrangement
+//! is a *loan*, and all of its workers know it by the same ID.
+//!
+//! Workers never connect to each other. Each has a *link*, a socket to its own server, and the servers forward the
+//! calls. This file serves the worker's end of the link, and passes each incoming call to the [`Member`] for the call's
+//! loan.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `member` | this worker's state and tasks in one loan |
+//! | `channel` | makes the calls that start tasks and fetch their rows |
+//! | `outlet` | buffers a task's rows until another worker fetches them |
+//! | `pace` | notices a server that is much slower than the coordinator |
+//! | `protocol` | the messages between workers |
 mod channel;
 mod member;
 mod outlet;
@@ -21,22 +37,25 @@ use tokio::runtime::Handle;
 
 pub(crate) type Rows = BoxStream<'static, datafusion::error::Result<RecordBatch>>;
 
-/// The stack size of the link's thread, which walks plans recursively to collect statistics. Plans can be deep.
+/// The stack size of the thread that serves the link. Each reply says how much this worker has read. The thread sums
+/// that up by walking the tasks' plans recursively, and plans can be deep.
 const STACK_BYTES: usize = 8 << 20;
 
 /// The state that a worker keeps from one query to the next.
 pub(crate) struct Process {
+    /// The socket to this worker's own server.
     pub(crate) link: Arc<Link>,
     /// The runtime that executes plans.
     runtime: Handle,
-    /// This worker's parts in running queries. The key is the loan ID, by which all workers of one run identify that
-    /// run.
+    /// This worker's state in each loan that it takes part in, by the loan's ID.
     members: Mutex<HashMap<String, Weak<Member>>>,
 }
 
 impl Process {
-    /// Serves the worker's end of the link on a dedicated thread, so that a worker whose other threads are all busy
-    /// does not look frozen. Must be called in the runtime that executes plans.
+    /// Starts serving the link. Must be called in the runtime that executes plans.
+    ///
+    /// The link gets a thread of its own. Calls are then answered even while a query keeps all other threads busy, so
+    /// that the callers do not time out and give up on this worker.
     pub(crate) fn start(socket: UnixStream) -> io::Result<Arc<Process>> {
         let (link, outbox) = Link::new();
         let process = Arc::new(Process { link, runtime: Handle::current(), members: Mutex::default() });
@@ -56,6 +75,7 @@ impl Process {
         })
     }
 
+    /// Answers a call that the server has forwarded from another worker. The server sends no other requests.
     fn answer(&self, request: Request, body: Bytes) -> Reply {
         let Request::Deliver { loan } = request else { return ready(Err(io::ErrorKind::InvalidInput.into())) };
         match self.members.lock().get(&loan).and_then(Weak::upgrade) {

@@ -1,5 +1,7 @@
-//! Buffers one partition of a task's output for another worker. Batches are packed into chunks, and each call from the
-//! other worker takes one chunk.
+//! Buffers rows that this worker computes for another server's worker in a distributed query.
+//!
+//! An [`Outlet`] holds one partition of the output of a *task*, this server's piece of the query's plan. Batches are
+//! packed into chunks, and each call from the other worker takes one chunk.
 use super::Rows;
 use crate::packet::HEAD_BYTES_MAX;
 use arrow::array::RecordBatch;
@@ -29,6 +31,7 @@ pub(super) struct Chunk {
 
 pub(super) struct Outlet {
     chunks: mpsc::Receiver<Result<Chunk>>,
+    /// The number of calls so far, which is the `sequence` that the next call must have.
     calls: u64,
 }
 

@@ -1,7 +1,11 @@
-//! Finds a server that lags behind the coordinator.
+//! Finds a server that slows a distributed query down, by comparing it with the *coordinator*, the worker that received
+//! the query.
 //!
 //! Suppose that three servers share a scan, and the coordinator finishes its share in 2 s. Alone, the coordinator would
 //! have needed about 6 s. A server for whose rows the coordinator still waits after 9 s thus *lags* by 3 s.
+//!
+//! Each server runs the same *stage* (a part of the query's plan) as its own *task*. A task's output has several
+//! partitions, and each is compared with the same partition of the coordinator's task.
 use super::protocol::Task;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -11,7 +15,8 @@ use std::time::{Duration, Instant};
 pub(super) struct Pace {
     /// When this worker began each output that is now finished, and the time taken, by stage and partition.
     finished: HashMap<(usize, usize), (Instant, Duration)>,
-    /// The latest call for each output of another server, by task and partition.
+    /// The latest call for each output of another server, by task and partition. The reference is alive for as long as
+    /// the call waits for its reply.
     calls: HashMap<(Task, usize), Weak<()>>,
 }
 
@@ -27,7 +32,8 @@ impl Pace {
         waiting
     }
 
-    /// Returns the indexes of those of the attempt's `servers` that lag by at least `patience`.
+    /// Returns the indexes of the servers that lag by at least `patience`. `servers` is the number of servers in the
+    /// query.
     pub(super) fn lagging(&self, servers: usize, patience: Duration) -> impl Iterator<Item = usize> {
         self.calls.iter().filter_map(move |((task, partition), waiting)| {
             let (began, own_time) = self.finished.get(&(task.stage, *partition))?;

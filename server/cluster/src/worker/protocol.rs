@@ -2,11 +2,12 @@
 use metlog_engine::Scanned;
 use serde::{Deserialize, Serialize};
 
-/// One server's part in one stage.
+/// One server's part in one *stage*, a piece of the query's plan that every server runs on its own share of the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Task {
     pub(super) stage: usize,
-    /// The server's index in the attempt, which is the same in every stage. The coordinator has index 0.
+    /// The server's index in the attempt, which is the same in every stage. The server that received the query has
+    /// index 0.
     pub(super) server: usize,
 }
 

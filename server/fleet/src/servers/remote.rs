@@ -1,6 +1,8 @@
 //! The calling side of the [protocol](super::service) between servers. Also tracks whether a server can be given work.
 //!
-//! A query *borrows* a worker from another server. The *loan* has an ID, by which later calls reach that worker.
+//! A query *borrows* a worker (a process that executes SQL) from another server. The *loan* has an ID, by which later
+//! calls reach that worker. A *probe* is a periodic request for the server's status, and only a server that has
+//! answered the last probe is given work.
 use super::MESSAGE_BYTES_MAX;
 use super::announcement::Announcement;
 use super::service::{BORROW, CALL, DIGEST, STATUS, Status, digest, signed_text};

@@ -63,9 +63,12 @@ impl AuthError {
 
 /// A server's authentication state.
 pub struct Access {
+    /// The users, tokens and groups that are in force. A reload of the configuration replaces the policy.
     policy: watch::Sender<Arc<Policy>>,
     passwords: Arc<Passwords>,
+    /// The sessions that only this process knows.
     sessions: Sessions,
+    /// The sessions that are valid on all servers of the warehouse.
     shared_sessions: OnceLock<SharedSessions>,
     hostname: String,
     login_page: LoginPage,
@@ -157,7 +160,7 @@ impl Access {
         if let Some(authorization) = credentials::authorization(headers) {
             let permissions = match authorization {
                 Authorization::Basic(user, _) => policy.user(&user).map(|known| known.permissions.clone()),
-                // Flight SQL's handshake issues a session as the bearer token.
+                // A bearer token can also be a session's ID, which Flight SQL clients get from their handshake.
                 Authorization::Bearer(token) => {
                     self.by_session_under(policy, &token).or_else(|| policy.by_token(&token))
                 }

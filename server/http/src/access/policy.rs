@@ -68,9 +68,12 @@ impl Policy {
         }
     }
 
-    /// Returns what the author of a saved alert rule is allowed to see. An author who is not configured gets the
-    /// permissions of all groups, because only the proxy knows which groups the author is still in. Such an author gets
-    /// `None` if no group can edit.
+    /// Returns what the author of a saved alert rule is allowed to see, which limits the rule's query.
+    ///
+    /// An author who is not a configured user or token came through a proxy, which names a user's groups only in that
+    /// user's requests. A rule runs without a request, so the author's groups are unknown, and the author gets the
+    /// permissions of all groups together. If no group can edit, nobody may save rules that way, and the result is
+    /// `None`.
     pub fn of_author(&self, name: &str) -> Option<Permissions> {
         if self.groups.is_empty() || self.user(name).is_some() || self.token_named(name).is_some() {
             return self.config.permissions_of(name);

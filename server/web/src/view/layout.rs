@@ -44,8 +44,8 @@ fn zone_name(request: &RequestContext) -> &str {
     request.get("zone").filter(|_| request.zone == Zone::Local).unwrap_or(Zone::Utc.name())
 }
 
-/// Renders the start of the body, up to the first part: the navigation bar, the heading and any errors in the URL.
-/// `refresh_menu` takes the place of the link that loads the page again.
+/// Renders the start of the body, which comes before the page's own content: the navigation bar, the heading and any
+/// errors in the URL. `refresh_menu` takes the place of the link that loads the page again.
 pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<Markup>) -> Markup {
     let home = if request.site.watch.has_only_logs() { "/messages" } else { "/" };
     let overview = if view::services::home(request).is_some() { view::overview::PATH } else { "/" };
@@ -69,12 +69,13 @@ pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<M
             p.banner.bad role="alert" { "Time range: " (visible_plain(why)) ". Showing the last hour." }
         }
     };
-    // `main` is left open, because the parts are streamed after this.
+    // `main` is left open, because the page's content is streamed after this.
     maud::PreEscaped(format!("<body>{}<main id=\"main\" tabindex=\"-1\">{}", bar.into_string(), top.into_string()))
 }
 
-/// Renders the URL from which charts fetch the deploys to mark. Long ranges get no marks, because finding deploys reads
-/// every span and message of two periods, while the charts themselves come from rollups.
+/// Renders the URL from which charts fetch the deploys (changes of a service's version) to mark. Long ranges get no
+/// marks. Finding deploys reads every span and message of the range and of the period before, which would cost far more
+/// than the charts, whose numbers come from precomputed aggregates.
 fn deploys_address(request: &RequestContext) -> Markup {
     let chosen = request.all("service").flat_map(view::reports::fields::chosen);
     let services: Vec<(&str, &str)> = chosen.map(|service| ("service", service)).collect();
@@ -135,13 +136,16 @@ pub(crate) fn range_title(request: &RequestContext) -> Markup {
     }
 }
 
-/// Returns the text for one end of the range in the picker. The typed text is kept, except that a number since 1970 or
-/// a time in another zone is reformatted.
+/// Returns the text for the picker's "From" or "To" field. The user entered `typed`, which stands for the instant `at`.
+///
+/// A relative time such as `-15m` is kept. If the user views local times, an absolute time is shown as a local time.
+/// Otherwise, a number since 1970 is shown as an ISO time.
 fn editable(request: &RequestContext, typed: &str, at: Micros) -> String {
     let calendar = request.calendar();
     let local = calendar.readable(at);
     let is_universal = moment_in(Calendar::default(), typed, 0) == Some(at);
-    // When the clocks go back, a local time can stand for two instants.
+    // When the clocks go back, a local time can stand for two instants. So use the local text only if parsing it gives
+    // `at` again.
     if request.zone == Zone::Local && is_universal && moment_in(calendar, &local, 0) == Some(at) {
         return local;
     }

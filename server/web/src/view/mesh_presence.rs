@@ -9,8 +9,8 @@ use std::time::Duration;
 /// How long a page waits for the check. An answer that comes later is used for the next page.
 const MESH_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Checks whether probers have reported in the last day, unless a check was started recently or the user is restricted.
-/// The answer is stored in the site's `Watch`.
+/// Checks whether probers have reported in the last day, and stores the answer in `site.watch`, which all requests
+/// share. Does nothing if a check began recently, or if the user may read only some loggers.
 pub(super) async fn look_for_mesh(request: &RequestContext) {
     let watch = request.site.watch.clone();
     let Some(pool) = request.site.pool.clone() else { return };
@@ -18,8 +18,8 @@ pub(super) async fn look_for_mesh(request: &RequestContext) {
         return;
     }
     let now = request.now;
-    // Skip the hours that are known to have no probes. In an object store, a recent range takes two listings, and any
-    // other range takes six.
+    // If an earlier check found no probes, search only from an hour before that check. The shorter range is cheaper: in
+    // an object store, a recent range takes two listing requests, and any other range takes six.
     let since = watch.mesh_absent_at().map_or(i64::MIN, |at| at - HOUR).max(now - 24 * HOUR);
     let sql = format!(
         "select timestamp from pings where timestamp between {} and {} limit 1",

@@ -23,7 +23,7 @@ const ENTRIES: [Link; 10] = [
     Link { title: "Alerts", path: "/alerts" },
     MESH,
 ];
-/// The views behind the entry [`DASHBOARDS`].
+/// The views that share the entry [`DASHBOARDS`], and appear as tabs below it.
 const TABS: [Link; 3] =
     [DASHBOARDS, Link { title: "Reports", path: "/reports" }, Link { title: "Explore", path: "/explore" }];
 

@@ -1,7 +1,9 @@
-//! Streams a page as a sequence of parts. Each part is sent as soon as that part and all earlier parts are ready.
+//! Streams a page as a sequence of *parts*, which are pieces of HTML such as a card with a query's result. Each part is
+//! sent as soon as that part and all earlier parts are ready.
 //!
-//! Browsers render incrementally, so the frame appears at once, and no script is needed to fill in the parts. All parts
-//! are built concurrently. When the user leaves, unfinished parts are dropped, which cancels their queries.
+//! Browsers render incrementally, so the frame (the navigation and the heading) appears at once, and no script is
+//! needed to fill in the parts. All parts are built concurrently. When the user leaves, unfinished parts are dropped,
+//! which cancels their queries.
 use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -120,7 +122,8 @@ impl Page {
         self.parts.push(Part::Later(body.boxed()));
     }
 
-    /// Like [`Page::later`], but omits the card if the content is blank and no rows were missing.
+    /// Like [`Page::later`], but omits the card if the content is blank. If the content is blank but some rows could
+    /// not be read, the card is shown with a warning.
     pub(crate) fn if_any(
         &mut self,
         title: &'static str,
@@ -135,6 +138,7 @@ impl Page {
     /// waiting for `more`.
     pub(crate) fn if_empty(&mut self, more: impl Future<Output = Markup> + Send + 'static) {
         let Some(Part::Later(card)) = self.parts.last_mut() else { return };
+        // Split the card into two parts: the content without its closing tag, and then `more` with that tag.
         let whole = std::mem::replace(card, ready(String::new()).boxed()).shared();
         *card = whole.clone().map(|text| text.strip_suffix(CARD_END).unwrap_or(&text).to_owned()).boxed();
         let rest = async move { if block::is_empty(&whole.await) { more.await.into_string() } else { String::new() } };
@@ -169,6 +173,8 @@ impl IntoResponse for Page {
             format!("<!doctype html><html lang=\"en\">{head}{opened}")
         };
         chunks.push_back(frame.map(whole).boxed());
+        // The queries of all parts form one `Round`: they share one listing of the store, instead of each making its
+        // own.
         let round = Arc::default();
         for part in self.parts {
             chunks.push_back(match part {
@@ -182,7 +188,7 @@ impl IntoResponse for Page {
         let body = Body::from_stream(chunks.map(|chunk| Ok::<_, Infallible>(Bytes::from(chunk))));
         let headers = [
             (header::CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8")),
-            // Pages show current data, and their URLs contain SQL.
+            // Forbid caching: a cached page would show outdated data, and its URL can contain SQL.
             (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
         ];
         (self.status, headers, body).into_response()

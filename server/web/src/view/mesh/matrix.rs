@@ -1,8 +1,9 @@
 //! Computes the cells of the heat map from measurements, without any I/O. A cell belongs to a pair of a source and a
 //! target, each of which is a zone, a rack or a node.
 //!
-//! A pair without a value is classified by the reason: the source is silent, the pair is not probed, or the target is
-//! leaving.
+//! The source sends probes (test packets) to the target, and reports the results at a fixed interval. A cell without a
+//! value gives the reason: the source has stopped reporting, the source does not probe this target, or the target is
+//! leaving the mesh.
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The quantity that the heat map shows.
@@ -17,6 +18,7 @@ pub(super) enum Measure {
 }
 
 impl Measure {
+    /// Each measure, with its name in URLs, its title and its unit.
     pub(super) const ALL: [(Measure, &'static str, &'static str, &'static str); 3] = [
         (Measure::Loss, "loss", "packet loss", "%"),
         (Measure::Median, "p50", "median RTT", "ms"),
@@ -84,7 +86,8 @@ pub(super) struct Measured {
     pub(super) interval: i64,
 }
 
-/// A group counts as silent once its last report is this many intervals older than the newest report of any group.
+/// A zone, rack or node counts as silent once its last report is this many intervals older than the newest report in
+/// the map.
 const SILENT_INTERVALS: i64 = 4;
 
 /// The heat map's cells, with the same groups as rows and as columns.
@@ -103,6 +106,8 @@ impl Matrix {
         let interval = measured.iter().map(|pair| pair.interval).max().unwrap_or_default();
         let newest = measured.iter().map(|pair| pair.last).max().unwrap_or_default().min(end);
         let is_recent = |last: i64| newest - last < SILENT_INTERVALS * interval.max(1);
+        // Finds the time of the last probe for each source, or for each target. Probes within a zone or rack count only
+        // if that is the map's only measurement.
         let last_of = |of: fn(&Measured) -> &str| {
             let mut last: BTreeMap<&str, i64> = BTreeMap::new();
             for pair in measured.iter().filter(|pair| pair.source != pair.target || measured.len() == 1) {

@@ -1,4 +1,8 @@
-//! The Mesh page: a heat map of the probers' measurements between nodes, the faults found, and prober overhead.
+//! The Mesh page, which shows the health of the network between hosts.
+//!
+//! Each host, or *node*, runs a *prober*: a process that sends test packets to other nodes, and records packet loss and
+//! round-trip times in the table `pings`. The page has a heat map of these measurements, the faults that they point to,
+//! and the probers' overhead.
 //!
 //! | module | purpose |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! Recognizes the patterns in a heat map that Pingmesh operators look for. Rows are sources, and columns are targets:
+//! Recognizes the patterns of typical faults in a heat map of network measurements, after Microsoft's Pingmesh paper.
+//! Rows are sources, and columns are targets. Bad values are drawn red, good values green, and missing data white:
 //!
 //! ```text
 //!     a b c d
@@ -8,7 +9,7 @@
 //! d   . . X .
 //! ```
 //!
-//! This map gives "White row and red column": `c` is down.
+//! Here `c` reports nothing, and the others cannot reach `c`. The result is "White row and red column": `c` is down.
 use super::matrix::{Cell, Grade, Matrix, Measure};
 
 /// The fraction of the probed cells that must agree for a row, a column or the whole map to count as bad, good or

@@ -1,4 +1,7 @@
-//! The SQL of the heat map and of the probers' overhead.
+//! The SQL of the Mesh page's heat map, and of its tables of overhead.
+//!
+//! Each node runs a *prober*, which sends test packets to other nodes and waits for the replies. A row of `pings` sums
+//! up the probes from one `source` to one `target` in one interval.
 use super::matrix::Measure;
 use crate::request::RequestContext;
 use metlog_model::sql;
@@ -16,6 +19,7 @@ pub(super) const LEVELS: [(&str, &str, &str); 3] = [
     ("node", "nodes", ":side"),
 ];
 
+/// Returns the entry of [`LEVELS`] that the URL selects, which is racks by default.
 pub(super) fn level(request: &RequestContext) -> (&'static str, &'static str, &'static str) {
     let asked = request.get("by").unwrap_or("rack");
     LEVELS.into_iter().find(|(name, ..)| *name == asked).unwrap_or(LEVELS[1])
@@ -29,8 +33,9 @@ pub(super) fn selection(request: &RequestContext) -> Option<(&'static str, &str,
 
 /// Returns the SQL for the cells of the heat map.
 ///
-/// Loss from A to B combines the forward loss of A's probes with the reverse loss of B's probes. The reverse rows get a
-/// null timestamp, because only a node's own measurements show that the node is reporting.
+/// Packets from A to B are of two kinds: A's probes, and A's replies to B's probes. The loss from A to B therefore adds
+/// the `lost_forward` of A's rows (`there`) to the `lost_reverse` of B's rows (`back`, with source and target swapped).
+/// The rows of `back` get a null timestamp, so that B's measurements do not make A look as if it were still reporting.
 pub(super) fn heat_map(request: &RequestContext, group: &str, measure: Measure) -> String {
     let of = |side: &str| group.replace(":side", side);
     let kind = request.get("kind").map_or_else(String::new, |kind| format!(" and kind = {}", sql::string(kind)));

@@ -1,6 +1,9 @@
-//! The timeline of mesh faults. The built-in verdicts report divides time into windows. For each window it gives
-//! *verdicts*, each of which blames a subject (a node, a pair, a rack and so on) for a kind of fault. The timeline has
-//! one row for all windows with the same verdict and subject.
+//! The Mesh page's timeline of network faults.
+//!
+//! The built-in report `mesh-verdicts` divides time into windows. For each window it gives *verdicts*, each of which
+//! blames a *subject* for a kind of fault, such as "uplink packet loss at rack `r1`". The subject's *level* says
+//! whether it is a node, a pair of nodes, a rack and so on. The timeline has one row for all windows with the same
+//! verdict and subject.
 use crate::cell::time;
 use crate::part::block;
 use crate::part::scroll::ScrollTable;
@@ -44,7 +47,8 @@ pub(super) async fn part(request: RequestContext, pair: Option<(String, String)>
     let whole = timeline(&request, pair, request.range.start, window).await;
     let start = request.range.end - RECENT_MINUTES * 60_000_000;
     match whole {
-        // A long fault on all pairs can exceed a query's limits, just when the verdict is needed most.
+        // During a long fault between all nodes, the query can exceed its limits, just when the verdict is needed most.
+        // So fall back to the last few minutes.
         Err(error) if start > request.range.start => {
             let recent = timeline(&request, pair, start, 60).await?;
             Ok(html! {
@@ -134,6 +138,8 @@ fn course(request: &RequestContext, found: &Blamed, window: i64) -> Markup {
     }
 }
 
+/// Returns true if a verdict belongs on the page of the nodes `source` and `target`. Verdicts on anything larger than a
+/// node or a pair, such as a rack, always do.
 fn concerns(level: &str, subject: &str, source: &str, target: &str) -> bool {
     match level {
         "node" => subject == source || subject == target,
@@ -145,6 +151,7 @@ fn concerns(level: &str, subject: &str, source: &str, target: &str) -> bool {
     }
 }
 
+/// Returns the report's SQL for the time from `start`, in windows of `window` seconds.
 fn sql(request: &RequestContext, start: i64, window: i64) -> Result<String, ViewError> {
     let broken = || ViewError::new("the built-in verdicts report has no [alert] table");
     let rule =

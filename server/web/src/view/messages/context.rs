@@ -19,6 +19,7 @@ const STEP: usize = 50;
 const MOST: usize = 1_000;
 const HOUR: i64 = 3_600 * 1_000_000;
 
+/// The choices of which messages count as context: the value of the URL parameter `context`, and a label.
 const SCOPES: [(&str, &str); 3] = [("process", "same process"), ("logger", "same logger"), ("all", "all messages")];
 
 fn scope(request: &RequestContext) -> &'static str {
@@ -65,6 +66,7 @@ impl Side {
     }
 }
 
+/// Renders `message` among its neighbours, newest first.
 pub(super) async fn show(request: &RequestContext, search: &Search, message: &Message) -> Result<Markup, ViewError> {
     // Most log files have no process ID. Match the logger too, since the host alone would mix all programs on the host.
     let has_no_process = scope(request) == "process" && message.text("pid") == "0";

@@ -28,9 +28,11 @@ pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Mar
         facets::tokens(&request, &condition),
         facets::fields(&request, &condition, FIELDS_MAX)
     );
-    // Each message has exactly one service, so the total over services is the number of messages.
+    // Fields are counted only in the newest `SAMPLE` messages, so their counts are exact only if no more messages
+    // match. Each message has exactly one service, so the total over services tells how many do.
     let is_sample = !services.as_ref().is_ok_and(|all| !all.is_cut && all.total <= SAMPLE);
-    // In a few files, many columns are the same in every line.
+    // On a server that only shows a few log files, many columns have the same value in every line. Hide such columns
+    // and fields, because filtering by them would change nothing.
     let total = services.as_ref().map_or(0, |all| all.total);
     let is_constant =
         |facet: &Facet, rows: u64| request.site.watch.has_only_logs() && facet.distinct == 1 && facet.total == rows;

@@ -188,8 +188,8 @@ pub(super) fn severity(number: &str) -> Markup {
     }
 }
 
-/// Renders a payload for a list. A multi-line payload is reduced to the key lines and the first line that matches the
-/// filter.
+/// Renders a payload for a list. A multi-line payload is reduced to its first line, the last exception of a stack
+/// trace, and the first line that matches the filter.
 fn payload(text: &str, filter: &Filter) -> Markup {
     if !has_lines(text) {
         return found(text.trim_end_matches(['\r', '\n']), filter);

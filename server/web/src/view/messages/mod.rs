@@ -1,7 +1,14 @@
 //! The Logs page: a search box, a histogram, the most frequent values of fields, and the matching messages.
 //!
-//! `histogram`, `fields`, and either `rows` or `patterns` are the page's parts, each with separate queries. `row` is
-//! the page of one message with its context, and `message` has the type that all of these share.
+//! | module | purpose |
+//! |---|---|
+//! | `histogram` | the chart of counts over time |
+//! | `fields`, `facets` | the sidebar of frequent values, and its queries |
+//! | `rows`, `patterns` | the matching messages, one by one or grouped by similar text |
+//! | `row`, `context` | the page of one message, and the messages around it |
+//! | `message`, `prefix`, `lookup` | read and render messages for all of these |
+//! | `selection` | the messages behind a report's chart |
+//! | `of_trace` | the messages of a trace |
 mod context;
 mod facets;
 mod fields;

@@ -18,7 +18,8 @@ static TIME: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!(r"^\[?{date}{clock}{zone}(?:(?: [0-9]{{4}})?\][ \t]*|[ \t]+)(?:[-|] +)?"))
         .expect("a constant pattern is valid")
 });
-/// Matches a level in capitals or brackets, after any thread, process or logger. "Error" may begin a sentence.
+/// Matches a level in capitals or brackets, after any thread, process or logger. A plain "Error" does not match,
+/// because it may be the first word of a sentence.
 static LEVEL: LazyLock<Regex> = LazyLock::new(|| {
     let names = Vec::from_iter(Severity::NAMES.iter().flat_map(|(_, names)| names.iter().copied())).join("|");
     let level = format!(r"\[ *((?i:{names})) *\]:?|({})[: \t]", names.to_uppercase());
@@ -26,7 +27,9 @@ static LEVEL: LazyLock<Regex> = LazyLock::new(|| {
         .expect("a constant pattern is valid")
 });
 
-/// Removes a leading time if it can be `at` in some zone, and a leading level if it names `severity`.
+/// Removes a leading time if it can be `at` (µs since 1970), and a leading level if it names `severity`.
+///
+/// The line's time zone is unknown, so the time counts as `at` if the two differ by a multiple of [`ZONE_STEP`].
 pub(super) fn without_prefix(line: &str, at: i64, severity: Option<Severity>) -> String {
     let without_time = |text: &str| {
         let found = TIME.captures(text)?;

@@ -128,7 +128,7 @@ pub(super) fn table(request: &RequestContext, search: &Search, messages: &[Messa
     let mut columns = columns(request);
     let has_severity = columns.contains(&"severity");
     let cell = |message: &Message, column: &str| message.show(column, &search.filter, has_severity);
-    // An empty column leaves its room to the message.
+    // Leave out the columns that are empty in every row, so that the payload gets more room.
     columns.retain(|column| *column == "payload" || messages.iter().any(|message| !cell(message, column).0.is_empty()));
     let table = ScrollTable::new("Messages", "data list").caption("Messages, newest first").texts(["time"]);
     let headings = columns.iter().map(|&column| visible(if column == "payload" { "message" } else { column }));

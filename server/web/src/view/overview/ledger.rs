@@ -13,12 +13,14 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
     let ledger = &status.ledger;
     let senders = || request.link("/explore", &[("sql", SENDERS_WITH_LOSSES)]);
     let loss = |name, count, unit, meaning, link: String| Loss { name, count, unit, meaning, link, is_wait: false };
+    // Messages that leave the flow without being lost, because they are waiting or were filtered out on purpose.
     let wait = |name, count, meaning, link| Loss { is_wait: true, ..loss(name, count, "messages", meaning, link) };
     let accepted = ledger.received.saturating_sub(ledger.rejected + ledger.filtered() + ledger.dropped);
     let stages = [
         Stage {
             name: "Created",
-            // The number of messages in a datagram that never arrived is unknown.
+            // The number of messages in a datagram that never arrived is unknown, so show a total only if every
+            // datagram arrived.
             count: (ledger.lost == 0 && ledger.dropped_by_kernel == 0)
                 .then_some(ledger.received + ledger.dropped_by_clients),
             meaning: "as reported by clients",

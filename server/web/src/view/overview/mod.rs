@@ -104,7 +104,9 @@ async fn show(library: Library, request: RequestContext, headers: HeaderMap) -> 
 }
 
 /// Returns a copy of the request. If the time range ends now and is at least an hour long, widens it to whole minutes.
-/// The stored object in which a range begins must be read again whenever the start moves, and rounding moves the start
+///
+/// The stored object in which the range begins counts only in part, so its result can be reused only while the start
+/// stays the same. A range such as "the last hour" has a new start at every refresh. After rounding, the start moves
 /// only once a minute.
 fn by_whole_minutes(request: &RequestContext) -> RequestContext {
     let mut request = request.clone();
@@ -125,11 +127,13 @@ fn add_state(
     listeners: fleet::PendingStatus,
     health: Option<&Health>,
 ) {
-    // A server without a listener counts as healthy, since only the other listeners can lose messages.
+    // A server without a listener receives no messages and so cannot lose any. Give it a healthy status, which leaves
+    // the banner to the state of the other listeners.
     let status = status.unwrap_or_else(|| Snapshot { ok: true, ..Snapshot::default() });
     let is_allowed = !request.rights.is_restricted();
     let banner = is_allowed.then(|| state::Banner::read(request.clone(), status, listeners).boxed().shared());
-    // Show pipeline trouble first and without waiting for a query, because the trouble may be why services look silent.
+    // The banner appears at one of two places. If the pipeline itself has a problem, the banner comes first and waits
+    // for no query, because that problem may be why services look silent. Otherwise it follows the incidents.
     if let Some(banner) = banner.clone() {
         page.when_ready(banner.map(|banner| html! { @if banner.is_urgent() { (banner.show(true)) } }));
     }
@@ -166,6 +170,7 @@ async fn pipeline(request: RequestContext) -> Page {
     page
 }
 
+/// Adds the Pipeline page's cards, as far as this server has the data and the user may see it.
 fn add_pipeline(page: &mut Page, request: &RequestContext, listeners: fleet::PendingStatus) {
     let live = request.site.live.clone().filter(|_| !request.rights.is_restricted());
     if let Some(live) = &live {

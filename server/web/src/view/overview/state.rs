@@ -1,5 +1,9 @@
 //! The status banner: one word for the pipeline's state and, for each problem, what is wrong, since when, and where to
 //! read more.
+//!
+//! The *pipeline* is the path of messages from clients through listeners into the warehouse. The problems come from
+//! this server's listener, the other listeners (the *fleet*), the warehouse and the alerts. Losses are read from each
+//! listener's *ledger*, its counts of what became of the messages.
 use super::fleet::PendingStatus;
 use crate::cell::{time, to_the_second};
 use crate::live::Snapshot;
@@ -97,6 +101,8 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
     let of_warehouse = |what| Wrong { what, since: None, read: ("#warehouse", "Warehouse") };
     wrong.extend(watch.warehouse().borrow().warnings().into_iter().map(of_warehouse));
     wrong.extend(watch.merging().loss_warning().map(of_warehouse));
+    // Report each kind of loss once: as the fleet's total if other listeners have such losses too, and otherwise as
+    // this listener's count.
     for ((count, noun, what, read), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total)) {
         if total > count && fleet.listeners.len() > usize::from(request.site.live.is_some()) {
             wrong.push(in_fleet(format!("across all listeners, {} {what}", counted(total, noun))));
@@ -138,7 +144,8 @@ impl Banner {
     pub(super) async fn read(request: RequestContext, status: Snapshot, fleet: PendingStatus) -> Banner {
         let late =
             || FleetStatus::new(Vec::new(), Some("the state of the other listeners is not known yet".to_owned()));
-        // Refresh the silences, which otherwise happens only if a receiver is configured.
+        // Silenced alerts are not listed, so load the current silences if any alert fires. They are otherwise reloaded
+        // only on a server that has a receiver for notifications.
         let silences = async {
             let fires = |rule: &Seen| rule.alerts.iter().any(|alert| alert.phase == Phase::Firing);
             if let Some(alerts) = request.site.alerts.as_ref().filter(|alerts| alerts.seen().iter().any(fires)) {
@@ -157,7 +164,8 @@ impl Banner {
         self.state == Some(State::Losing) || self.wrong.iter().any(|wrong| wrong.read.0 != ALERTS)
     }
 
-    /// Renders the banner, which says "Good" only if the services are healthy too.
+    /// Renders the banner, which says "Good" only if the services are healthy too. If only the pipeline is known to be
+    /// healthy, the word is "Intake".
     pub(super) fn show(&self, are_services_well: bool) -> Markup {
         let Banner { request, state: Some(state), wrong } = self else { return html! {} };
         let link = |place: &str| request.link(if place == ALERTS { "/alerts" } else { super::PIPELINE }, &[]) + place;

@@ -1,5 +1,8 @@
 //! The Volume page: the loggers and patterns that take the most bytes, each with a rule that would drop them, and
 //! counts of what existing rules have dropped.
+//!
+//! A *pattern* is a message's text with numbers, IDs and addresses masked, such as `took <*>`. A *rule* is a
+//! `[[rules]]` entry in the listeners' configuration, which the page prints for the user to copy.
 mod read;
 
 use crate::part::bars::track;

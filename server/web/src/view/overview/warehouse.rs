@@ -1,5 +1,8 @@
 //! The card that shows how much the warehouse holds, and how far the merging of small objects into larger ones lags
 //! behind.
+//!
+//! Listeners write many small objects, the *originals*. The *compactor* periodically merges these into larger objects,
+//! deletes expired ones, and records the status that the card shows.
 use crate::part::scroll::ScrollTable;
 use crate::text::visible;
 use maud::{Markup, html};
@@ -8,7 +11,7 @@ use metlog_model::time::Hour;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_reports::number::{bytes, grouped, span, with_unit};
 
-/// Renders the card, or nothing before the first pass of a compactor. `now` is in µs.
+/// Renders the card, or nothing if no compactor has recorded a status yet. `now` is in µs.
 pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> Markup {
     let tables: Vec<_> = status.used_tables().collect();
     let warnings: Vec<String> = merging.loss_warning().into_iter().chain(status.warnings()).collect();

@@ -4,8 +4,11 @@ use crate::part::durations;
 use crate::query::ViewError;
 use metlog_model::table::Table;
 
-/// Returns a function that writes the query of [`durations::of_spans`] for the access log lines that meet a condition.
-/// The lines are grouped by the SQL expression `by`, which becomes the column `subject`.
+/// Returns a function that takes an SQL condition, and writes the query for the count, errors and duration percentiles
+/// of the matching access log lines. The lines are grouped by the SQL expression `by`, which becomes the column
+/// `subject`.
+///
+/// The query presents the lines as a table named `spans`, so that [`durations::of_spans`] can compute the totals.
 pub(super) fn totals(by: &str) -> Result<impl Fn(&str) -> String, ViewError> {
     let requests = filter(Table::Messages, ACCESSES)?.to_sql();
     let failed = filter(Table::Messages, FAILED_ACCESSES)?.to_sql();

@@ -1,5 +1,8 @@
-//! Counts what each version of each service sent in the time range and the period before. The lists of deploys and
-//! versions share one pass over each table. A *sender* here is one version of a service in one environment.
+//! Counts what each version of each service sent, in the time range and in the period before. Deploys are found by
+//! comparing these counts.
+//!
+//! A *sender* here is one version of a service in one environment. The cards of deploys and of versions need the same
+//! counts, so they share one query for messages and one for spans.
 use super::service::{ERRORS, filter};
 use crate::part::measure::with_lead_up;
 use crate::query::periods::over;
@@ -14,18 +17,22 @@ use metlog_reports::range::{Micros, Range};
 use metlog_reports::version;
 use serde::Deserialize;
 
-/// Each period is split into about this many buckets, to tell steady senders from senders with bursts.
+/// Each period is split into about this many time buckets. The number of buckets that have rows tells whether a sender
+/// is steady or sends in bursts, and so how long a silence must last before that version counts as stopped.
 const BUCKETS: i64 = 60;
 
 /// A result row: what one version of a service sent in one period.
 #[derive(Deserialize)]
 struct Sent {
+    /// 0 for the time range, and 1 for the period before.
     period: usize,
+    /// The service's name.
     owner: String,
     environment: String,
     version: String,
     n: f64,
     errors: f64,
+    /// The number of time buckets that have rows.
     buckets: i64,
     earliest: Micros,
     latest: Micros,
@@ -48,7 +55,8 @@ impl Senders {
 
     pub(super) async fn get(&self) -> Result<Vec<Sender>, ViewError> {
         let rows = self.rows.clone().await?;
-        // Report a partial result again, because the shared query reports only to the card that happened to run it.
+        // If rows are missing, make the calling card show a warning. The query itself warns only the card that happened
+        // to run it.
         crate::partial::note(rows.partial.as_deref());
         let senders = rows.parse::<Sent>()?.into_iter().map(|sent| {
             let Sent { period, owner, environment, version, n, errors, buckets, earliest, latest } = sent;
@@ -92,7 +100,8 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    /// Covers the time range and the period immediately before. A gap between the two periods could hide a deploy.
+    /// Prepares the queries for the time range and the period immediately before. The usual period of comparison is not
+    /// used, because it need not adjoin the range, and a deploy in the gap would be missed.
     pub(super) fn new(request: &RequestContext, service: Option<&str>) -> Activity {
         let periods = &with_lead_up(&request.range);
         Activity {

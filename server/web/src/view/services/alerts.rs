@@ -1,4 +1,7 @@
-//! The card of a service's alerts: alerts whose labels name the service, and rules whose query or parameters do.
+//! The card of a service's alerts.
+//!
+//! An active alert is listed if its labels name the service. If the labels name no service at all, the alert is listed
+//! if its rule's SQL or parameters name this one. Such a rule also gets a row while it has no active alert.
 use super::service::{Service, is_under};
 use crate::part::alert::report_link;
 use crate::part::alert::{self, labels};
@@ -46,8 +49,8 @@ fn rule_names(rule: &Rule, service: &str) -> bool {
 fn belongs(alert: &Alert, service: &str) -> Option<bool> {
     let label = |name: &str| alert.labels.get(name).map(String::as_str);
     let mut tags = Vec::from_iter(OWNER_TAGS.into_iter().filter_map(|tag| Some((tag, label(tag)?))));
-    // In PromQL, `job` is the service's name, after the namespace if there is one. This match only selects alerts to
-    // list, and grants no permission.
+    // PromQL's label `job` has the form `service` or `namespace/service`, so try both readings. A wrong guess is
+    // harmless: the match only selects alerts to list, and grants no permission.
     let jobs = label("job").into_iter().flat_map(|job| [job, job.rsplit('/').next().unwrap_or(job)]);
     tags.extend(jobs.chain(label("service_name")).map(|name| ("service", name)));
     let is_named = !tags.is_empty();

@@ -1,5 +1,5 @@
-//! The cards of a service's errors. Error messages are grouped by exception or else by pattern, and failed spans by
-//! exception and name.
+//! The cards of a service's errors. Error messages are grouped by exception or else by pattern (the text with numbers
+//! and IDs masked), and failed spans by exception and name.
 mod read;
 
 use super::one::Data;

@@ -21,7 +21,8 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
         return Ok(html! {});
     }
     let measures = LOSS_COUNTERS.map(|name| {
-        // A period's count can be negative, if a datagram that the previous period counted as lost arrives late.
+        // A datagram that arrives after it was counted as lost is subtracted again, possibly in the next period. That
+        // period's count can then be negative, so show at least 0.
         let values = totals.get(name).copied().unwrap_or_default().map(|period| Some(period.count.max(0.0)));
         Measure { unit: Unit::Count, values, links: service.metric_links("counter", name) }
     });

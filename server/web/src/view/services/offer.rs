@@ -1,5 +1,7 @@
-//! The links "Alert on this" and "Add to dashboard" below a service's charts, and the chart descriptions that the links
-//! save.
+//! The links "Alert on this" and "Add to dashboard" below a service's charts.
+//!
+//! Each link opens a form that is filled in with a *description* of the chart: keys and values such as `of=spans` and
+//! `measure=rate`, from which the chart's query can be built again.
 use super::service::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS, Service, Source};
 use crate::part::save::{self, described};
 use crate::query::ViewError;
@@ -43,6 +45,7 @@ pub(super) fn of_chart(
     };
     let panel = fields("p50,p95,p99")?;
     let mut alert = fields("p95")?;
+    // The alert form suggests a threshold: the usual value times `factor`, kept between `min` and `max`.
     let (comparison, suggestion) = match subject {
         Subject::Traffic => ("<=", Suggestion::new(0.25)),
         Subject::RequestTime => (">", Suggestion::new(2.0)),
@@ -54,6 +57,7 @@ pub(super) fn of_chart(
     Ok(links(&service.request, &described::borrowed(&panel), &described::borrowed(&alert)))
 }
 
+/// Returns the description of one chart. `percentiles` lists the lines of a chart of request time, as in `p50,p95`.
 fn describe(service: &Service, source: Option<&Source>, subject: Subject, percentiles: &str) -> Keys {
     let rows = |more: &str| Keys::default().with("filter", &service.rows(more));
     let spans = || rows(REQUESTS).with("of", "spans").with("scaled", "true");

@@ -1,4 +1,7 @@
 //! The page of one service. Lays out the cards, and holds the queries that several cards share.
+//!
+//! Totals are read for two periods, the time range and the previous period, so that each number can be shown with its
+//! change.
 use super::health::Health;
 use super::service::{REQUESTS, Service, Source};
 use super::summary::{Requests, Summary, TITLES};
@@ -40,8 +43,12 @@ pub(super) struct Data {
 }
 
 impl Data {
-    /// Returns the service's requests from the best source: the timer named in the URL, or else request spans, the
-    /// access log or the likeliest timer. A timer replaces spans that are only a sample.
+    /// Returns the totals of the service's requests, from the first of these sources that exists:
+    ///
+    /// - the timer metric that the URL names;
+    /// - the spans that serve a request, unless they are only a sample and a timer has counted far more requests;
+    /// - the lines of an access log;
+    /// - the timer that most likely measures requests.
     pub(super) async fn requests(&self) -> Result<Option<Requests>, ViewError> {
         let (metrics, has_spans) = try_join!(self.metrics.get(), self.has_spans())?;
         let mut timers = metrics.of_kind("timer");
@@ -108,11 +115,13 @@ pub(super) fn page(service: Service) -> Page {
     page
 }
 
-/// Renders the card of users, or nothing unless `has_spans` says correctly whether the service has spans. The page
-/// calls this at two positions, once with each value, so that the card appears at only one.
+/// Renders the card of users at one of its two possible positions on the page. With `has_spans`, the card is rendered
+/// only for a service that has spans, and otherwise only for a service that has none.
+///
+/// The page is laid out before any query has run, so it calls this function at both positions, once with each value.
 async fn users_if(data: Data, has_spans: bool) -> Result<Markup, ViewError> {
-    // Discard errors and partial warnings here, or the card would appear at both positions. Other cards report
-    // unreadable spans.
+    // Discard this check's error and its warning of missing rows. Either would count as content, and make the card
+    // appear at both positions. Other cards report unreadable spans.
     let (found, _) = crate::partial::collect(data.has_spans()).await;
     if found.unwrap_or(false) != has_spans {
         return Ok(html! {});

@@ -1,4 +1,5 @@
-//! The card with the standard metrics of a service's runtime and hosts.
+//! The card with charts of well-known metrics of a service's runtime and hosts, such as CPU, memory and garbage
+//! collection. `standards` lists these metrics, and `read` finds those that the service has sent.
 mod read;
 mod standards;
 
@@ -25,6 +26,8 @@ async fn chart(service: &Service, Found { standard, keys }: Found) -> Result<Mar
     let request = &service.request;
     let look = Look { style: Style::default().or_unit(standard.unit), ..Look::default() };
     let drawn = chart_kinds::draw(request, &Description::from_keys(&keys)?, &look).await?;
+    // Prepare the link "Alert on this". `trouble` is the multiple of the usual value at which the alert should fire,
+    // and is below 1 if low values are bad.
     let comparison = if standard.trouble < 1.0 { "<" } else { ">" };
     // A ratio never exceeds 1, so cap the suggested threshold below that.
     let suggestion = Suggestion { factor: standard.trouble, min: None, max: (standard.unit == "ratio").then_some(0.9) };

@@ -22,7 +22,8 @@ pub(super) fn is_under(name: &str, service: &str) -> bool {
     metlog_read::service::rules().of_series(name, []).any(|owner| owner == service)
 }
 
-/// A service, with the request and the two periods that the service is viewed in.
+/// A service as one page shows it. `periods` has the page's time range, and the previous period that it is compared
+/// with.
 #[derive(Clone)]
 pub(super) struct Service {
     pub(super) request: RequestContext,

@@ -1,6 +1,10 @@
 //! Computes a service's traffic, errors and latency, for the list of services and for the tiles on the service's page.
 //!
 //! *Error rate* always means the share of requests that failed. Messages are only counted.
+//!
+//! A service's requests are counted from one *source*: its spans, its access log, or a timer metric. A metric *has
+//! statuses* if its name or tags tell which requests failed. Each total is kept for the time range and for the previous
+//! period.
 use super::service::{ERRORS, Service, Source};
 use super::totals::{ByName, Totals};
 use crate::part::measure::{Measure, Periods, Unit};
@@ -17,8 +21,8 @@ pub(super) const REQUEST_TITLES: [&str; 7] =
 pub(super) const TITLES: [&str; 7] =
     ["requests", "request rate", "error rate", "p95", "p99", "messages", "error messages"];
 
-/// The totals of a service's requests, taken from request spans, or else an access log, or else a timer. A timer also
-/// replaces spans that are only a sample.
+/// The totals of a service's requests. Spans are the preferred source, then an access log, then a timer; but see
+/// [`Requests::or_more_complete`].
 #[derive(Debug, Clone)]
 pub(super) struct Requests {
     pub(super) source: Source,
@@ -58,8 +62,11 @@ impl Requests {
         requests
     }
 
-    /// Returns `timed` instead of these spans if the timer's name suggests requests, its failures are known, and it has
-    /// far more samples than there are spans.
+    /// Returns the requests from a timer, `timed`, if `self` comes from spans that are only a sample. Otherwise returns
+    /// `self`.
+    ///
+    /// The timer wins only if its name suggests requests, it tells which requests failed, and it has far more samples
+    /// than there are spans.
     pub(super) fn or_more_complete(self, timed: Option<Requests>) -> Requests {
         let is_better = |timed: &Requests| {
             let is_named_so = matches!(&timed.source, Source::Timer(name) if is_of_requests(name));
@@ -68,6 +75,7 @@ impl Requests {
         timed.filter(|timed| self.source == Source::Spans && is_better(timed)).unwrap_or(self)
     }
 
+    /// Returns true if the number of failed requests is known.
     pub(super) fn tells_failures(&self) -> bool {
         !matches!(self.source, Source::Timer(_)) || has_statuses(&self.totals) || !self.counters.is_empty()
     }
@@ -114,6 +122,7 @@ pub(super) fn add_failures(timed: &mut Periods<Totals>, counted: &Periods<Totals
     }
 }
 
+/// The totals of a service's requests and messages. Each is `None` if the service has none.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Summary {
     pub(super) requests: Option<Requests>,

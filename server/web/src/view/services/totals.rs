@@ -25,8 +25,10 @@ fn percentiles(of: impl Fn(f64) -> String) -> String {
     PERCENTILES.map(|(name, fraction)| format!("{} as {name}", of(fraction))).join(", ")
 }
 
-/// Returns the select list that totals rows with the columns `count`, `samples`, `sketch`, `unit` and `has_failed`. The
-/// percentiles are null unless all rows have the same unit of time.
+/// Returns the SQL select list that sums up rows of metrics into the columns of a [`Group`].
+///
+/// The input must have the columns `count`, `samples`, `sketch`, `unit` and `has_failed`. Sketches in different units
+/// cannot be merged, so the percentiles are null unless all rows have the same unit of time.
 pub(super) fn of_sketches() -> String {
     let each = "coalesce(unit_ms(unit), 0.0)";
     let ms = format!("case when min({each}) = max({each}) then nullif(max({each}), 0.0) end");
@@ -136,10 +138,12 @@ enum Subject {
     Name(String),
 }
 
-/// A row of a query for totals. [`Rows`] says which queries have `route`, `kind` and `seconds`.
+/// A row of a query for totals. [`Rows`] says which queries have `route`, `kind` and `seconds`, and [`Totals`] explains
+/// the numbers, of which `n` is the count.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Group {
+    /// The index of the row's range, which is normally 0 for the page's time range and 1 for the previous period.
     pub(super) period: usize,
     subject: Option<Subject>,
     pub(super) route: String,
@@ -189,8 +193,9 @@ impl Groups {
         self.by(Group::time)
     }
 
-    /// Returns the totals of metrics by bucket. A flush window that is longer than a bucket is spread evenly over the
-    /// buckets up to the window's end.
+    /// Returns the totals of metrics for each time bucket of a chart. A flush window that is longer than a bucket is
+    /// spread evenly over the buckets up to the window's end. For example, a window of 60 s with 600 requests adds 100
+    /// to each of six buckets of 10 s.
     pub(super) fn by_window(&self, calendar: Calendar, bucket_seconds: i64) -> BTreeMap<i64, Periods<Totals>> {
         let mut groups: BTreeMap<i64, Periods<Totals>> = BTreeMap::new();
         for row in &self.rows {

@@ -22,7 +22,7 @@ const BUCKETS: i64 = 60;
 
 pub(super) fn bucket_seconds(request: &RequestContext) -> i64 {
     match request.range.bucket_seconds(BUCKETS) {
-        // Buckets shorter than statsd's usual flush window would be empty.
+        // Metrics from statsd are usually stored every 10 s, so most shorter buckets would be empty.
         ..10 => 10,
         // Rollups (precomputed aggregates) can give percentiles only for whole hours, so round half an hour up.
         1_800 => 3_600,
@@ -53,6 +53,7 @@ type Line =
 
 const MESSAGES: &str = "messages";
 
+/// The title, unit, quantity and lines of each chart.
 const CHARTS: [(&str, &str, Subject, &[Line]); 4] = [
     (
         "Traffic",
@@ -104,7 +105,8 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
             let series = if series.iter().all(|link| *link == all) { Vec::new() } else { series };
             let offers = offer::of_chart(&service, buckets.source.as_ref(), subject, title)?;
             let note = note(&service, buckets.source.as_ref(), subject, &chart).await?;
-            // Mark incomplete buckets only in the chart of a count. Rates and percentiles are not too low there.
+            // The time range can cover only part of the first and last bucket. That makes a count too low, but not a
+            // rate or a percentile, so mark these buckets only in the chart of error messages.
             let request = &service.request;
             let cut = block::cut_ends(request, request.range.start, &chart.times, bucket_seconds(request));
             let cut = cut.map(|is_cut| is_cut && subject == Subject::ErrorMessages);
@@ -181,13 +183,15 @@ async fn read(data: Data) -> Result<Buckets, ViewError> {
 /// Reads the totals of the series that match a filter, by bucket.
 async fn by_window(service: &Service, filter: String) -> Result<BTreeMap<i64, Periods<Totals>>, ViewError> {
     let request = &service.request;
+    // A metric's timestamp is the end of the interval that the row sums up. Step back a little, so that an interval
+    // that ends exactly on a bucket's boundary counts for the earlier bucket.
     let by = bucket(request, "timestamp - interval '1 microsecond'");
     let groups = Rows::Metrics(filter).totals(request, &service.periods, &by).await?;
     Ok(groups.by_window(request.calendar(), bucket_seconds(request)))
 }
 
-/// Builds a chart, and returns the number of current series too. The previous period's series follow if that period has
-/// data.
+/// Builds a chart with a series for each line that has data in the time range or the previous period. If the previous
+/// period has data, a second series follows for each line. Also returns the number of series in the first set.
 fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize) {
     let request = &service.request;
     let range = &service.request.range;
@@ -197,8 +201,8 @@ fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize)
     let shift = request.shift().in_buckets(bucket_seconds(request));
     let start_in =
         |period: usize, at: i64| if period == 0 { Some(at) } else { shift.bucket(bucket_seconds(request), at) };
-    // A period can cover only part of the first and last bucket. Less than half a bucket gives no rate, which would be
-    // erratic.
+    // Returns the seconds of a bucket that lie within the period, by which a count is divided to get a rate. Returns
+    // `None` if that is less than half the bucket, because the rate would be erratic.
     let seconds = |period: usize, at: i64| {
         let within = &service.periods[period];
         let covered = calendar.end(bucket_seconds(request), at).min(within.end).min(request.now) - at.max(within.start);

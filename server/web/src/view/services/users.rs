@@ -36,6 +36,8 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, View
     let end = request.range.end.min(request.now);
     let last_week = shifted(midnight(end - 1), 1 - DAYS_MIN);
     let days = pinned(midnight(request.range.start.max(end - DAYS_MAX * DAY)).min(last_week), end);
+    // Find the field that identifies a user. If the user has not asked for the count, first estimate the number of
+    // messages in `days` from the rate in the time range, and show only the form if there are too many.
     let field = match request.get("user") {
         Some(field) => field,
         None if is_asked_for => read::user_field(&service, &days).await?.unwrap_or(read::FIELDS[0]),

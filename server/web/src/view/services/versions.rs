@@ -47,8 +47,8 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
     if versions.is_empty() {
         return Ok(html! {});
     }
-    // Versions that ended before the range come last, ordered by their end. Their start says little, since they might
-    // have started before both periods.
+    // Put the latest version first. Versions that sent in the time range are ordered by their first row. Versions that
+    // ended earlier follow, ordered by their last row, because their true start may lie before the data that was read.
     versions.sort_by_key(|(_, seen)| std::cmp::Reverse((seen.last.min(request.range.start), seen.first)));
     let both = [pinned(service.periods[1].start, request.range.end)];
     let requests = match spans.iter().any(|it| !it.version.is_empty()) {
@@ -81,7 +81,8 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
             (of_spans(Unit::Milliseconds, |of| of.durations[0], "", "longest").cell_against("Previous version"))
             (of_spans(Unit::Milliseconds, Totals::p95, "", "longest").cell_against("Previous version"))
             (of_messages(Unit::Count, |of| of.errors).alone().cell())
-            // A version that was already sending at the start of the data that was read has probably sent earlier too.
+            // The data begins at `lead_up.start`. If a version's first row follows within one of the version's normal
+            // pauses, the version was probably running before, so add "or earlier" to that time.
             @let is_older = silence(seen).is_some_and(|silence| seen.first - lead_up.start <= silence);
             td.t { (to_the_second(seen.first)) @if is_older { " " span.note { "or earlier" } } }
             td.t { (to_the_second(seen.last)) }

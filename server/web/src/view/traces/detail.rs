@@ -16,8 +16,8 @@ const EVENTS_MAX: usize = 500;
 /// The most attributes or links in one list.
 const LISTED_MAX: usize = 500;
 
-/// Renders the details. `span` is the span as sent, and `outlined` is the span as drawn, which can be shifted for clock
-/// skew.
+/// Renders the details. `span` is the complete span as it was sent. `outlined` is the reduced copy that the trace's
+/// timeline (the waterfall) draws, whose times may be corrected for clock skew.
 pub(super) fn show(
     request: &RequestContext,
     outlined: &Span,
@@ -27,7 +27,8 @@ pub(super) fn show(
     logs: &Logs,
 ) -> Markup {
     let trace_start = view.start;
-    // In a long trace, the parent can be on another page of the waterfall.
+    // In a long trace, the parent can be on another page of the waterfall. The link must then load the page with the
+    // parent, and not only jump to an anchor.
     let is_windowed = view.is_stored && view.rows.len() > ROWS;
     let of_parent = is_windowed.then(|| request.here_with(&[("span", &span.parent_id.to_string()), ("at", "")]));
     let warnings: Vec<&String> = outlined.warnings.iter().chain(&span.warnings).collect();

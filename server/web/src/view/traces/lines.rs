@@ -1,5 +1,5 @@
-//! The lines below a span's row in the waterfall: the span's messages and exceptions. A failed span without exceptions
-//! gets a line with the reason for the failure.
+//! The lines of text below a span's row in the waterfall (the timeline of a trace): the span's log messages and
+//! exceptions. A failed span without exceptions gets a line with the reason for the failure.
 use super::format;
 use crate::request::RequestContext;
 use crate::text::{self, headline};

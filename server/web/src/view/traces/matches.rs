@@ -1,5 +1,8 @@
 //! Reads the matches of a trace search: one page of traces, and a chart of all matches. The chart is needed because one
 //! page can cover only seconds of the time range.
+//!
+//! A search normally has conditions on spans, and the chart counts the matching spans. If the search limits the
+//! duration of the whole trace, the chart counts traces instead.
 use super::traces;
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series};

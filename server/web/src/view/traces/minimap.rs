@@ -1,5 +1,7 @@
-//! Draws a minimap of the whole trace, with a sample of the rows as lines, and marks for the visible rows and the
-//! zoomed time.
+//! Draws a small overview of a whole trace, above the waterfall (the timeline with a row for each span).
+//!
+//! The waterfall shows only [`ROWS`] rows at a time, and can be zoomed in time. The minimap draws spans as thin lines,
+//! and marks the rows and the time that the waterfall shows.
 use super::colour;
 use super::waterfall::{ROWS, View, number};
 use crate::request::RequestContext;

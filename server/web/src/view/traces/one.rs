@@ -57,6 +57,8 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
     page
 }
 
+/// Loads the trace's outline (its spans without attributes, events or links), and lays it out. Returns `None` if the
+/// trace is not found.
 async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, View)>, ViewError> {
     let Some(mut outline) = traces(request)?.outline(id).await? else { return Ok(None) };
     let is_moved = request.get("skew") == Some("on");
@@ -70,6 +72,8 @@ async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, 
     Ok(Some((outline, view)))
 }
 
+/// Adds the header and the selected view to the page. `partial::collect` runs a future, and also returns the reason if
+/// its queries could not read all rows.
 async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, view: View) {
     // Show the spans even if the trace's messages cannot be read.
     let (logs, of_logs) = partial::collect(Logs::read(request, &outline.trace)).await;

@@ -6,8 +6,8 @@ use metlog_incidents::Peer;
 use metlog_model::time::{MINUTE, SECOND};
 use metlog_reports::range::Range;
 
-/// The approximate number of buckets in a range. Each bucket supplies one sample call, which shows whether a host is
-/// really a service.
+/// The approximate number of time buckets in a range. A host that is called may really be a traced service. To find
+/// out, a few calls to the host, each from another bucket, are looked up in their traces.
 const BUCKETS: i64 = 16;
 
 /// Returns the peers in a time range that are not services. `caller` limits the result to one service's peers.

@@ -106,7 +106,8 @@ pub(super) async fn show(request: RequestContext) -> Page {
     // The results are sent first so that they do not wait for the chart, which the style sheet moves above them.
     page.begin("found-traces");
     page.later("Results", results(request.clone(), matches.clone()));
-    // The hints for an empty result count spans, and a limit on a whole trace's duration cannot be applied to spans.
+    // If nothing is found, add hints on why. The hints come from counts of spans, so a search that limits the duration
+    // of whole traces gets none.
     if let Some(search) = wanted(&request).ok().filter(|search| !search.has_trace_duration()) {
         let others = Search { filter: None, from: 0, until: u64::MAX, ..search }.condition();
         page.if_empty(Searched::new(&request, Table::Spans, "filter").and(others).explain());
@@ -177,8 +178,8 @@ async fn form(request: RequestContext) -> Result<Markup, ViewError> {
     })
 }
 
-/// Renders links that save a count of the matching spans. A search by trace duration gets none, because a filter on
-/// spans cannot express that limit.
+/// Renders the links that save the number of matching spans as an alert, a panel or a report. A search by trace
+/// duration gets none, because a filter on spans cannot express that limit.
 fn save_links(request: &RequestContext) -> Markup {
     let is_of_spans = wanted(request).is_ok_and(|search| !search.has_trace_duration());
     let keys = Keys::new([("of", "spans"), ("filter", &all_of(searched(request)))]);

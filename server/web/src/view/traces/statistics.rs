@@ -16,11 +16,13 @@ use std::collections::HashMap;
 /// The most groups that are listed. The groups with the most self time come first.
 const GROUPS_MAX: usize = 500;
 
+/// The totals of the spans that share a value. Times are in nanoseconds.
 #[derive(Default)]
 struct Group {
     count: u64,
     errors: u64,
     sum: u64,
+    /// The sum of the self times.
     own: u64,
     least: Option<u64>,
     most: u64,
@@ -77,6 +79,7 @@ pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<
     })
 }
 
+/// Returns the shade of a cell, from 0 to 9, for the fraction `part / of`.
 fn heat(part: u64, of: u64) -> u64 {
     (u128::from(part) * 9 / u128::from(of.max(1))) as u64
 }

@@ -3,6 +3,9 @@
 //!
 //! Only a *window* of consecutive rows is rendered at a time. The window's position, the zoom and the collapsed spans
 //! are kept in the URL.
+//!
+//! The layout comes from the trace's *outline*, which has the spans without their attributes, events and links. The
+//! *full* spans are read only for the rows in the window.
 use super::{colour, detail, format, lines, traces};
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -34,12 +37,15 @@ pub(super) struct View {
     pub(super) nodes: Vec<Node>,
     /// Indices into `nodes` of the rows that have no collapsed ancestor.
     pub(super) rows: Vec<usize>,
+    /// The critical path, as stretches of time that each belong to one span.
     pub(super) path: Vec<Section>,
     /// Spans whose descendants are hidden.
     closed: HashSet<SpanId>,
     /// The index in `rows` of the window's first row.
     pub(super) first: usize,
+    /// The trace's start, in nanoseconds since 1970.
     pub(super) start: u64,
+    /// The trace's duration.
     pub(super) nanos: u64,
     /// The time range that the bars show, in nanoseconds since the start; the whole trace unless zoomed in.
     pub(super) zoom: (u64, u64),
@@ -129,6 +135,7 @@ pub(super) async fn show(
 
 /// Renders the rows of the window. `details` has the full spans for these rows.
 pub(super) fn rows(request: &RequestContext, outline: &Outline, view: &View, details: &[Span], logs: &Logs) -> Markup {
+    // A client and a server can report one call under the same span ID, so the key includes the service and the kind.
     let keyed = details.iter().map(|span| ((span.span_id, span.service.as_str(), span.kind.word()), span));
     let whole: HashMap<_, _> = keyed.collect();
     let mut sections: HashMap<usize, Vec<Section>> = HashMap::new();
@@ -160,6 +167,7 @@ struct Row<'r> {
     /// The span's sections of the critical path.
     path: &'r [Section],
     full: Option<&'r Span>,
+    /// The messages and exceptions to list below the row.
     lines: Vec<&'r Line>,
     is_open: bool,
 }

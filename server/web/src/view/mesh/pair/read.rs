@@ -1,4 +1,5 @@
-//! The queries about a pair of nodes. Each argument `pair` is the SQL condition that [`both`] returns.
+//! The queries about the network probes between two nodes. The table `pings` has totals for each interval, and `probes`
+//! has single probes. Each argument `pair` is the SQL condition that [`both`] returns.
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_model::sql;
@@ -18,6 +19,7 @@ pub(super) const TRENDS: [Trend; 2] = [
     ("p99 RTT", "sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "ms"),
 ];
 
+/// Returns the SQL condition for the rows between two nodes, in both directions.
 pub(super) fn both(source: &str, target: &str) -> String {
     let source = sql::string(source);
     let target = sql::string(target);
@@ -35,7 +37,8 @@ pub(super) async fn trend(request: &RequestContext, pair: &str, value: &str) -> 
     let interval =
         request.query(&format!("select max(interval_seconds) as seconds from pings where {condition}")).await?;
     let interval = interval.number().unwrap_or_default();
-    // An empty bucket is a gap, so buckets must be at least as long as the interval between rows.
+    // `pings` gets one row per interval. With shorter buckets, some would be empty, and the chart would show false
+    // gaps. So make the buckets at least as long as the interval.
     let bucket = request.range.bucket_seconds(BUCKETS).max(interval.ceil() as i64);
     let at = request.calendar().bucket_sql(bucket, "timestamp");
     let sql = format!(

@@ -7,6 +7,10 @@ pub(super) fn from_service(name: &str, are_failed: bool) -> String {
 }
 
 /// Returns the query for the spans that count as calls from one service to another, optionally only the failed calls.
+///
+/// The caller of a span is normally the service of the parent span. In Zipkin, however, a client and a server report
+/// one call under the same span ID. So the query's `owners` lists, for each span ID, the service that reported it as a
+/// client and the service that reported it otherwise. A server span whose ID has a client was called by that client.
 pub(super) fn calls(caller: &str, callee: &str, are_failed: bool) -> String {
     let more = if are_failed { " and callee.status = 'error'" } else { "" };
     format!(

@@ -18,7 +18,9 @@ pub(super) struct Group {
     pub(super) exception: String,
     /// A span's name, or the pattern of a message without an exception.
     pub(super) detail: String,
+    /// The number of errors in the time range.
     pub(super) n: u64,
+    /// The number of errors in the previous period.
     pub(super) before: u64,
     pub(super) earliest: i64,
     pub(super) latest: i64,
@@ -70,6 +72,8 @@ pub(super) fn spans_sql(failed: &str, group: &Group) -> String {
 /// Queries the largest groups. `rows` takes a condition on time, and returns SQL with the columns `exception`,
 /// `detail`, `timestamp` and `example`.
 async fn largest(service: &Service, rows: impl Fn(&str) -> String) -> Result<Vec<Group>, ViewError> {
+    // `over` runs the query for both periods, and adds the column `period`: 0 for the time range, 1 for the previous
+    // one.
     let periods = over(&service.periods, |time| {
         format!(
             "select exception, detail, count(*) as n, min(timestamp) as earliest, max(timestamp) as latest, \

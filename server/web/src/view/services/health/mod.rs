@@ -1,5 +1,8 @@
-//! Shows the findings of [`metlog_incidents`]. `sentence` describes each incident, `page` is the Incidents page, and
-//! `table` has a row for each service and dependency.
+//! Shows the health of services. [`metlog_incidents`] finds *incidents*: services and dependencies that have a symptom,
+//! such as failing or being silent, grouped by their likely cause.
+//!
+//! `sentence` describes each incident, `page` is the Incidents page, and `table` has a row for each service and
+//! dependency.
 pub(super) mod page;
 mod sentence;
 mod table;
@@ -39,7 +42,7 @@ fn list(request: &RequestContext, report: &Report, incidents: &[&Incident], more
     } }
 }
 
-/// The health report that the overview's parts share. The queries run once, when a part first needs the report.
+/// The health report, which several cards of a page share. The queries run once, when a card first needs the report.
 #[derive(Clone)]
 pub(in crate::view) struct Health {
     request: RequestContext,
@@ -58,8 +61,8 @@ impl Health {
         report.is_ok_and(|report| !report.system.is_partial && report.histogram_error.is_none() && is_over(report))
     }
 
-    /// Renders a sentence for each incident, or for those that involve `service`. Renders nothing after an error, which
-    /// the card of services shows.
+    /// Renders a sentence for each incident, or for those that involve `service`. Renders nothing if the report has
+    /// failed, because the card of services shows that error.
     pub(in crate::view) async fn incidents(self, service: Option<String>) -> Markup {
         let is_wanted =
             |it: &Incident| service.as_ref().is_none_or(|name| it.members.iter().any(|of| of.name == *name));

@@ -3,6 +3,8 @@
 //!
 //! An *episode* is a stretch of time in which a service or a dependency has one symptom, such as being silent. The
 //! *usual* level comes from the earlier minutes outside all episodes.
+//!
+//! `Figures` are the count, errors and durations of a set of requests, and `Minutes` has the figures for each minute.
 use super::super::list_table::{CHARTED, course, show, unknown};
 use super::super::service::{ERRORS, Service};
 use super::sentence::{badge, clock};
@@ -40,8 +42,9 @@ struct Line<'l> {
     episodes: &'l [Episode],
     /// The figures for each minute: a service's requests, or the calls to a dependency.
     minutes: Minutes,
-    /// The recent minutes, and all the time before.
+    /// The recent period, whose numbers the row shows, and all the time before, which gives the usual level.
     periods: Periods<Range>,
+    /// The sum of `minutes` over the recent period.
     recent: Figures,
 }
 
@@ -50,8 +53,10 @@ impl<'l> Line<'l> {
         let system = &report.system;
         let minutes = system.requests(node);
         let end = system.observed.end;
-        // Start the recent period no earlier than the last change of state, so that the numbers do not mix both states.
-        // For a quiet service, reach back to the last minute with requests.
+        // Choose where the recent period starts. If the service has had no requests in the last minutes, reach back to
+        // the last minute that has any. But never start before an episode began or ended, or the numbers would mix the
+        // times with and without the symptom. If the symptom is missing rows, also skip the episode's first minute,
+        // which can still have rows from before.
         let changed = |episode: &Episode| match episode.until {
             None if episode.symptom.lacks_rows() => minute_of(episode.since) + MINUTE,
             until => minute_of(until.unwrap_or(episode.since)),

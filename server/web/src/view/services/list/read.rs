@@ -1,4 +1,8 @@
 //! Finds all services from their messages, spans and metrics, and reads the totals of each.
+//!
+//! A message or a span names its service. A metric belongs to a service through a tag, a configured rule, or the start
+//! of its name: `shop.orders` belongs to `shop`. The start of a name need not be a service, so one that nothing else
+//! confirms is listed apart, as a *prefix*.
 use crate::part::durations;
 use crate::part::measure::periods;
 use crate::query::periods::over;
@@ -105,7 +109,8 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<(BTreeMap<Stri
         }
     }
     add_series(&mut services, &series)?;
-    // A series that the user may read can also be tagged with a service that the user may not.
+    // Hide the services that the user may not read. Their names can turn up here, because a series that the user may
+    // read can carry another service's tag too.
     services.retain(|name, summary| request.rights.sees_logger(name) || summary.messages.is_some());
     Ok((services, courses))
 }
@@ -129,13 +134,15 @@ fn series_sql(periods: &[Range]) -> String {
     )
 }
 
-/// Adds the services that are known only from metrics, and takes requests from a timer for each service without a
-/// better source.
+/// Adds the services and prefixes that are known only from metrics. A service that has neither request spans nor an
+/// access log gets its request numbers from a timer, and so does a service whose spans are only a sample.
 fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) -> Result<(), ViewError> {
     let mut rows = Vec::from_iter(series.parse::<Owned>()?.into_iter().zip(series.parse::<Group>()?));
-    // The loss counters are written by the listener, so they do not show that a service exists.
+    // Skip the counters of lost data. The listener writes those itself, so they do not show that a service has sent
+    // anything.
     rows.retain(|(Owned { name, owner, .. }, _)| !LOSS_COUNTERS.contains(&name.as_str()) && !owner.is_empty());
     for (Owned { name, owner, is_tagged, .. }, _) in &rows {
+        // Only a tag or a configured rule proves that `owner` is a service. The start of the name alone does not.
         let is_only_prefix = !is_tagged
             && prefixes(name).any(|prefix| prefix == owner)
             && rules().named_for_series(name, []).all(|named| named != owner);
@@ -143,7 +150,7 @@ fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) -> R
             services.entry(owner.clone()).or_default();
         }
     }
-    // List the first part of a name as a service only if the series belongs to no known service.
+    // If a series belongs to no known service, list the first part of its name as a prefix.
     let unowned = rows.iter().filter(|(Owned { name, has_untagged, .. }, _)| {
         let is_known = |owner: &str| services.contains_key(owner) || SHARED_PREFIXES.contains(&owner);
         *has_untagged && !rules().of_series(name, []).any(is_known)

@@ -19,6 +19,8 @@ pub(super) async fn datagrams(service: &Service) -> Result<Datagrams, ViewError>
         string(&service.name)
     );
     match request.query(&sql).await {
+        // The table `senders` comes from running listeners. On a server without a listener, take a lasting error to
+        // mean that no senders are known.
         Err(error) if request.site.live.is_none() && !error.is_temporary => Ok(Datagrams::default()),
         rows => Ok(rows?.parse::<Datagrams>()?.pop().unwrap_or_default()),
     }

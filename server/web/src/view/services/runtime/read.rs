@@ -32,9 +32,11 @@ struct Sample {
 }
 
 pub(super) async fn all(service: &Service) -> Result<Vec<Found>, ViewError> {
-    // OTLP's `job` label has the service's namespace before the name.
+    // Find the service's own series by the label `job`, which OTLP writes as `service` or `namespace/service`.
     let own = term("tags.job", "~", &format!("(^|/){}$", regex::escape(&service.name).replace('"', "\\x22")));
     let mut found = among(service, &Vec::from_iter(&STANDARDS), &own, "instance").await?;
+    // If these series include no metrics of hosts, look for such metrics under the names of the hosts that the service
+    // runs on. Use the first label that gives any.
     let of_hosts = Vec::from_iter(STANDARDS.iter().filter(|standard| standard.is_of_host));
     let has_hosts = |found: &[Found]| found.iter().any(|found| found.standard.is_of_host);
     let hosts = if has_hosts(&found) { Vec::new() } else { hosts(service).await? };
@@ -51,7 +53,8 @@ pub(super) async fn all(service: &Service) -> Result<Vec<Found>, ViewError> {
 fn host_search(label: &str, hosts: &[String]) -> String {
     let mut search = String::new();
     for host in hosts {
-        // A listener's name is the host's name with `_` in place of punctuation, so accept any separator.
+        // The label `scraped_by` has a listener's name, in which the host `web.example` becomes `web_example`. So
+        // accept any separator.
         let name = host.replace(|c: char| !c.is_ascii_alphanumeric(), "[-._]");
         let one = term(&format!("tags.{label}"), "~", &format!("^{name}(:[0-9]+)?$"));
         if search.len() + one.len() <= HOST_SEARCH_BYTES_MAX {

@@ -1,4 +1,7 @@
 //! Reads the rate, errors and durations of the spans that the URL selects.
+//!
+//! Senders may keep only a sample of their spans. A *stored* count is the number of spans that were kept. A *scaled*
+//! count estimates the true number: a span that was kept with a probability of 0.1 counts as 10.
 use crate::part::durations;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
