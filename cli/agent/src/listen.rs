@@ -32,8 +32,8 @@ async fn bind(config: &Config, _: &Store) -> Result<Ports, Failure> {
 async fn serve(mut ports: Ports, started: Started<'_>) -> Result<Serving, Failure> {
     let Started { config, listener, warehouse, fleet, reloader } = started;
     ports::follow(&mut ports, config, reloader);
-    // A host with `[sink.forward]` cannot see the warehouse, so only the gateways that it sends to can warn that no
-    // compactor is running.
+    // `Merging` warns if no compactor is merging the warehouse's files. A host with `[sink.forward]` sends its data to
+    // gateways and cannot see the warehouse, so it leaves that warning to the gateways.
     let merging = match config.sinks.forward {
         Some(_) => Arc::new(Merging::unknown()),
         None => Arc::new(Merging::follow(warehouse, config.warehouse.interval)),

@@ -35,6 +35,7 @@ impl Merging {
     pub fn follow(store: Store, interval: Duration) -> Merging {
         let is_unattended = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_unattended);
+        // This channel would announce the passes of a compactor in this process. There is none, so it is closed.
         let (_, no_passes) = mpsc::channel(1);
         let started = Instant::now();
         let (warehouse, merging) = warehouse::follow(store, interval, no_passes, move |warehouse, merging| {
@@ -59,8 +60,10 @@ impl Process for Merging {
     }
 }
 
-/// Whether no compactor has reported lately. A pass over the warehouse writes its status only at the end, so the
-/// reports on the backlog that a long pass writes in between count too. `now` is in microseconds since the epoch.
+/// Returns whether no compactor has reported lately.
+///
+/// A compactor works in *passes* over the warehouse, and updates `warehouse` only at the end of each. During a long
+/// pass it reports its backlog in `merging`, so those reports count too. `now` is in microseconds since the epoch.
 fn is_silent(warehouse: &WarehouseStatus, merging: &MergeStatus, interval: Duration, now: i64) -> bool {
     let last = merging.backlogs.values().map(|backlog| backlog.updated_at).fold(warehouse.updated_at, i64::max);
     let silence = Duration::from_micros(u64::try_from(now.saturating_sub(last)).unwrap_or(0));

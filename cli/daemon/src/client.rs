@@ -9,8 +9,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The time limit for connecting. Other than in `get_with_timeout`, a response has no time limit, because the server
-/// enforces its own.
+/// The time limit for connecting. Only `get_with_timeout` also limits the wait for a response. Other requests rely on
+/// the server's own time limits.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time limit of a whole request in `get_with_timeout`.

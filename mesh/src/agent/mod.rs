@@ -1,5 +1,5 @@
 //! The *agent*, the process on each node that measures the network. It discovers the other nodes, probes its peers,
-//! answers other agents' probes, and sends the results to a metlog listener.
+//! answers other agents' probes, and sends the results to a *listener*, the metlog process that receives data.
 //!
 //! A *view* is the list of nodes that discovery has found. From the view, the *plan* picks this agent's *peers*, the
 //! nodes that it probes. A *round* is one probe of each configured kind to one peer.
@@ -47,12 +47,14 @@ pub struct Agent {
 /// A running agent's state.
 struct Running {
     shared: Arc<Shared>,
+    /// True if nodes that vanished without notice are still probed: see [`Discovery::is_loss_a_fault`].
     probes_lost_nodes: bool,
     started: Instant,
     view: Option<View>,
     /// When discovery last delivered a view, whether changed or not.
     seen: Instant,
     schedule: Schedule,
+    /// The interval and payload size in force, which depend on the number of peers.
     limits: ProbeLimits,
     rounds: JoinSet<()>,
     budget: Budget,

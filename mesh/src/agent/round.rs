@@ -34,8 +34,10 @@ struct Probes<'a> {
     results: result::Round<'a>,
 }
 
-/// Probes `node`, and reports the results. `began` is when the agent started this round and any others that were due.
-/// These rounds first poll their sockets at the same time, which costs only one wake-up.
+/// Probes `node`, and reports the results.
+///
+/// `began` is when the agent started this round, along with any others that were due. All these rounds count
+/// [`FIRST_POLL`] from that same time, so that one wake-up serves them all.
 pub async fn run(shared: Arc<Shared>, node: Node, round: Round, limits: ProbeLimits, began: Instant) {
     let Config { own, probing, .. } = &shared.config;
     let order = Order {
@@ -74,7 +76,8 @@ impl Probes<'_> {
         let train = kinds.contains(&ProbeKind::Udp).then(|| self.shared.prober.send(self.order));
         let connection = kinds.contains(&ProbeKind::Tcp).then(|| Connecting::start(self.order.to, self.order.late));
         tokio::time::sleep_until(first_poll.into()).await;
-        // If all UDP probes are answered already, the target's agent is running, and the TCP probe need not check.
+        // A TCP probe normally sends a few bytes to check that the target's agent is running, and not only its kernel.
+        // If all UDP probes are answered already, that is known, and the check can be skipped.
         let is_responsive = train.as_ref().is_some_and(InFlight::is_complete);
         let udp = async {
             let Some(train) = train else { return };

@@ -68,6 +68,8 @@ impl Schedule {
         Schedule { is_batched, ..self }
     }
 
+    /// Returns the target's phase. A batched schedule rounds the phase down to the start of a slot, and then shifts it
+    /// by an offset that is the same for all of this agent's peers.
     fn phase(&self, target: &str, peers: usize) -> Duration {
         let exact = phase(&self.own, target, self.interval);
         if !self.is_batched {
@@ -133,6 +135,7 @@ impl Schedule {
         let wall = wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         let interval = self.interval.as_nanos().max(1);
         let phase = peer.phase.as_nanos();
+        // The number of the first interval in which the peer's phase has not passed yet.
         let mut nth = wall.saturating_sub(phase).div_ceil(interval);
         if nth == u128::from(peer.last) {
             nth += 1;

@@ -106,6 +106,7 @@ impl Introduced {
             && !node.is_grpc_only()
     }
 
+    /// Asks the view's nameless nodes whose next request is due, the most overdue first, and records their answers.
     async fn ask(&mut self, view: &View) {
         let anonymous: Vec<&Node> = view.nodes.iter().filter(|node| self.is_anonymous(node)).collect();
         let addresses: HashSet<SocketAddr> = anonymous.iter().map(|node| node.address).collect();
@@ -144,6 +145,8 @@ impl Introduced {
             match self.contacts.get(&node.address).filter(|_| self.is_anonymous(&node)) {
                 Some(contact) if contact.is_awaited() => continue,
                 Some(Contact { answer: Some(answer), .. }) => {
+                    // If another node already has the name, a present node keeps its address as its name. A node that
+                    // is gone is left out, because it is probably the same node at an earlier address.
                     let is_taken = nodes.contains_key(&answer.name);
                     if answer.instance == self.own.instance || (is_taken && !node.is_probed()) {
                         continue;

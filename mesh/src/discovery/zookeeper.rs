@@ -66,6 +66,7 @@ pub struct ZooKeeper {
     /// Nodes from the last successful listing, by registration name.
     known: BTreeMap<String, Sighting>,
     roster: Roster,
+    /// True once the current session has listed the registry. Only then is there a change to wait for.
     has_looked: bool,
 }
 
@@ -85,6 +86,7 @@ impl ZooKeeper {
         }
     }
 
+    /// Updates `known` from the registry. First opens a session if there is none, or else waits for a change.
     async fn step(&mut self) -> Result<(), zookeeper_client::Error> {
         if self.session.is_none() {
             let record = Record::new(&self.own, &self.config);

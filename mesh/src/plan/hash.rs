@@ -21,6 +21,7 @@ pub(super) fn with(hash: u64, number: u64) -> u64 {
     mixed(hash ^ mixed(number.wrapping_add(0x9e37_79b9_7f4a_7c15)))
 }
 
+/// The SplitMix64 finaliser, after which each input bit affects all output bits.
 fn mixed(mut hash: u64) -> u64 {
     hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

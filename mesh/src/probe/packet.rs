@@ -2,7 +2,10 @@
 //!
 //! A *train* is a burst of probes from one node to another, each of which gets a reply. After the train, the prober
 //! sends a query, and the responder reports which probes have arrived. That tells in which direction the others were
-//! lost. A response is never longer than its request, so a forged source address cannot be used to flood anyone.
+//! lost.
+//!
+//! A response is never longer than its request. So an attacker who sends requests with a victim's address as the source
+//! cannot make the responder multiply the traffic.
 //!
 //! | bytes | content |
 //! |---|---|

@@ -120,8 +120,9 @@ fn connected(single: ProbeResult, info: TcpInfo, response: Option<Response>) -> 
 /// time includes the wait of about a second for the retransmission. That holds even if the target's timer fired first,
 /// so that no SYN was resent.
 ///
-/// The target's count alone is ambiguous, because a lost final ACK raises the count too. So the count decides only if
-/// TCP timestamps are off and the kernel has measured no round trip.
+/// The target's count alone is ambiguous: the target also repeats its SYN-ACK if the prober's final ACK was lost. So
+/// the count decides only if the round-trip time is 0. That happens when TCP timestamps are off, since the kernel then
+/// cannot time a handshake in which it repeated the SYN.
 fn direction(info: TcpInfo, target: Option<u32>) -> Option<Outcome> {
     match (info.rtt_micros, target) {
         (RETRANSMITTED_MICROS.., None | Some(1..)) => Some(Outcome::LostReverse),

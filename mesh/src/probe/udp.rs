@@ -59,7 +59,8 @@ pub struct Order {
 pub struct Finished {
     /// The result of each probe.
     pub singles: Vec<ProbeResult>,
-    /// True if the target answers on another source port, but neither before nor afterwards on the train's own port.
+    /// True if the train's source port is a black hole: no probe got a reply, a query from another port was answered,
+    /// and further queries from the train's port were not.
     pub is_black_holed: bool,
 }
 
@@ -92,8 +93,11 @@ struct Unstamped {
 
 #[derive(Debug, Default)]
 struct State {
+    /// The unfinished trains, by ID.
     running: HashMap<u64, Train>,
+    /// One entry for each of the prober's ports.
     unstamped: Vec<Unstamped>,
+    /// The buffer in which each outgoing datagram is built.
     bytes: Vec<u8>,
 }
 
@@ -102,6 +106,7 @@ struct State {
 pub struct Prober {
     ports: Vec<Port>,
     state: Mutex<State>,
+    /// A random ID that each datagram carries, by which the prober recognises the responses that are meant for it.
     identity: u64,
 }
 
@@ -125,7 +130,8 @@ impl Prober {
         Ok(Arc::new(Prober { ports: sockets.into_iter().map(port).collect(), state, identity: rand::random() }))
     }
 
-    /// Runs for ever, and reads one socket whenever that socket expects too many replies to wait for a poll.
+    /// Reads one socket's replies as they arrive, whenever so many are expected that its buffer could overflow before
+    /// the next poll. Runs for ever.
     ///
     /// # Errors
     /// If the socket cannot be waited for.
@@ -172,6 +178,7 @@ impl Prober {
         _ = (0..DRAINS_MAX).any(|_| self.ports[socket].socket.drain(|event| self.take(socket, event)));
     }
 
+    /// Passes a send timestamp, a reply or a report to the train that it belongs to.
     fn take(&self, socket: usize, event: Event<'_>) {
         let mut state = self.state.lock();
         match event {
@@ -275,6 +282,8 @@ impl Unstamped {
         }
     }
 
+    /// Removes the datagram that the kernel has given this number. Returns its train's ID and its number in the train,
+    /// or `None` for a query or an unknown datagram.
     fn take(&mut self, number: u32) -> Option<(u64, u8)> {
         let at = number.wrapping_sub(self.first) as usize;
         if at >= self.of.len() {

@@ -31,7 +31,8 @@ const HEAD_BYTES_MAX: usize = 8_192;
 
 /// Accepts and answers connections for ever. `introduction` is the response to a request for this node's name.
 pub async fn respond(listener: TcpListener, introduction: Arc<[u8]>) {
-    // Most probes only connect and reset, and need not wake this process.
+    // Most probes only connect and reset, without sending data. Have the kernel hold back each connection until it has
+    // data, so that those probes do not wake this process.
     if let Err(error) = defer_accept(&listener, SILENCE_MAX.as_secs() as i32) {
         tracing::debug!(%error, "mesh: TCP_DEFER_ACCEPT is not available");
     }

@@ -23,6 +23,7 @@ type Key = (IpAddr, u64, u64);
 /// What has been received of a train so far.
 #[derive(Debug)]
 struct Seen {
+    /// A bit for each probe that has arrived.
     received: u64,
     /// For each probe, when it arrived and when its reply left, in ns since 1970 UTC. An unknown time is 0.
     times: Vec<(u64, u64)>,
@@ -32,6 +33,7 @@ struct Seen {
 #[derive(Debug, Default)]
 pub struct Trains {
     seen: HashMap<Key, Seen>,
+    /// The keys of `seen`, oldest first.
     order: VecDeque<Key>,
     /// The total number of probes that the trains in `seen` have announced.
     probes: usize,
@@ -40,6 +42,7 @@ pub struct Trains {
     first: u32,
     /// The sent datagrams that await their timestamps: a reply's train and probe number, or else `None`.
     unstamped: VecDeque<Option<(Key, u8)>>,
+    /// The response that was written last, for the caller to send.
     bytes: Vec<u8>,
 }
 
@@ -113,6 +116,7 @@ impl Trains {
         }
     }
 
+    /// Records when a reply left, given the kernel's number for the datagram and its send timestamp.
     fn sent(&mut self, number: u32, stamp: u64) {
         let at = number.wrapping_sub(self.first) as usize;
         let Some(reply) = self.unstamped.get_mut(at) else { return };

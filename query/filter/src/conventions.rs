@@ -102,6 +102,7 @@ impl Outcomes {
 /// For each of the [`STATUS_TAGS`]: the label's name in Prometheus, and the patterns for failed and served requests.
 static STATUS_LABELS: LazyLock<[(String, Outcomes); STATUS_TAGS.len()]> =
     LazyLock::new(|| STATUS_TAGS.map(|(tag, statuses)| (tag.replace('.', "_"), Outcomes::new(&statuses))));
+/// The patterns for a status that is the last part of a metric's name, as in `response.503`.
 static AT_END_OF_NAME: LazyLock<Outcomes> = LazyLock::new(|| Outcomes::new(&CODES));
 
 /// The Prometheus names of request histograms, in order of preference for a job that has several. This is a list rather
@@ -111,8 +112,10 @@ pub static HISTOGRAMS: LazyLock<Vec<String>> = LazyLock::new(|| {
     standard.chain(OF_LIBRARIES.map(str::to_owned)).collect()
 });
 
-/// Returns the SQL for the first attribute of a span that gives one of these `parts` of the callee, or else for the
-/// empty string. Of a URL, only the host and port count.
+/// Returns the SQL for the name of a span's *callee*, the system that the span calls.
+///
+/// Each of the `parts` stands for some attributes that can name a callee, such as those with a URL. The SQL gives the
+/// first of these attributes that the span has, or else the empty string. Of a URL, only the host and port count.
 pub fn callee_sql(parts: &[Callee]) -> String {
     let mut values = String::new();
     for part in parts {
@@ -135,8 +138,10 @@ fn standard_names() -> String {
     Vec::from_iter(STANDARD.iter().map(|(name, _)| format!("'{name}'"))).join(", ")
 }
 
-/// Returns whether a name begins with a word for outgoing calls. `redis.request` measures calls to Redis, unless a
-/// service named `redis` is known.
+/// Returns whether a name begins with a word for outgoing calls, as `redis.request` does.
+///
+/// Such a name is ambiguous. It can measure calls to Redis, or the requests of a service that is itself named `redis`.
+/// So the name counts as outgoing calls, unless a service of that name is known.
 pub fn may_be_callee(name: &str) -> bool {
     name.split(['.', '_']).next().is_some_and(|part| OF_CALLEES.contains(&part))
 }

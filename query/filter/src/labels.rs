@@ -1,5 +1,7 @@
-//! Translates a filter on `metrics` into conditions on the labels of Prometheus's series, so that one search selects
-//! both the metrics that statsd or OTLP sent, which have tags, and the series that were scraped, which have labels.
+//! Translates a filter on `metrics` into conditions on the labels of Prometheus's series.
+//!
+//! Metrics from statsd and OTLP have tags, which a filter can test. Series from Prometheus have labels instead. With
+//! this translation, one search selects both:
 //!
 //! ```text
 //! tags.mode!=idle service=shop    mode!=idle and (service=shop or (service="" and service_name=shop) or job=shop)
@@ -141,7 +143,8 @@ fn stated(expression: &Expression) -> Option<Condition> {
     })
 }
 
-/// Returns one condition for two alternatives that differ only in the value of their last label.
+/// Merges two alternatives that differ only in the value of their last label: `a=1 and b=x` or `a=1 and b=y` becomes
+/// `a=1 and b~^x$|^y$`. Returns `None` for any other pair.
 fn merged(old: &Condition, new: &Condition) -> Option<Condition> {
     match (old, new) {
         (Condition::Is(old), Condition::Is(new)) if old.label == new.label => {

@@ -63,6 +63,7 @@ impl<'p> Parser<'p> {
         is_it
     }
 
+    /// Parses alternatives that are joined by `or`.
     fn any(&mut self) -> Result<Expression, FilterError> {
         let mut parts = vec![self.all()?];
         while self.takes("or") {
@@ -71,6 +72,7 @@ impl<'p> Parser<'p> {
         Ok(one_or(parts, Expression::Or))
     }
 
+    /// Parses conditions that are joined by `and`, or that simply stand side by side.
     fn all(&mut self) -> Result<Expression, FilterError> {
         let mut parts = vec![self.one()?];
         loop {
@@ -86,6 +88,7 @@ impl<'p> Parser<'p> {
         }
     }
 
+    /// Parses a negation, a group in parentheses, or a term.
     fn one(&mut self) -> Result<Expression, FilterError> {
         let position = self.position();
         if self.takes("not") {
@@ -129,6 +132,7 @@ impl<'p> Parser<'p> {
         found
     }
 
+    /// Parses a word as a comparison if it names a column, and otherwise as text to search for.
     fn term(&mut self, word: &Word, position: usize) -> Result<Expression, FilterError> {
         // `text=x` and `any_field=x` search several columns only in exactly this form. In quotes, or with spaces around
         // the operator, they are plain words to search for, because saved filters rely on that meaning.
@@ -165,7 +169,7 @@ impl<'p> Parser<'p> {
             return None;
         };
         let operator = OPERATORS.into_iter().find(|operator| sign.is(operator))?;
-        // Computed columns such as `service` are excluded for compatibility: in saved filters, `service = a` searches
+        // Computed columns such as `service` are not accepted here. Saved filters rely on `service = a` being a search
         // for three words.
         let column = resolved(self.table, &word.text()).filter(|column| !column.is_derived)?;
         self.at += 2;
@@ -189,8 +193,10 @@ fn nothing_to_match(found: Option<&Piece>) -> String {
     format!("a term is missing before {found}; to search for the word itself, write \"and\", \"or\", \"not\" in quotes")
 }
 
-/// Splits a word at its first operator. An operator in quotes counts only if the word begins with a quote. So `"a=b"`
-/// is split at the `=`, but `a"="b` is not split.
+/// Splits a word at its first operator, into the name, the operator and the value.
+///
+/// A whole term can be put in quotes, so `"type=a b"` is split at the `=`. In a word that does not begin with a quote,
+/// quotes protect an operator, so `a"="b` is not split.
 pub(super) fn compared(word: &Word) -> Option<(String, &'static str, String)> {
     let text = |letters: &[Letter]| letters.iter().map(|letter| letter.c).collect::<String>();
     let is_sign = |letter: &Letter| (word.is_quoted || !letter.is_quoted) && "=~!<>".contains(letter.c);
@@ -280,6 +286,7 @@ impl Term<'_> {
                 Test::Order(order, self.bound(&column, value)?)
             }
         };
+        // A logger that looks like a rotated file, as in `logger=app.log.1`, expands to a longer condition.
         let is = rotation::term(table, &column, &test).unwrap_or(Expression::Is(column, test));
         Ok(if operator.starts_with('!') { Expression::Not(Box::new(is)) } else { is })
     }

@@ -72,8 +72,8 @@ fn standard(name: &str) -> &'static [&'static str] {
 
 /// Returns the places of a name that is no column and has no prefix. A field with that very name comes first.
 pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
-    // For spans, the first two maps are the span's and the resource's attributes. The instrumentation library's
-    // attributes are left out.
+    // Look in the table's first two map columns. Spans have a third, with the attributes of the instrumentation
+    // library, which is left out.
     let mut places: Vec<String> = column::maps(table).into_iter().take(2).map(|map| format!("{map}.{name}")).collect();
     let of_resource = format!("fields.resource.{name}");
     let is_of_resource = OF_RESOURCE.iter().any(|start| name.starts_with(start)) || known.contains(&of_resource);
@@ -95,7 +95,8 @@ pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
     // Prometheus label. If there are none either, add all standard places.
     let ending = format!(".{name}");
     let as_label = format!("tags.{}", name.replace('.', "_"));
-    // `telemetry.sdk.version` is on most rows of OpenTelemetry, and is not what anybody means by `version`.
+    // Do not expand `version` to the version of the SDK, runtime or OS. `telemetry.sdk.version` is on most rows from
+    // OpenTelemetry, but people mean the version of their service.
     let is_of_platform = |field: &str| ["telemetry.", "scope.", "runtime.", "os."].iter().any(|it| field.contains(it));
     let longer = known.iter().filter(|field| field.ends_with(&ending) || **field == as_label);
     let longer = Vec::from_iter(longer.filter(|field| name != "version" || !is_of_platform(field)).cloned());
@@ -115,8 +116,11 @@ pub fn key_of(table: Table, name: &str) -> Option<String> {
     resolved(table, name)?.key
 }
 
-/// Returns a name for the same value that needs no `known` fields to be resolved, and so can be saved: `http.route`
-/// for `route`, `severity` for `level`, and mostly the name itself. Returns `None` if the rows have no such value.
+/// Returns a form of `name` that can be saved, because it resolves without a list of `known` fields.
+///
+/// That is usually the name itself. But `route` finds the field `http.route` only if that field is known, and so
+/// becomes `http.route`. Another system's name becomes metlog's: `level` gives `severity`. Returns `None` if the rows
+/// have no such value.
 pub fn full_name(table: Table, name: &str, known: &[String]) -> Option<String> {
     let is_there = |place: &String| exists(table, place, known);
     let is_full = column::names(table).iter().chain(known).any(|other| other == name);

@@ -113,9 +113,11 @@ enum Node {
     And(Vec<Node>),
     Or(Vec<Node>),
     Not(Box<Node>),
+    /// A test of a numeric column, with the function that reads the column. `Text` is the same for text.
     Number(fn(&Row<'_>) -> i64, Test),
     Text(for<'a> fn(&Row<'a>) -> &'a str, Test),
     Field(String, Test),
+    /// A test of a repeated field, by a key such as `tag#2`.
     NumberedField(String, Test),
     Token(Test),
     Pattern(Test),

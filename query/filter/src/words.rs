@@ -12,6 +12,7 @@ pub(super) struct Letter {
     pub(super) is_quoted: bool,
 }
 
+/// A token of a filter: a grouping parenthesis, or a word.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Piece {
     Open,
@@ -85,6 +86,7 @@ impl Scan {
 
     fn word(&mut self) -> Result<Word, FilterError> {
         let mut word = Word { letters: Vec::new(), is_quoted: self.peek() == Some('"') };
+        // The parentheses that were opened within this word and are still open. A `)` closes these first.
         let mut own = 0;
         while let Some(c) = self.peek() {
             match c {

@@ -48,6 +48,7 @@ impl Aggregation {
         let present = || values.iter().flatten().copied();
         let count = present().count();
         let some = |value: f64| (count > 0).then_some(value);
+        // Adding 0.0 turns -0.0, which is Rust's sum of no values, into 0.0.
         let sum = || present().sum::<f64>() + 0.0;
         match self {
             Aggregation::Average => some(sum() / count as f64),

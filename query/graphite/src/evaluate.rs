@@ -25,15 +25,21 @@ const READS_MAX: usize = 64;
 /// Maximum nesting of calls, including those of targets that functions build.
 const DEPTH_MAX: usize = 64;
 
-/// The cache key of a fetch: the start and end of the range, the length of range by which the step between points is
-/// chosen, whether series without values are kept, and the path.
+/// The cache key of a fetch.
+///
+/// Its parts are the start and end of the range, the `step_range`, whether series without values are kept, and the
+/// path, which is a pattern such as `a.*`. The `step_range` is the length of time for which the step between points is
+/// chosen. It is part of the key because the same range can be fetched with different steps.
 type Key = (i64, i64, i64, bool, String);
 
+/// What changes while a request is evaluated.
 #[derive(Default)]
 struct State {
     fetched: HashMap<Key, Vec<Series>>,
+    /// How many extra reads have been made, of at most [`READS_MAX`].
     reads: usize,
     budget: Budget,
+    /// What functions remember between calls, such as the totals of `stacked`. It is lent to each call in turn.
     request: RequestState,
 }
 

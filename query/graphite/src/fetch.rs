@@ -20,7 +20,8 @@
 //! then by host. For a long range, each host's gauge values within a step are averaged first. The median, and the means
 //! and bounds within percentiles, cannot be merged exactly: see `docs/reference/graphite.md`.
 //!
-//! Series that share a path merge in the same way, as in the Graphite sink, except that gauges add up.
+//! Different series can get the same Graphite path, as `a..b` and `a.b` do. Their rows merge in the same way, except
+//! that the values of different gauges add up. The Graphite sink does the same.
 use super::names::key_of;
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::tree::{Leaf, Wanted};
@@ -162,6 +163,8 @@ impl Gathered {
 
 /// Fetches the points of `leaves`, which must be sorted by path. Paths without any value are omitted.
 ///
+/// `names_hosts` is true if paths contain the hostname, so that each host has its own series.
+///
 /// # Errors
 /// Query errors, and [`ErrorKind::Limit`] if there are too many points.
 pub async fn fetch(
@@ -219,6 +222,7 @@ impl Plan {
         columns.dedup();
         let names = leaves.iter().map(|leaf| leaf.series.name.clone()).collect();
         let bin = span.coarse_step().and(bounds.iter().map(|(_, step)| *step).reduce(gcd));
+        // Read from `idle_after` before the first point, because an earlier row can still fill that point.
         Ok(Some(Plan { columns, names, span, bin, times: (first - 1 - span.idle_after, end) }))
     }
 
@@ -330,6 +334,8 @@ impl Plan {
         })
     }
 
+    /// Computes a leaf's points from its rows. `nulls` gives the start and the step, and is filled with the values.
+    /// Returns `None` if no point gets a value.
     fn points(&self, leaf: &Leaf, gathered: &Gathered, nulls: Points) -> Option<Points> {
         let (first, step, mut values) = nulls;
         let places: Vec<usize> = columns_of(&leaf.wanted)
@@ -337,6 +343,7 @@ impl Plan {
             .filter_map(|column| self.columns.iter().position(|other| other == column))
             .collect();
         let width = self.columns.len();
+        // Group the rows by the time of the point that they belong to.
         let mut slots: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
         for (row, (at, ..)) in gathered.at.iter().enumerate() {
             let second = at.div_euclid(SECOND);

@@ -2,9 +2,11 @@
 //! search has recently read.
 //!
 //! The index records which series have values in each hour, and hours are numbered from 1970. A search uses a [`Tree`],
-//! which arranges the series of the searched hours by the dotted parts of their Graphite paths. For an hour whose files
-//! have been compacted, the query engine answers from a stored summary of the series. Files can arrive late, so an hour
-//! is read again once its entry expires ([`is_fresh`]):
+//! which arranges the series of the searched hours by the dotted parts of their Graphite paths.
+//!
+//! An hour is loaded with an SQL query. That is cheap once the hour's files have been compacted, because the query
+//! engine then answers from a stored summary of the series. Files can arrive late, so an hour is loaded again once its
+//! entry expires ([`is_fresh`]):
 //!
 //! | the hour ended | the entry expires after |
 //! |---|---|
@@ -61,18 +63,21 @@ pub fn kind_of(word: &str) -> Option<MetricKind> {
         .find(|kind| kind.name() == word)
 }
 
+/// The index of one reader.
 #[derive(Debug, Default)]
 struct SeriesIndex {
     series: Vec<Arc<Identity>>,
     /// For each key: the series' index in `series`, and the latest hour in which the series was found.
     places: HashMap<String, (u32, i64)>,
+    /// The hours that have been loaded.
     hours: BTreeMap<i64, Read>,
     /// The hours in which no name had an empty part between dots, as `a..b` has, each with the time of that check. See
     /// [`Names::may_share_paths`].
     regular_hours: BTreeMap<i64, i64>,
     /// Incremented whenever a series or the content of an hour changes, which invalidates the cached `tree`.
     version: u64,
-    /// The tree that was built last, after the first hour, last hour and `version` for which it is valid.
+    /// The most recently built tree, as `(first hour, last hour, version, tree)`. It is reused while the first three
+    /// match.
     tree: Option<(i64, i64, u64, Arc<Tree>)>,
 }
 
@@ -159,8 +164,9 @@ impl Names {
 
     /// Like [`Names::tree`], but reads only as many hours as are needed to resolve `paths`.
     ///
-    /// Older hours are skipped if no path has a wildcard, every path names a series of the range's last hour, and no
-    /// older series can share one of the paths.
+    /// A path without wildcards usually names a series that is still active, and then the range's last hour is enough.
+    /// So older hours are skipped if no path has a wildcard, every path is found in that hour, and no older series can
+    /// have one of the same paths.
     ///
     /// # Errors
     /// Query errors, and [`ErrorKind::Limit`] if there are more than [`SERIES_MAX`] series.
@@ -274,6 +280,8 @@ impl Names {
         Ok(())
     }
 
+    /// Adds each row's series to `known`, and to the set of the row's hour in `hours`. Returns `None` if the batch has
+    /// unexpected columns.
     fn keep_batch(
         &self,
         known: &mut SeriesIndex,
@@ -321,6 +329,8 @@ impl Names {
             };
             *latest = hour.max(*latest);
             let mut percentiles = parts.texts(row);
+            // An OTLP row also uses the `percentiles` map for details of how it was sent. Those keys are not
+            // statistics.
             percentiles.retain(|key| !key.starts_with(metlog_model::sent::PREFIX));
             if identity.seconds != seconds || percentiles.iter().any(|p| !identity.percentiles.contains(p)) {
                 known.version += 1;

@@ -13,6 +13,7 @@ pub struct TooManyVariants;
 /// A pattern for one node.
 #[derive(Debug, Clone)]
 pub struct Pattern {
+    /// One alternative for each way of expanding the braces. A node must match at least one.
     variants: Vec<Vec<Part>>,
     /// The only string that matches, if the pattern has no wildcards or alternatives.
     exact: Option<String>,
@@ -145,6 +146,7 @@ fn is_match(parts: &[Part], node: &str) -> bool {
     let characters: Vec<char> = node.chars().collect();
     let mut part = 0;
     let mut at = 0;
+    // The index of the last `*` in `parts`, and the position in the node up to which that `*` has matched.
     let mut last_run: Option<(usize, usize)> = None;
     while at < characters.len() {
         let is_here = match parts.get(part) {

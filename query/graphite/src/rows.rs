@@ -27,9 +27,9 @@ pub trait MetricSource: Send + Sync {
 
 /// Returns whether a request that timed out should be run again on this server alone, with a new time limit.
 ///
-/// When servers share the work of a query, another server may have caused the timeout. The query engine can itself
-/// rerun a query alone, but only within that query's time limit. All queries of a Graphite request share one limit, so
-/// the engine's rerun may have no time left.
+/// When servers share the work of a query, a slow server elsewhere may have caused the timeout. The query engine then
+/// reruns the query alone, but only within the time that the query was given. All queries of a Graphite request share
+/// one time limit, so a late query may have no time left for that rerun. The caller therefore makes its own.
 pub(crate) fn deserves_run_alone<T>(pool: &Pool, result: &Result<T, Error>) -> bool {
     pool.is_distributed() && result.as_ref().is_err_and(|error| error.kind == ErrorKind::Timeout)
 }

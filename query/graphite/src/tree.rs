@@ -177,6 +177,8 @@ impl Tree {
         leaves.map(|leaf| PathMatch { path: leaf.path.clone(), leaf: Some(leaf) }).collect()
     }
 
+    /// Appends the matches below `node`, whose own path is `path`. Each pattern is matched with one level of the tree.
+    /// Statistics such as `count` are not stored as nodes, so the last pattern is matched with these separately.
     fn search(&self, node: &Node, patterns: &[Pattern], path: String, max: usize, found: &mut Vec<PathMatch>) {
         let Some((pattern, rest)) = patterns.split_first() else { return };
         let below = |name: &str| if path.is_empty() { name.to_owned() } else { [&path, ".", name].concat() };

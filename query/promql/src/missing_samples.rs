@@ -9,8 +9,11 @@
 //! | `sum(up) > 3` | lower | the condition still holds |
 //! | `sum(up) < 3` | doubtful | the condition may no longer hold |
 //!
-//! The latest value of a series that was read is trusted, as it is between two scrapes. Values are assumed not to be
-//! negative. Missing samples therefore affect only operations that count samples, combine series or test for absence.
+//! The other bounds are *upper*, for a result that could only fall, and *unknown*, for one that could move either way.
+//!
+//! Two things are assumed. First, the latest value that was read of a series counts as its current value, just as
+//! PromQL uses a value until the next scrape. Second, no value is negative, so another series can only raise a sum.
+//! Missing samples therefore affect only operations that count samples, combine series or test for absence.
 //!
 //! Bounds are combined with three methods. `and` gives the bound of a value that rises with both inputs, such as their
 //! sum. `reversed` swaps lower and upper, as for a divisor. `either_way` forgets the direction, for a function that may
@@ -58,6 +61,7 @@ fn vector_bound(vector: &Vector) -> Bound {
     match vector {
         Vector::Select(..) | Vector::Constant(Scalar::Time) => Bound::Exact,
         Vector::Constant(scalar) => scalar_bound(scalar),
+        // The missing samples could remove rows from these results, and not only change their values.
         Vector::Absent(..) | Vector::Aggregate(Aggregation::CountValues(_), ..) => Bound::Doubtful,
         Vector::Relabel(inner, ..) | Vector::Sort(inner, _) => vector_bound(inner),
         Vector::Timestamp(inner) => vector_bound(inner).and(Bound::Lower),
@@ -83,6 +87,7 @@ fn vector_bound(vector: &Vector) -> Bound {
     }
 }
 
+/// Returns the bound of a range function such as `rate`, given the bound of the samples that the function reads.
 fn over_time(function: &str, samples: Bound) -> Bound {
     match function {
         "rate" | "irate" | "increase" | "rate_within" | "increase_within" | "changes" | "resets" => {
@@ -95,6 +100,7 @@ fn over_time(function: &str, samples: Bound) -> Bound {
     }
 }
 
+/// Returns the bound of an aggregation, given the bound of its input. Whole series may be missing from the input.
 fn across_series(aggregation: &Aggregation, series: Bound) -> Bound {
     match aggregation {
         _ if series == Bound::Doubtful => series,
@@ -130,6 +136,8 @@ fn operation_bound(operation: Operation, [left, right]: [Bound; 2], kept: Bound)
         Operator::Less | Operator::AtMost => left.reversed().and(right),
         _ => left.and(right).either_way(),
     };
+    // For a comparison, `result` is the bound of its truth as 1 or 0. If that cannot fall, a comparison that is true
+    // now stays true, so the rows that passed the filter will remain.
     match operation.is_filter() {
         true if result.cannot_fall() => kept,
         true => Bound::Doubtful,

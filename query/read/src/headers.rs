@@ -11,8 +11,8 @@ pub const API_POLICY: &str = "default-src 'none'; frame-ancestors 'none'; sandbo
 
 /// Sets the security headers on a response of the web UI.
 pub async fn of_page(response: Response) -> Response {
-    // Not `no-referrer`, under which a form is posted with `Origin: null`. Over plain HTTP, no other header shows where
-    // the form is from.
+    // The policy `no-referrer` would make browsers post forms with `Origin: null`. Over plain HTTP, only `Origin` shows
+    // which site a form is from, so the server could not tell its own forms from another site's.
     with_headers(response, PAGE_POLICY, "same-origin")
 }
 

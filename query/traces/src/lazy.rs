@@ -52,6 +52,7 @@ fn scope_json(of: &ScopeSpans) -> impl Serialize {
     WithArray { members: resource["scopeSpans"][0].take(), key: "spans", array: Mapped(&of.spans, json::span) }
 }
 
+/// Converts one resource's spans to a tree of values. The callers pass it without spans, to get only the other members.
 fn tree(spans: ResourceSpans) -> Value {
     json::traces(&TracesData { resource_spans: vec![spans] })["resourceSpans"][0].take()
 }

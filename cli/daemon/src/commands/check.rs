@@ -37,7 +37,7 @@ pub fn run(
     if let Some(warning) = config.query_token_warning(&config.query).filter(|_| program == Program::Metlog) {
         tracing::warn!("{warning}");
     }
-    // The scrape jobs' files may exist only on the hosts that the configuration is for.
+    // Only warn about the scrape jobs' files, because they may exist only on the hosts that the configuration is for.
     config.scrape_file_problems().iter().for_each(|problem| tracing::warn!("{problem}"));
     let certificates = certificates(&config);
     certificates.iter().filter_map(Validity::warning).for_each(|warning| tracing::warn!("{warning}"));
@@ -74,8 +74,8 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let mut sinks = sinks::open(config, warehouse.clone())?;
     let runtime = runtime()?;
     let mut tried = runtime.block_on(probe_all(&mut sinks));
-    // The store is the first sink. Even if its probe has passed, it is unusable if it has quirks, that is, if it
-    // behaves differently than metlog relies on.
+    // The first sink is the store. A store can pass its probe and still behave differently than metlog relies on. Look
+    // for such *quirks*, and count the store as unusable if it has any.
     if let Some((_, usable @ Ok(()))) = tried.first_mut() {
         let quirks: Vec<_> =
             runtime.block_on(metlog_store::quirks(&warehouse)).iter().map(ToString::to_string).collect();
@@ -91,7 +91,8 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
                 false => print(&format!("gateway {url}: {checked}\n"))?,
             }
         }
-        // The sink's own probe passes as soon as one gateway works, so do not report the sink as usable.
+        // Some gateway has failed. The sink's own probe may have passed anyway, since one working gateway is enough for
+        // that. Drop the probe's result, so that the sink is not reported as usable.
         if broken.len() > known {
             tried.retain(|(name, _)| *name != metlog_sink::forward::NAME);
         }

@@ -1,5 +1,8 @@
 //! Starts, runs and stops the listener of `metlog up`, `metlog listen` and `metlog-agent`.
 //!
+//! A *listener* receives messages, writes them to its *journal* on the local disk, and delivers them from there to
+//! *sinks*. The main sink is the *warehouse*, where queries find the messages.
+//!
 //! At the first signal, the listener delivers what it has received so far, and running queries finish. A second signal,
 //! or the end of `listener.stop_timeout`, leaves the remaining messages in the journal for the next start.
 use super::print;
@@ -92,6 +95,7 @@ pub fn run<Bound>(
     let warehouse = reload::store::open_warehouse_if_any(&config, reloader)?;
     let bound = runtime.block_on(bind(&config, &warehouse))?;
     let mut sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
+    // The token with which this host forwards to gateways, if it does. A reload can replace it.
     let token = sinks.iter_mut().find_map(|sink| Some(sink.as_forward()?.token()));
     let peer_port = runtime.block_on(fleet::bind(&config))?;
     let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
@@ -118,7 +122,8 @@ pub fn run<Bound>(
         }
         stopped
     })?;
-    // Dropping the runtime waits for blocking tasks. Drop it before closing, so that datagrams are received meanwhile.
+    // Dropping the runtime waits for blocking tasks, which can take a while. Do that before `close`, so that the last
+    // sockets stay open and datagrams that arrive during the wait are not lost.
     drop(runtime);
     close(&listener, is_delivered)
 }
@@ -198,8 +203,8 @@ async fn stop_when_told(
 ) -> bool {
     signals.next().await;
     drop(serving.senders.take());
-    // Stop the mesh agent, which probes the network between hosts, first, while the listener still accepts the agent's
-    // last results.
+    // The mesh agent, which probes the network between hosts, sends its results to this listener. Stop the agent first,
+    // so that its last results are still accepted.
     if let Some(mesh) = mesh {
         mesh.stop().await;
     }

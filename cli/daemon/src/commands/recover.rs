@@ -19,7 +19,8 @@ const NOTHING: &str = "nothing is set aside, so there is nothing to recover\n";
 pub fn run(program: Program, options: &ConfigOptions) -> Result<(), Failure> {
     let mut config =
         config::load_for(program, options.config.as_deref(), options.data.as_deref(), &AddressOptions::default())?;
-    // A shell lacks the service's `METLOG_DATA`, so this may be the wrong directory. Create nothing there.
+    // The service may get its data directory from `METLOG_DATA`, which the user's shell lacks. A directory that does
+    // not exist is then probably the wrong one, so stop before anything is created there.
     if !config.listener.data.exists() {
         let data = config.listener.data.display();
         tracing::warn!("the data directory {data} does not exist; `--data` names another");

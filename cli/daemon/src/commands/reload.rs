@@ -26,6 +26,7 @@ pub fn run(options: &ServerOptions) -> Result<(), Failure> {
             return Err(Failure::failed(format!("no process on this host runs with {}: {advice}", file.display())));
         }
         outcomes.push(runtime()?.block_on(over_http(options))?);
+        // `refusals` counts the processes that refused this user's request. Assume that HTTP has reached one of them.
         refusals = refusals.saturating_sub(1);
     }
     for reloaded in outcomes.iter().flatten() {

@@ -65,9 +65,11 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         let merging: Option<MergeStatus> = serde_json::from_value(warehouse["merging"].clone()).ok();
         let stored = serde_json::from_value(warehouse.clone()).unwrap_or_default();
         let refusal = metlog_compactor::refusal_warning(&stored).map(|refusal| format!("compaction {refusal}"));
+        // A compactor that reports a loss in the warehouse, or refuses to work, makes the command fail too.
         let loss = merging.as_ref().and_then(MergeStatus::loss_warning).or(refusal);
         let loss = loss.map(|loss| metlog_read::harmless(&loss).to_string());
         let in_warehouse = describe(&stored, merging.as_ref(), chrono::Utc::now().timestamp_micros());
+        // A server that only answers queries has no ledger. Show just its health and the state of the warehouse.
         let Some(ledger) = optional(&server, "/api/ledger").await? else {
             let address = server.address();
             eprint!("{}", notices(&health));
@@ -124,8 +126,9 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     let absent = || Failure::failed(format!("{} {NO_FLEET}", server.address()));
     let mut value = optional(server, "/api/fleet").await?.ok_or_else(absent)?;
     let status: FleetStatus = serde_json::from_value(value.clone()).map_err(Failure::failed)?;
-    // Any warning about a listener that is not running is a failure. A running listener's only possible warning is that
-    // it sends the same Graphite paths as another. That is a failure only if `SharedPaths` finds a problem.
+    // The *fleet* is all listeners that write to the warehouse. Any warning about a listener that is not running is a
+    // failure. A running listener's only possible warning is that it sends the same Graphite paths as another. That is
+    // a failure only if `SharedPaths` finds a series that both really send.
     let mut absent_listeners = status.listeners.iter().filter(|row| !matches!(row.state, State::Up | State::Isolated));
     let wrong = if status.error.is_some() || absent_listeners.any(|row| row.warning().is_some()) {
         Some("some listeners need attention".to_owned())
@@ -140,7 +143,8 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     let servers: ServersStatus = serde_json::from_value(servers).map_err(Failure::failed)?;
     let wrong = wrong.or_else(|| (!servers.warnings().is_empty()).then(|| "some servers need attention".to_owned()));
     if !servers.servers.is_empty() {
-        // The warning that the servers lack a token of their own is in `/health`.
+        // These servers share queries. Print the notices from `/health`, because only that route warns if the servers
+        // lack a token of their own (`query.token`).
         eprint!("{}", notices(&json(server, "/health", true).await?));
         value["servers"] = json!(servers.servers);
         value["servers_error"] = json!(servers.error);

@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use toml::de::DeValue;
 
-/// The warning for a query port that does not follow `METLOG_BIND`.
+/// The warning for a query port that stays on loopback, although `METLOG_BIND` asks for another IP address.
 pub const ON_LOOPBACK: &str = "query.listen: only on loopback, because readers need not log in. To reach it from \
     outside, add [[access.users]] or [[access.tokens]], or set `insecure = true` in [access], and restart. To keep it \
     on loopback without this warning, set query.listen";
@@ -168,7 +168,8 @@ fn permissions(section: &mut Section<'_>, name: Option<&str>) -> Option<Permissi
     let loggers = section.read("loggers", values::texts);
     let name = name?;
     match role.unwrap_or(Role::Reader) {
-        // An invalid list must not grant access to all loggers.
+        // `loggers` is `None` both for an invalid list and for an absent one, which means all loggers. Give no
+        // permissions for an invalid list, so that a mistake cannot widen access.
         _ if section.has("loggers") && loggers.is_none() => None,
         _ if section.has("role") && role.is_none() => None,
         Role::Admin if loggers.is_some() => {

@@ -1,5 +1,7 @@
-//! The defaults that an image or a service manager gives in environment variables. Users replace the configuration
-//! file, so a default that stood only in the packaged file would be lost.
+//! Reads the defaults that a container image or a service manager gives in environment variables, such as
+//! `METLOG_DATA`.
+//!
+//! These defaults cannot be kept in the packaged configuration file, because users replace that file with their own.
 //!
 //! A flag overrides the file, and the file overrides a variable. With `METLOG_BIND=0.0.0.0`, a file that has only
 //! `listener.statsd = "127.0.0.1:9125"` moves statsd there, and leaves OTLP on `0.0.0.0:4318`.
@@ -47,8 +49,8 @@ impl Defaults {
         }
     }
 
-    /// Returns the data directory, given the file's `data`. Adds a warning for each other directory that has data and
-    /// may be meant, unless the file has an absolute path.
+    /// Returns the data directory. `typed` is the file's `data` key. Unless that is an absolute path, a warning is
+    /// added for each other directory that has data and could be the intended one.
     ///
     /// If the file names no directory, the default is `METLOG_DATA`. But releases without that variable used `./data`,
     /// which in the container image and the systemd units is `$METLOG_DATA/data`. An upgraded installation must keep
@@ -82,9 +84,11 @@ impl Defaults {
 
     /// Returns the default of `listener.name`, or `None` if the listener is named after its host.
     ///
-    /// `METLOG_LISTENER_NAME` is used if the host name is a container's ID, which changes with every container. With a
-    /// real host name, the variable is used only if the directory `data` is already recorded under the variable's name.
-    /// Otherwise the listener would be renamed, and its token for a gateway is valid for one name only.
+    /// `METLOG_LISTENER_NAME` is used in two cases. One is a host name that is a container's ID, which changes with
+    /// every container. The other is a data directory that already records the variable's value as its listener's name.
+    ///
+    /// In any other case the variable would rename an existing listener. A listener that forwards its data to a gateway
+    /// would then be refused, because its token is valid for one name only.
     pub fn listener_name(&self, hostname: &str, data: &Path) -> Option<String> {
         let is_id = hostname.len() == CONTAINER_ID_DIGITS && hostname.bytes().all(|byte| byte.is_ascii_hexdigit());
         self.name.clone().filter(|name| is_id || Owner::has_name(data, name))

@@ -62,8 +62,11 @@ fn compactor_share(available: u64) -> u64 {
     (available / COMPACTOR_FRACTION).clamp(COMPACTOR_BYTES_MIN, COMPACTOR_BYTES)
 }
 
-/// Fits the other settings to the available memory. Unless the file sets the values itself, journal segments are sealed
-/// early to save memory, and the compactor's limit follows the machine's size.
+/// Fits the other settings to the available memory.
+///
+/// A listener collects what it receives in *segments*, files that are stored once they are closed. Unless the file says
+/// when to close them, they may be closed early to save memory. Unless it sets `warehouse.memory`, the compactor's
+/// limit follows the machine's size.
 ///
 /// A small budget also limits the rows that wait in memory, and turns off the listener's compactor. Settings that such
 /// a budget cannot support are reported as errors.
@@ -111,7 +114,9 @@ fn cgroup_bytes(root: &Path) -> Option<u64> {
             }
             _ => continue,
         };
-        // In a container the path may be the host's, while the container's own group is at the root.
+        // Read the limit of each ancestor too, up to the root. A group's limit also applies to the groups below it. The
+        // root matters in a container: `path` may be the group's path on the host, while the container sees that group
+        // at the root.
         let folders = Path::new(path).ancestors().map(|path| path.strip_prefix("/").unwrap_or(path));
         let limits = folders.filter_map(|path| {
             let text = std::fs::read_to_string(root.join(folder).join(path).join(file)).ok()?;

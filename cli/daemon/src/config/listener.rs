@@ -121,6 +121,8 @@ fn sockets(section: &mut Section<'_>, flags: &AddressOptions, default_ip: IpAddr
                 // The value in the file is validated even if a flag overrides it.
                 let typed = section.read(socket.key, values::addresses);
                 let chosen = flags.of(socket.key).map(<[SocketAddr]>::to_vec).or(typed);
+                // A socket that `yields` is skipped at start-up if its default port is taken. An address that the user
+                // chose is never skipped.
                 is_default = chosen.is_none() && socket.yields;
                 let addresses = chosen.or_else(default);
                 addresses.filter(|list| !list.is_empty()).map(At::Addresses)

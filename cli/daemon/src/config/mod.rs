@@ -316,8 +316,9 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     sink.finish();
     let (mut listener, mut intake) = listener::read(document, &mut root, data, &sinks.parquet, context, &defaults);
     // With `acknowledge = "stored"`, a request that has counters is answered only when the counters are stored, which
-    // is after the statsd flush interval ends. So the interval defaults to 1 s, to keep that wait short. With a
-    // Graphite sink it does not, since the interval must match the time between the points that Graphite keeps.
+    // is after the statsd flush interval ends. So the interval defaults to 1 s, to keep that wait short. A listener
+    // with a Graphite sink keeps the usual default, because its interval must match the time between the points that
+    // Graphite keeps.
     if intake.acknowledges_stored && !document.sets("statsd.flush_interval") && !document.sets("sink.graphite.address")
     {
         listener.statsd_windows.flush_interval = Duration::from_secs(1);

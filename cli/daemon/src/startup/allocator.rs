@@ -3,8 +3,8 @@
 //! Returning memory takes a heap's lock and so holds up intake. A background thread therefore returns memory at the end
 //! of each interval in which the listener was not busy, and earlier only if resident memory is above a *high mark*.
 //!
-//! A *listener* is the process that receives data. Its *budget* is `limits.memory`, and counts as *small* below 256
-//! MiB. To *release* is to return the allocator's free memory to the kernel.
+//! A *listener* is the process that receives data, and *intake* is that work. Its *budget* is `limits.memory`, and
+//! counts as *small* below 256 MiB. To *release* is to return the allocator's free memory to the kernel.
 use super::{footprint, heaps};
 use metlog_listener::config::scale::is_small;
 use metlog_runtime::budget::Budget;
@@ -60,6 +60,7 @@ pub fn start(budget: &Budget) -> std::io::Result<()> {
     std::thread::Builder::new().name("purge".into()).spawn(move || watch(&budget)).map(drop)
 }
 
+/// Runs for ever. After the first interval, when start-up is over, also drops the pages that only start-up needed.
 fn watch(budget: &Budget) {
     watch_one_interval(budget);
     footprint::release_startup_pages();

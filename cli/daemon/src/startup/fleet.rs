@@ -25,7 +25,8 @@ pub fn follow_certificate(port: &PeerPort, reloader: &Reloader) {
     reload::certificate(reloader, "fleet.tls", port.tls(), |config| config.fleet.as_ref()?.certificate.clone());
 }
 
-/// Returns the profile that this listener announces to the fleet, including where it writes in carbon.
+/// Returns what this listener tells the fleet about itself: its host, its data directory, and where it writes in
+/// carbon, Graphite's storage server.
 pub fn profile(config: &Config) -> Profile {
     let listener = &config.listener;
     Profile::new(&listener.hostname, &listener.data, config.sinks.graphite.target(&listener.hostname))

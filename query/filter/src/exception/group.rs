@@ -8,8 +8,9 @@
 //! | `TypeError` in `pay` at `/srv/v1/shop/cart.py:17` | no: the type differs |
 //!
 //! A group's ID is a hash of its *parts*: the type, the causes, the functions and, in some cases, the message without
-//! its variable data. There are two sets of rules for choosing the parts: the *first* rules, and *refined* rules for
-//! the kinds of stack trace that the first rules group badly.
+//! its variable data. There are two sets of rules for choosing the parts. The *first* rules apply by default. The
+//! *refined* rules replace them for the kinds of stack trace that they group badly, such as minified JavaScript. The ID
+//! under the first rules is then still computed, as [`Group::former_id`].
 //!
 //! **Invariant.** The decisions that users make about a group are stored under the group's ID. After any change to the
 //! rules, it must still be possible to compute the ID that each earlier release gave to the group.
@@ -99,8 +100,8 @@ fn hash(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// Returns the parts under the first rules, which apply to most exceptions. For the traces of Ruby, PHP, Firefox and
-/// Safari (`is_of_script`), these rules use only the type.
+/// Returns the parts under the first rules. These rules ignore the frames of Ruby, PHP, Firefox and Safari traces
+/// (`is_of_script`), and use only the type there.
 fn first_parts(thrown: &Thrown<'_>) -> Vec<String> {
     if thrown.is_of_script { vec![short_kind(thrown.kind).to_owned()] } else { parts(thrown, calls, false) }
 }
@@ -108,12 +109,14 @@ fn first_parts(thrown: &Thrown<'_>) -> Vec<String> {
 /// Returns the parts under the refined rules, for the kinds of exception where the first rules merge different bugs or
 /// split one. Returns `None` for all other exceptions.
 fn refined_parts(thrown: &Thrown<'_>) -> Option<Vec<String>> {
+    // A stack trace that could not be parsed has no functions, so the message has to tell bugs apart.
     if thrown.chain.is_empty() && !thrown.stack.is_empty() {
         let message = thrown.message.lines().next().unwrap_or_default();
         let text = masked(&Raised { kind: thrown.kind, message, frames: Vec::new() });
         return Some(vec![short_kind(thrown.kind).to_owned(), text]);
     }
-    // Concurrent tasks fail in any order, so the causes of such an exception are sorted.
+    // These types collect the failures of concurrent tasks as their causes. Tasks fail in any order, so the causes are
+    // sorted to give the same ID each time.
     let is_of_tasks =
         |raised: &Raised<'_>| ["ExceptionGroup", "AggregateException"].iter().any(|it| raised.kind.ends_with(it));
     if thrown.chain.iter().flat_map(|raised| &raised.frames).any(|frame| frame.is_own && is_minified(frame)) {
@@ -151,9 +154,11 @@ fn distinct(parts: impl Iterator<Item = String>) -> Vec<String> {
     parts.filter(|part| seen.insert(part.clone())).collect()
 }
 
-/// Returns the application's distinct calls, innermost first. Where the calls alone do not identify the bug, the masked
-/// message comes before them. If the whole chain has no application frame (`has_own` is false), the application is
-/// probably installed like a library, and all calls count.
+/// Returns the application's distinct calls, innermost first. Where the calls alone do not identify the bug, the
+/// message comes before them, with its variable data masked.
+///
+/// `has_own` is false if neither the exception nor any of its causes has a frame in application code. The application
+/// is then probably installed like a library, so all calls count.
 fn calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let mut own = raised.frames.iter().filter(|frame| frame.is_own || !has_own).peekable();
     // An anonymous function, such as a route handler, or a frame inside Node, as in a network error, does not identify
@@ -168,10 +173,12 @@ fn calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
 /// Like [`calls`], for the stack traces of Ruby, PHP, Firefox and Safari.
 fn script_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let own = Vec::from_iter(raised.frames.iter().filter(|frame| frame.is_own || !has_own));
-    // A built-in function is reported at its caller's line, so check every frame at the innermost line. Ruby names the
-    // block of a route `block in <class:App>`, which says as little as an anonymous function.
+    // If the error is raised in a built-in function, the innermost frame is that function, shown at its caller's line.
+    // The caller may still be anonymous, so check every frame at that line. A name that ends in `>` counts as anonymous
+    // too: Ruby names the block of any route `block in <class:App>`.
     let mut innermost = own.iter().take_while(|frame| frame.path == own[0].path && frame.line == own[0].line);
     let says_little = innermost.any(|frame| is_anonymous(frame.function) || frame.function.ends_with('>'));
+    // The name of a missing method identifies the bug, so always include it.
     let missing = MISSING_METHOD.find(raised.message).map(|found| found.as_str().replace('`', "'"));
     let text = missing.or_else(|| says_little.then(|| masked(raised)));
     // Rails compiles a template into a method whose name contains generated numbers, so only the file counts.

@@ -106,6 +106,7 @@ pub fn read<'a, T>(
     let objects = fields.iter().filter(|(_, value)| value.starts_with('{'));
     let objects: Vec<(&str, Value)> =
         objects.filter_map(|(key, value)| Some((*key, serde_json::from_str(value).ok()?))).collect();
+    // Looks up a name such as `err.stack`: as a field, or else as the member `stack` of the JSON in the field `err`.
     let field = |name: &str| {
         let nested = || {
             let (outer, inner) = name.split_once('.')?;
@@ -133,6 +134,7 @@ pub fn read<'a, T>(
     let kind = named.or(outermost.map(|raised| raised.kind)).or_else(guessed)?;
     let printed = outermost.map(|raised| raised.message).filter(|message| !message.is_empty());
     let message = MESSAGE_FIELDS.into_iter().find_map(field).or(printed).unwrap_or(payload);
+    // Some traces, such as Firefox's, have only frames. Fill in the type and the message that were found elsewhere.
     if let Some(only_frames) = chain.first_mut().filter(|raised| is_of_script && raised.kind.is_empty()) {
         only_frames.kind = kind;
         only_frames.message = message.lines().next().unwrap_or_default();

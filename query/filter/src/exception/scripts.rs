@@ -60,6 +60,7 @@ fn ruby(text: &str) -> Vec<Raised<'_>> {
     if !text.contains(":in ") {
         return chain;
     }
+    // The lines that are not frames. One of them may announce the exception.
     let mut head = Vec::new();
     for line in text.lines().map(str::trim) {
         let Some(found) = RUBY_FRAME.captures(line) else {
@@ -88,8 +89,15 @@ fn ruby(text: &str) -> Vec<Raised<'_>> {
     chain
 }
 
-/// Parses a PHP trace. Each numbered line has a function and the place that called it, so the place within a function
-/// comes from the previous line.
+/// Parses a PHP trace. Each numbered line has a function and the place that *called* it, whereas a [`Frame`] has a
+/// place *within* its function. So each function takes the place from the line before, and the first takes the
+/// heading's:
+///
+/// ```text
+/// Uncaught Error: no in /a.php:3
+/// #0 /b.php(7): pay()               the frame of pay is at /a.php:3
+/// #1 {main}                         this frame is at /b.php:7
+/// ```
 fn php(text: &str) -> Vec<Raised<'_>> {
     let mut chain: Vec<Raised<'_>> = Vec::new();
     if !text.contains("#0 ") {

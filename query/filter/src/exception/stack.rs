@@ -123,6 +123,8 @@ fn rust(text: &str) -> Vec<Raised<'_>> {
     let (message, place) = quoted.unwrap_or_else(|| (lines.next().unwrap_or_default(), first.trim_end_matches(':')));
     if let Some((path, line)) = path_and_line(place) {
         let is_own = !library::has_path(path);
+        // Give the panic's place to the innermost application frame, if that has none. If the backtrace has no such
+        // frame, the place becomes a frame of its own.
         match frames.iter_mut().find(|frame| frame.is_own) {
             Some(frame) if frame.path.is_empty() && is_own => *frame = Frame { path, line, ..*frame },
             Some(_) => {}
@@ -171,10 +173,12 @@ fn frames_with_at(text: &str) -> Vec<Raised<'_>> {
     let mut chain = vec![Raised::default()];
     // The lines before the first frame or cause.
     let mut head = Vec::new();
+    // The index in `chain` of the exception that the next frame belongs to.
     let mut current: usize = 0;
     // The indentation of the suppressed exception that is being skipped.
     let mut suppressed = None;
     for whole in text.lines() {
+        // .NET introduces each cause with `--->`, possibly several on one line.
         let mut pieces = whole.split("---> ");
         let line = pieces.next().unwrap_or_default().trim();
         let indent = whole.len() - whole.trim_start().len();

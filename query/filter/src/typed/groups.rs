@@ -21,6 +21,7 @@ static START: LazyLock<Regex> = LazyLock::new(|| {
         .expect("a constant pattern is valid")
 });
 
+/// Matches `[50 TO 100]`, capturing the opening bracket, both bounds and the closing bracket.
 static RANGE: LazyLock<Regex> = LazyLock::new(|| {
     let end = format!(r#"({QUOTED}|[^\s"\]}}]+)"#);
     Regex::new(&format!(r"^([\[{{])\s*{end}\s+(?i:to)\s+{end}\s*([\]}}])")).expect("a constant pattern is valid")
@@ -84,6 +85,7 @@ fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelle
     let operator = start["operator"].trim();
     let at = start.name("rest").map_or(text.len(), |rest| rest.start());
     let values = &text[at..];
+    // The operator is `in` or `not in`. In lower case that may be prose, so it then counts only after a column's name.
     let is_list = operator.ends_with(['n', 'N']);
     let has_word = |wanted: &str| values.split_whitespace().nth(1).is_some_and(|it| it.eq_ignore_ascii_case(wanted));
     let spelled = if is_list {
@@ -100,6 +102,7 @@ fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelle
         dotted(name, values).filter(|_| operator == ":").map(Ok)
     };
     let is_excluded = operator == "!=" || operator.to_lowercase().starts_with("not");
+    // A negative operator and a leading `-` or `!` each negate the terms, and together they cancel out.
     let not = if is_excluded == start["sign"].is_empty() { "not " } else { "" };
     Ok(spelled.transpose()?.map(|(terms, length)| (format!("{not}{terms}"), at + length)))
 }

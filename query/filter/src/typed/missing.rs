@@ -18,9 +18,12 @@ fn compared_names(table: Table, filter: &str) -> Vec<String> {
 
 /// Returns the names in typed text that stand for no column and for none of the `known` fields.
 ///
-/// The text may already have been expanded by the search box, which turns `user:u3` into `attributes.user=u3 or
-/// resource_attributes.user=u3`. Few spans have both fields. So a name with a prefix, such as `attributes.user`, is
-/// reported only if all the other names in its `or` are missing too.
+/// `known` lists the fields that the rows have, each with its *prefix*, the map column that holds it:
+/// `attributes.user`.
+///
+/// The search box may already have expanded `user:u3` to `attributes.user=u3 or resource_attributes.user=u3`. Few spans
+/// have both fields, and the lack of one is no mistake. So a name with a prefix is reported only if all the other names
+/// in its `or` are missing too.
 pub fn missing_names(table: Table, typed: &str, known: &[String]) -> Vec<String> {
     let Some(Ok(spelled)) = (typed.len() <= FILTER_BYTES_MAX).then(|| groups::spell_out(table, typed)) else {
         return Vec::new();

@@ -1,9 +1,9 @@
 //! Translates what people type into a search box into a filter. For example, `-Pool user:u3` is *written out* as
 //! `not text=Pool fields.user=u3`.
 //!
-//! Much of the typed syntax has another meaning in the filter language, which saved filters, URLs and API calls rely
-//! on. So only a search box calls [`write_out`], and the box shows the result. [`hint`] and [`alternatives`] suggest
-//! other filters.
+//! The filter language itself cannot accept this syntax, because the same text already has a meaning there: `user:u3`
+//! is a word to search for. Saved filters, URLs and API calls rely on that meaning. So only a search box calls
+//! [`write_out`], and the box shows the result. [`hint`] and [`alternatives`] suggest other filters.
 //!
 //! **Invariant.** Writing out a filter that is already written out changes nothing.
 mod groups;
@@ -102,14 +102,17 @@ fn search(table: Table, value: &Value) -> String {
     let mut terms = vec![term(TEXT, "=", id), term(ANY_FIELD, "=", id), term(ANY_FIELD, "=", &stored)];
     if table == Table::Spans && is_hexadecimal(id) {
         match (id.len(), id.contains('-')) {
-            // The trace index is used only if `trace_id` is not combined with other terms by `or`.
+            // A full trace ID. Search for `trace_id` alone, because an `or` with other terms would prevent the use of
+            // the trace index.
             (TRACE_DIGITS, false) => return term("trace_id", "=", &stored),
+            // Either a span ID, or a 64-bit trace ID, which is stored with leading zeros.
             (SPAN_DIGITS, false) => {
                 terms.extend([
                     term("span_id", "=", &stored),
                     term("trace_id", "=", &format!("{stored:0>TRACE_DIGITS$}")),
                 ]);
             }
+            // The start of a trace ID as the web UI lists it, after the leading zeros of a 64-bit ID.
             (LISTED_DIGITS, false) => terms.push(format!("trace_id~\"^(0{{{SPAN_DIGITS}}})?{stored}\"")),
             // For a UUID, drop the `text` term. That term searches span names, which the search index does not cover,
             // so it would make the search slow. A span's name rarely contains a UUID.
@@ -141,11 +144,13 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
     let is_plain = !is_respelled && !comparison.has_wildcard();
     let ours = called_elsewhere(name).filter(|ours| resolved(table, ours).is_some());
     let is_code = value.text().len() == 3 && value.text().parse::<u16>().is_ok();
+    // `status:500` means the HTTP status code, not the span's own `status` column.
     if table == Table::Spans && name == "status" && is_code && *operator != "!=" {
         let keys = ["attributes.http.response.status_code", "attributes.http.status_code"];
         return Some(either(keys.map(|key| comparison.of(key)).into()));
     }
-    // Spans have no `exception` column, but `text` searches their exceptions.
+    // These names all become a `text` search: `text` itself, `message` and the like, `payload:…`, and `exception` for
+    // spans. Spans have no such column, but `text` searches their exceptions.
     let is_message = (table == Table::Spans && name == column::EXCEPTION)
         || name == TEXT
         || ours == Some("payload")

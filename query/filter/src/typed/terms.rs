@@ -20,6 +20,7 @@ pub(super) enum Term {
 #[derive(Clone)]
 pub(super) struct Value(Vec<Letter>);
 
+/// A typed term such as `user:u3`. The operator has already been translated to metlog's spelling.
 #[derive(Clone)]
 pub(super) struct Comparison {
     pub(super) name: String,
@@ -33,8 +34,8 @@ fn text(letters: &[Letter]) -> String {
     letters.iter().map(|letter| letter.c).collect()
 }
 
-/// Returns the text, restoring quotes that belong to pasted code, as in `raise Error("gone")` or
-/// `File "cart.py", line 17`. Quotes next to punctuation are taken to be of that kind.
+/// Returns the text of a word. Quotes normally only group words, and have been removed. In pasted code such as
+/// `raise Error("gone")`, they are part of the text to find. So quotes are put back if any is next to punctuation.
 fn as_pasted(letters: &[Letter]) -> String {
     let is_punctuation = |pair: &[Letter]| {
         pair[0].is_quoted != pair[1].is_quoted && pair.iter().any(|it| !it.is_quoted && "()[]{},;".contains(it.c))
@@ -122,8 +123,11 @@ fn is_name(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "_@.-".contains(c))
 }
 
-/// Returns the position of a colon that acts as the operator, within what the parser would take for the name. Examples
-/// are `fields.ms:>=7` and `fields.url:/cart?id=7`. In `fields.aws:region=eu`, the colon is part of the key.
+/// Returns the position of a colon in `name` that is meant as the operator.
+///
+/// The filter parser takes everything before the first of its own operators for the name. In `fields.ms:>=7` and
+/// `fields.url:/cart?id=7`, that name has a colon followed by nothing, or by text that no key would have, so the colon
+/// is the real operator. In `fields.aws:region=eu`, the colon is part of the key.
 fn colon_before_value(name: &[Letter]) -> Option<usize> {
     let at = name.iter().position(|letter| letter.c == ':' && !letter.is_quoted)?;
     let is_of_key = |letter: &Letter| letter.is_quoted || letter.c.is_alphanumeric() || "_@.-:".contains(letter.c);

@@ -138,8 +138,9 @@ pub(super) fn each(
     of: impl Fn(Option<f64>) -> Option<f64>,
 ) -> Result<Vec<Series>, CallError> {
     let changed = |mut series: Series| {
-        // A consolidated series has fewer points than values, since each point combines several values. As in
-        // graphite-web, the changed points then overwrite the first values, and the remaining values stay.
+        // A series can be *consolidated*: it keeps its raw values, and `points` combines every few of them into one.
+        // There are then fewer points than values. As in graphite-web, the changed points overwrite the first values,
+        // and the remaining values stay.
         let points = series.points();
         for (value, point) in series.values.iter_mut().zip(points) {
             *value = of(point);

@@ -196,6 +196,7 @@ pub(super) fn groups(series: Vec<Series>, key: impl Fn(&Series) -> String) -> Ve
     groups
 }
 
+/// Combines the series of each key into one, with the aggregation named `callback`. The key becomes the result's name.
 fn group_by(
     context: &Context,
     series: Vec<Series>,
@@ -218,6 +219,8 @@ fn group_by(
     Ok(made)
 }
 
+/// Implements `groupByTags`. A result is named `name;tag=value…`. Unless the series are grouped by `name`, that first
+/// part is the name that all series share, or else the name of the aggregation.
 fn by_tags(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let callback = args.shown(1, "average");
     let tags: Vec<String> = args
@@ -250,6 +253,8 @@ fn by_tags(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError>
         .collect())
 }
 
+/// Combines the series whose names are equal without the nodes that the argument at `place` lists. Without node 0,
+/// `web1.hits` and `web2.hits` become `hits`.
 fn without_nodes(context: &Context, args: &mut Args, name: &str, place: usize) -> Result<Vec<Series>, CallError> {
     let positions = args.integers(place);
     group_by(context, args.series(0), name, |series| {
@@ -305,6 +310,8 @@ fn percent(value: Option<f64>, total: Option<f64>) -> Option<f64> {
     divided(value, total).map(|share| share * 100.0)
 }
 
+/// Implements `asPercent`. The total is the sum of all series by default. It can also be a number, one series, or a
+/// list of equal length, which is paired with the series in the order of their names.
 fn as_percent(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let factor = context.x_files_factor;
     let nodes = args.values(2).to_vec();
@@ -316,6 +323,7 @@ fn as_percent(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallErr
     if !nodes.is_empty() {
         return percent_by_nodes(series, total, &nodes, factor);
     }
+    // Divides each series by the same `totals`. `text` stands for the total in the result's name.
     let of_all = |series: &[Series], totals: &[Option<f64>], text: &str| {
         let made = series.iter().map(|series| {
             let points = series.points();
@@ -377,6 +385,8 @@ fn sum_of(mut group: Vec<Series>, factor: f64) -> Option<Series> {
     Some(Series { x_files_factor: factor, ..Series::new(name, times, values) })
 }
 
+/// Implements `asPercent` with nodes. The series and the totals are both grouped by these nodes, and each series is
+/// divided by the sum of its group's totals. A group that only one side has gives nulls, with `MISSING` in the name.
 fn percent_by_nodes(
     series: Vec<Series>,
     total: Option<Value>,

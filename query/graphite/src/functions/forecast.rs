@@ -10,6 +10,9 @@
 //! ```
 //!
 //! A season lasts a day by default. The model is first trained on the *bootstrap interval* before the requested range.
+//!
+//! Each function here needs its series over another time range. The last argument of `with_again` returns that range,
+//! and the implementation finds the series of that range in `Args::again`.
 use super::super::aggregate::Aggregation;
 use super::super::attime::parse_offset;
 use super::super::number::round6;
@@ -102,6 +105,7 @@ impl Forecast {
         let mut predictions = vec![None; count];
         let season_before = |of: &[f64], at: usize| at.checked_sub(season).map_or(0.0, |at| of[at]);
         let blend = |weight: f64, new: f64, old: f64| weight * new + (1.0 - weight) * old;
+        // The level and the trend after the previous point, or `None` if that point had no value.
         let mut state: Option<(f64, f64)> = None;
         for (at, value) in input.values.iter().enumerate() {
             let offset = season_before(&seasonal, at);
@@ -155,8 +159,10 @@ fn bands(args: &mut Args) -> Result<Vec<(String, [Series; 2])>, CallError> {
 
 /// Pairs each series with the result that was computed for it over another time range.
 ///
-/// Pairing is normally by name, because a series without values in the other range is missing from `others`. Names that
-/// contain values or times differ between the ranges. If no name matches for that reason, pairing is by position.
+/// Pairing is normally by name, because a series without values in the other range is missing from `others`, which
+/// shifts the positions. But a name can contain values or times, and then differs between the ranges, as the name from
+/// `aggregateLine` does. So pairing is by position if the lists are equally long, and every name is a call that
+/// `others` lacks.
 fn matched<T>(series: Vec<Series>, others: Vec<(String, T)>) -> Vec<(Series, Option<T>)> {
     let is_parallel = series.len() == others.len();
     let mut by_name: HashMap<String, Vec<usize>> = HashMap::new();

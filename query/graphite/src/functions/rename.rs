@@ -177,6 +177,7 @@ pub(super) fn place(at: i64, length: usize) -> usize {
     at.clamp(0, length as i64) as usize
 }
 
+/// Names a series after the nodes `start..stop` of the path inside its innermost call. A `stop` of 0 means the end.
 fn substr(series: Series, start: i64, stop: i64) -> Series {
     let left = series.name.rfind('(').map_or(0, |at| at + 1);
     let right = series.name.find(')').unwrap_or(series.name.len());

@@ -98,6 +98,7 @@ fn integral_by_interval(context: &Context, args: &mut Args) -> Result<Vec<Series
         return Err(CallError::must("interval", "not be zero"));
     }
     let integrated = |series: Series| {
+        // The number of the current interval, and the sum so far within it.
         let mut total = (None, 0.0);
         let add = |(value, at): (Option<f64>, i64)| {
             let interval = Some((at - context.from).div_euclid(seconds));

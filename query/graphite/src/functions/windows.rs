@@ -20,7 +20,7 @@ const CALCULATE: &str = "Calculate";
 const MOVING: &[Param] =
     &[SERIES, needed("windowSize", Type::IntOrInterval), optional("xFilesFactor", Type::Float, "null")];
 
-/// Maximum values that the moving windows of a call visit: points times window length.
+/// The maximum work of one call with a moving window: the number of resulting points times the window's length.
 const WINDOW_VALUES_MAX: i64 = 4_000_000_000;
 
 pub(super) const ALL: &[Spec] = &[
@@ -147,6 +147,7 @@ pub(super) fn summarized(
     let mut at = start;
     let mut nth = 0;
     while at < end {
+        // Advance `nth` past the interval that starts at `at`. The interval's points are then `first..nth`.
         let mut first = nth;
         let mut present = 0;
         while nth < count && time(nth) < at + interval {
@@ -275,6 +276,8 @@ fn hits(series: &Series, start: i64, interval: i64, count: usize) -> Vec<Option<
         let Some(value) = value else { continue };
         let from = series.start + nth as i64 * series.step - start;
         let until = from + series.step;
+        // The point covers `from..until`, in seconds since `start`. That time begins `first_part` seconds into the
+        // interval `first`, and ends `last_part` seconds into the interval `last`.
         let first = from.div_euclid(interval);
         let first_part = from.rem_euclid(interval);
         let mut last = until.div_euclid(interval);

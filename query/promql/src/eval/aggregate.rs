@@ -56,6 +56,8 @@ impl Evaluator<'_> {
         reduce(self, reduction, grouping, input, timing, emit)
     }
 
+    /// Evaluates an aggregation such as `sum`, with one accumulator for each group and step. Native histograms are
+    /// summed separately. A step at which a group has both histograms and floats gets a warning instead of a value.
     fn reduce<A: Accumulator>(
         &self,
         reduction: Reduction,
@@ -199,6 +201,7 @@ impl Evaluator<'_> {
     ) -> Result<(), Error> {
         let mut counts = self.grid(timing, ABSENT);
         self.floats(input, timing, &mut |labels, values| {
+            // Each distinct value becomes a label. Sort the steps by value, to build those labels once per value.
             let mut steps: Vec<(u64, usize)> = present(values).map(|(step, value)| (value.to_bits(), step)).collect();
             steps.sort_unstable();
             for same in steps.chunk_by(|a, b| a.0 == b.0) {

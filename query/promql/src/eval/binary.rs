@@ -34,8 +34,8 @@ fn steps_of(values: &[f64]) -> impl Iterator<Item = usize> {
 }
 
 impl Evaluator<'_> {
-    /// Applies an operation to one value of a series (`own`) and the other operand. A comparison without `bool` returns
-    /// `kept` if the comparison is true, and otherwise `None`.
+    /// Applies an operation to one value of a series (`own`) and the other operand. A comparison without `bool` is a
+    /// filter: if it is true, the result is `kept`, the operand that PromQL passes on, and otherwise `None`.
     ///
     /// Either value can be a *handle*: a NaN that stands for a native histogram in `self.natives`. The histogram of
     /// `own` is consumed. That of `other` is copied, because `other` may be combined with several series.
@@ -152,6 +152,8 @@ impl Evaluator<'_> {
                 );
                 return Err(unevaluable(message));
             }
+            // Compute one result series for each partner, because the result can take labels from the partner. A
+            // partner usually stays for many steps, so removing repeats first leaves little to sort.
             let mut distinct: Vec<u32> = paired().map(|step| partners[step]).collect();
             distinct.dedup();
             distinct.sort_unstable();

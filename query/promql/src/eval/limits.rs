@@ -12,8 +12,10 @@ const WORK_PER_CHECK: usize = 50_000;
 pub(crate) struct Limits {
     deadline: Instant,
     bytes_max: usize,
+    /// The sum of all current [`Memory`] reservations.
     bytes: Cell<usize>,
     series: Cell<usize>,
+    /// The number of values that were processed since the deadline was last checked.
     work: Cell<usize>,
 }
 

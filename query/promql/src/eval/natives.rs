@@ -31,11 +31,13 @@ pub(super) struct Natives<'l>(RefCell<Slots<'l>>);
 
 struct Slots<'l> {
     slots: Vec<Option<Native>>,
+    /// The indexes of the empty slots, which are reused before `slots` grows.
     free: Vec<usize>,
     heap_bytes: usize,
     memory: Memory<'l>,
 }
 
+/// Returns the slot that a handle refers to, or `None` if the value is a float.
 #[inline]
 fn place(value: f64) -> Option<usize> {
     (value.to_bits() >> 32 == HANDLE).then_some(value.to_bits() as u32 as usize)

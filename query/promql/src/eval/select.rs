@@ -47,6 +47,7 @@ impl Evaluator<'_> {
             })?;
             visit(labels, found)
         })?;
+        // Remember the metric of a selector that matched nothing, so that an alert rule can report a misspelt name.
         let name = selection.matchers.iter().find(|it| it.name == NAME && it.comparison == Comparison::Equal);
         if let Some(name) = name.filter(|_| is_empty) {
             self.notes.borrow_mut().unmatched.insert(name.value.clone(), (selection.start, selection.end));
@@ -165,6 +166,8 @@ impl Evaluator<'_> {
         timing: Timing,
         emit: Emit<'_>,
     ) -> Result<(), Error> {
+        // With `@`, all steps have the same window. Unless a scalar argument can vary from step to step, compute only
+        // the first step, and copy its result to the others.
         let is_constant = range.shift.at.is_some() && arguments.is_none();
         let computed = if is_constant { 1 } else { timing.count() };
         let steps = Steps { limits: self.limits, range, arguments, timing, computed };

@@ -57,7 +57,7 @@ impl RangeSamples<'_> {
     }
 
     /// Returns the seconds between the last two samples, and whether the last value is itself the increase in that
-    /// time. That is the case for increments, and after a reset.
+    /// time. It is for increments, and also after a reset, because the counter has then started again at 0.
     fn last_interval(&self) -> Option<(f64, bool)> {
         let &[.., before, last] = self.times else { return None };
         let is_reset = resets(self).last().is_some_and(|(time, _)| *time == last);
@@ -203,6 +203,8 @@ fn factor(window: &RangeSamples<'_>, change: f64, of: Change) -> Option<f64> {
     Some((covered + before + reach(window.end - last_time)) / covered / per)
 }
 
+/// Computes `rate`, `increase` or `delta`. A reset restarts a counter at 0, so the last value before each reset is
+/// added to the difference between the last and the first total.
 fn change(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
     if window.are_increments() {
         return Some(Sum::of(window.values) / if of == Change::Rate { window.seconds_of_increments() } else { 1.0 });

@@ -38,6 +38,8 @@ fn accepted(matcher: &Matcher) -> Option<Vec<Values>> {
             // Grafana writes the values of a variable as `(a|b\.c)`.
             let group = pattern.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
             let pattern = group.filter(|inner| !inner.contains(['(', ')'])).unwrap_or(pattern);
+            // Split at `|` only if each `|` surely separates alternatives of the whole pattern. One inside a group or a
+            // class does not, and neither does an escaped one.
             let hides_bars = pattern.contains(['(', '[']) || pattern.contains("\\|") || pattern.contains("\\Q");
             (!hides_bars || !pattern.contains('|')).then(|| pattern.split('|').map(alternative).collect())?
         }
@@ -55,8 +57,9 @@ fn alternative(pattern: &str) -> Option<Values> {
             _ => Some(letter).filter(|letter| !".+*?()[]{}^$".contains(*letter)),
         };
         let Some(literal) = literal else {
-            // Drop the last literal, because what follows may make it optional. That can even happen across flags or an
-            // empty quotation, as in `a(?i)*`.
+            // The literal prefix ends here. Drop its last character, which may be optional: `ab*` requires only `a`.
+            // The `*` need not follow directly, as in `ab(?i)*`, so only a `.` or `[` proves that the character is
+            // required.
             if letter != '.' && letter != '[' {
                 text.pop();
             }

@@ -37,6 +37,7 @@ impl Packed {
     pub(super) fn push(&mut self, time: i64, value: f64) {
         let next = Last { time, interval: time - self.last.time, bits: value.to_bits() };
         let change = next.interval - self.last.interval;
+        // Zigzag encoding maps 0, -1, 1, -2 to 0, 1, 2, 3, so that a small change of either sign takes few bytes.
         let change = ((change << 1) ^ (change >> 63)).cast_unsigned();
         let flipped = next.bits ^ self.last.bits;
         let zeros = flipped.trailing_zeros() / 8 % 8;
@@ -67,6 +68,7 @@ impl Packed {
         let end = self.bytes.len();
         let mut at = 0;
         let mut last = Last::default();
+        // Pad the end, so that every number can be read as eight bytes and then masked to its length.
         self.bytes.extend_from_slice(&[0; size_of::<u64>()]);
         let number = |at: usize, length: usize| {
             let bytes = self.bytes[at..].first_chunk().copied().unwrap_or_default();

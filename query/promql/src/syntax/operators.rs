@@ -70,6 +70,8 @@ impl Parser<'_> {
             return Err(self.cursor.error(format!("the expression has more than {OPERATORS_MAX} operators")));
         }
         self.cursor = ahead;
+        // The right side takes only operators that bind more tightly, so `a - b - c` is `(a - b) - c`. The cap lets the
+        // right side of `^` take another `^`.
         Ok(Some((infix, (precedence + 1).min(POWER))))
     }
 

@@ -48,6 +48,8 @@ impl Node {
             Condition::All(parts) => Node::All(parts.iter().map(|part| Node::new(part, tests_left)).collect()),
             Condition::Any(parts) => Node::Any(parts.iter().map(|part| Node::new(part, tests_left)).collect()),
             Condition::Is(operand, test) => {
+                // A test beyond `TESTS_MAX`, or one that does not compile, becomes an empty `All`, which keeps every
+                // row.
                 let compiled = tests_left.checked_sub(1).and_then(|left| {
                     *tests_left = left;
                     CompiledTest::new(test)
@@ -120,6 +122,7 @@ impl CompiledPushdown {
 /// Returns the mask of the `rows` for which `passes` is true. Other rows are not tested.
 #[inline]
 fn keep(rows: &BooleanBuffer, mut passes: impl FnMut(usize) -> bool) -> BooleanBuffer {
+    // Works on 64 rows at a time. Unless all are selected, only the set bits are visited, lowest first.
     let of_word = |(nth, word): (usize, u64)| {
         if word == u64::MAX {
             return (0..64).fold(0, |kept, bit| kept | u64::from(passes(64 * nth + bit)) << bit).to_le();
@@ -211,7 +214,9 @@ impl<'a> Maps<'a> {
 /// A column of maps: each row's own fields, and a result of type `T` that was computed once for each shared stream.
 struct Fields<'a, T> {
     own: Maps<'a>,
+    /// The result for each stream. Empty, like `of_rows`, unless the batch is compact.
     of_streams: Vec<T>,
+    /// For each row, the index of its stream.
     of_rows: &'a [u32],
 }
 
@@ -231,6 +236,8 @@ impl<'a, T> Fields<'a, T> {
     }
 }
 
+/// Returns the mask of the `rows` whose value for `key` passes. The key is looked up in the row's stream, and then in
+/// the row's own fields. Like the other `of_` functions, returns `None` for a column of an unexpected type.
 fn of_entry(column: &dyn Array, key: &str, test: &CompiledTest, rows: &BooleanBuffer) -> Option<BooleanBuffer> {
     let outcome = |maps: Maps<'_>, row| maps.find(row, key).map(|at| test.passes_text(text_at(maps.values, at)));
     let fields = Fields::new(column, outcome)?;
@@ -242,8 +249,8 @@ fn of_entry(column: &dyn Array, key: &str, test: &CompiledTest, rows: &BooleanBu
 
 /// Keeps every row that has an exception field, without testing the text, since such rows are few.
 ///
-/// All other rows are dropped, and their exception text is empty. If the empty text would pass the test, that would be
-/// wrong, so the function returns `None` and the caller keeps every row.
+/// The other rows have an empty exception text, and are dropped. That is right only if the empty text fails the test.
+/// If it passes, the function returns `None`, and the caller keeps every row.
 fn of_exception(column: &dyn Array, test: &CompiledTest, rows: &BooleanBuffer) -> Option<BooleanBuffer> {
     let has_one = |maps: Maps<'_>, row| maps.entries(row).any(|at| is_exception_key(maps.keys.value(at).as_bytes()));
     let fields = Fields::new(column, has_one).filter(|_| !test.passes_text(Some("")))?;
@@ -256,6 +263,7 @@ fn of_items(column: &dyn Array, test: &CompiledTest, rows: &BooleanBuffer) -> Op
     let of_children = |offsets: &[i32], items: &dyn Array| {
         let items_of = |row: usize| offsets[row] as usize..offsets[row + 1] as usize;
         let all = offsets[0] as usize..offsets[rows.len()] as usize;
+        // Items that are not texts, such as events, have items of their own. Test those, and map the results to rows.
         let Some(texts) = items.as_string_opt::<i32>() else {
             let found = of_items(&items.slice(all.start, all.len()), test, &BooleanBuffer::new_set(all.len()))?;
             return Some(among(rows, rows_of(offsets, found.set_indices().map(|item| all.start + item))));

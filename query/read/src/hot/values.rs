@@ -134,6 +134,7 @@ impl CompiledTest {
             next = at + 1;
             Some(at)
         });
+        // A match in the joined bytes can span two texts, or be only a part of a text that must be equal. So test each.
         Some(candidates.filter(|at| self.passes_text(text_at(texts, *at))))
     }
 }

@@ -20,8 +20,10 @@ pub const SENDERS: &str = "senders";
 
 /// The other listeners of a warehouse. A peer that fails is reported in the result, not as an error.
 pub trait Peers: Send + Sync + 'static {
-    /// Takes a *snapshot*, which pins the rows that are unstored at this moment, on each peer that could have rows from
-    /// `latest` (µs since 1970) or earlier.
+    /// Takes a *snapshot* on each peer, which keeps the rows that are unstored at this moment available for reading.
+    ///
+    /// `latest` is the end of the query's time range, in µs since 1970. A peer that can have only later rows is
+    /// skipped.
     fn snapshot(&self, latest: i64, permissions: Permissions) -> BoxFuture<'_, Result<PeerSnapshot, ArrowError>>;
     /// The state of every listener, including this one.
     fn status(&self) -> BoxFuture<'_, Result<FleetStatus, ArrowError>>;
@@ -53,8 +55,9 @@ pub struct Coverage {
     pub missing: BTreeMap<String, String>,
     /// The error that kept the peers from being discovered, in which case some may be unknown.
     pub discovery_error: Option<String>,
-    /// A number that changes when a listener without a snapshot here is known to have stored rows. After such a change,
-    /// an earlier listing of the warehouse's files may be out of date.
+    /// A number that changes when a listener that has no snapshot here is known to have stored rows. A query can see
+    /// that listener's rows only in the warehouse. So after a change, an earlier listing of the warehouse's files may
+    /// lack them.
     pub others: u64,
 }
 

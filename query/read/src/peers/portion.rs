@@ -1,4 +1,4 @@
-//! How a peer divides the selected rows for a query that wants only the newest.
+//! How a *peer*, another listener with unstored rows, divides the selected rows for a query that wants only the newest.
 //!
 //! A query such as `ORDER BY timestamp DESC LIMIT 100` first asks each peer for its newest rows, and asks for the rest
 //! only if too few of these pass the query's conditions.
@@ -38,6 +38,7 @@ impl Portion {
         };
         let mut all = times.concat();
         let place = all.len().checked_sub(limit.rows.max(1));
+        // The time of the oldest row that is among the newest. Later rows all count, and `ties_left` of that very time.
         let last = place.map_or(i64::MIN, |place| *all.select_nth_unstable(place).1);
         let newer = all.iter().filter(|time| **time > last).count();
         let mut ties_left = if limit.has_ties { usize::MAX } else { limit.rows - newer };

@@ -74,6 +74,8 @@ struct Process {
 
 /// Converts a trace to v1 JSON with the given warnings. Spans with equal resources share one process entry.
 pub fn trace(trace: &Trace, warnings: Vec<String>) -> TraceJson {
+    // A *process* is Jaeger's term for a resource. Cache its ID by the resource's address, so that a resource that many
+    // spans share is converted and compared only once.
     let mut ids: HashMap<*const Resource, String> = HashMap::new();
     let mut processes: Vec<Process> = Vec::new();
     let mut spans = Vec::with_capacity(trace.spans.len());

@@ -24,6 +24,7 @@ struct Step {
     operation: String,
 }
 
+/// One path in the response. Its only attribute is the ID of a trace that took this path.
 #[derive(Serialize)]
 struct Way {
     path: Vec<Step>,

@@ -1,7 +1,8 @@
 //! Reads `[listener.gateway]`, and adjusts the other sections for a gateway or a forwarding host.
 //!
-//! A *forwarding host* has no access to the store, and sends its journal to a *gateway*, which stores the messages. The
-//! module `sinks` reads the forwarding host's `[sink.forward]`.
+//! A *forwarding host* is a listener without access to the store. It sends its journal, the local files of what it has
+//! received, to a *gateway*: another listener, which stores the messages. The module `sinks` reads the forwarding
+//! host's `[sink.forward]`.
 use super::document::{Document, Section, ValueError};
 use super::{CompactorHost, Config, program, submit, values};
 use metlog_listener::{LoggerPattern, SubmitToken};
@@ -66,9 +67,10 @@ pub fn apply(document: &Document<'_>, config: &mut Config) {
     if config.warehouse.compactor.take_if(|host| *host == CompactorHost::Listener).is_some() {
         program::refuse_compacting(document, "a host with [sink.forward] has none: move this to a gateway");
     }
-    // The fleet is the listeners that announce themselves in the warehouse, so that servers can connect to them. A
-    // forwarding host does not join: it reports to its gateways, which announce it, and nobody connects to it. So only
-    // the fleet's interval is kept, as the interval of those reports.
+    // Listeners normally announce themselves in the warehouse as members of the *fleet*, so that servers can connect to
+    // them. A forwarding host cannot write there. It sends reports to its gateways instead, and these announce it. So
+    // turn the fleet off, but keep its `announce_interval` as the interval of the reports. If the file has turned the
+    // fleet off, no reports are sent.
     match config.fleet.take() {
         Some(fleet) => forward.report_interval = fleet.peers.announce_interval.or(forward.report_interval),
         None => forward.report_interval = None,

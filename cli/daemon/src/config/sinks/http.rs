@@ -22,6 +22,7 @@ impl OptionalSink for Settings {
 
     fn read(mut section: Section<'_>, data: &Path) -> Settings {
         let url = section.read("url", |value| UrlTemplate::parse(&values::text(value)?).map_err(ValueError::refused));
+        // Without a URL, use a placeholder, so that the other keys are still read and checked.
         let nowhere = UrlTemplate::parse("http://localhost/{uuid}").ok()?;
         let mut config = Config::new(url.clone().unwrap_or(nowhere), data.join(SET_ASIDE));
         let timeout_bounds = Duration::from_millis(100)..=Duration::from_secs(600);

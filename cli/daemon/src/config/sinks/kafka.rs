@@ -24,7 +24,8 @@ impl OptionalSink for Config {
         config.brokers = section.read("brokers", brokers).unwrap_or_default();
         config.group = section.read("group", name).unwrap_or(config.group);
         config.transactions = section.read("transactions", values::boolean).unwrap_or(config.transactions);
-        // A transaction may last twice this timeout, and brokers allow transactions of 15 minutes by default.
+        // Allow at most 5 minutes. A transaction may last twice this timeout, and must stay within the 15 minutes that
+        // brokers allow by default.
         let timeout = values::duration(Duration::from_secs(1)..=Duration::from_secs(300));
         config.timeout = section.read("timeout", timeout).unwrap_or(config.timeout);
         let record_bytes = section.read("record_bytes", values::size(32 << 10..=64 << 20));

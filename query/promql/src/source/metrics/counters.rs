@@ -152,6 +152,7 @@ impl<T: Amount> Counter<T> {
 /// total. A track counts until it ends, or until its latest sample is [`LOOKBACK`] old. If `marks_ends`, the result
 /// gets a staleness marker where no track is left.
 fn added_up<T: Amount>(mut all: Vec<Ending<T>>, marks_ends: bool) -> Track<T> {
+    // A track with `starts` holds increments. Turn these into running totals first.
     for (track, _) in all.iter_mut().filter(|(track, _)| !track.starts.is_empty()) {
         let mut total = T::default();
         for value in &mut track.values {

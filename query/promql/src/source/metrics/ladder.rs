@@ -29,6 +29,7 @@ pub(super) struct Ladder {
     /// The bounds as spelled in an `le` matcher. Empty if no matcher names bounds, in which case the *default* bounds
     /// from [`DIGITS`] are used.
     written: Vec<String>,
+    /// The steps of the buckets that the result needs: those that hold a value or that a matcher names, and `+Inf`.
     used: BTreeSet<usize>,
 }
 
@@ -59,6 +60,7 @@ impl SharedSteps {
 fn named_bounds(selection: &Selection<'_>, defaults: &[f64]) -> Option<Vec<(f64, String)>> {
     let of_bound = || selection.matchers.iter().filter(|matcher| matcher.name == BOUND);
     let naming = of_bound().find(|matcher| matches!(matcher.comparison, Comparison::Equal | Comparison::Matches))?;
+    // Take the numbers that the matcher lists: `(0\.1|0\.5)` names 0.1 and 0.5.
     let numbers = naming.value.replace('\\', "");
     let numbers = numbers.split(['|', '(', ')', '^', '$']).map(str::to_owned);
     // Try each default bound in both spellings, because Prometheus 3 writes 1 as `1.0`.

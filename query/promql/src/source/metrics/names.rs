@@ -169,10 +169,11 @@ impl<'a> Stored<'a> {
         words.retain(|word| Some(*word) != last);
         words.extend(last);
         let name = words.join("_");
-        // A name that is empty or begins with a digit gets a leading `_`, as does one that began with punctuation,
-        // which OpenTelemetry forbids. [`condition`] skips stored names that do not start with the selected name's
-        // first word, and so would miss `.a` if that became `a`. For a selected name that starts with `_`, nothing is
-        // skipped.
+        // A name that is empty or begins with a digit is invalid in Prometheus, and gets a leading `_`.
+        //
+        // So does a name that was stored with leading punctuation, such as `.a`, which OpenTelemetry forbids. If `.a`
+        // became `a`, no query would find it: for the selector `a`, `condition` skips the stored names that start with
+        // `.`. For the selector `_a`, it skips nothing.
         let has_odd_start = self.name.starts_with(|first: char| !is_of_word(first) && first != '_');
         let needs_start = has_odd_start || !name.starts_with(|first: char| !first.is_ascii_digit());
         if needs_start { format!("_{name}") } else { name }
@@ -217,6 +218,8 @@ fn statsd_word(text: &str) -> String {
 /// moves [`TOTAL`] and [`RATIO`] to the end. For example, `wait_milliseconds_total` can be stored as `wait.total` or as
 /// `total.wait`.
 pub(super) fn condition(selection: &Selection<'_>) -> Option<TextCondition> {
+    // For one selected name or prefix, returns the prefixes that a stored name can have, and a pattern that it must
+    // match. For a whole name, the pattern accepts that name's words in any order, with any separators.
     let term = |values: &Values| {
         let (Values::Exactly(name) | Values::StartingWith(name)) = values;
         let mut words: Vec<&str> = name.split(|letter: char| !letter.is_ascii_alphanumeric()).collect();

@@ -115,9 +115,9 @@ pub(super) type Histogram = Vec<(Bounds, Counter<Cells>)>;
 pub(super) struct Stamp {
     pub(super) since: i64,
     pub(super) end: i64,
-    /// `None` if the row is a plain increase. Set if the sender reports running totals, or the row marks a series' end:
-    /// the ID of the sending process, and the [`Link`], which says whether the total is stored in this row or must be
-    /// added up from earlier rows.
+    /// `None` if the row is a plain increase. Otherwise the row is from a sender that reports running totals, or marks
+    /// the end of a series. The number then identifies the sending process, and the [`Link`] says whether the total is
+    /// stored in this row or must be added up from earlier rows.
     pub(super) point: Option<(u64, Link)>,
 }
 
@@ -235,7 +235,8 @@ struct Visitor<'v, 's> {
 }
 
 impl Visitor<'_, '_> {
-    /// Returns the settings for generating the samples of a series while it is idle, and for ending the series.
+    /// Returns the settings for filling in samples while a series is idle, and for ending the series. No samples are
+    /// filled in for the last [`CLOSING_MILLISECONDS`], because a real row may still arrive for that time.
     fn pace(&self, kind: Kind) -> Pace {
         let Reading { selection, now, idle_after, .. } = self.reading;
         let is_otlp = kind == Kind::Otlp;
@@ -267,6 +268,8 @@ impl Visitor<'_, '_> {
         }
         let Tracks { tracks, has_running_total, has_gaps } = counter.tracks(pace);
         let is_selected = tracks.iter().any(|track| self.is_selected(&track.times));
+        // A total that was added up from increments starts at 0 where the scan began, so its level is arbitrary. Warn
+        // of that, unless the query's function uses only the differences between totals.
         let needs_start = !self.reading.selection.function.is_some_and(|it| warnings::OF_DIFFERENCES.contains(&it));
         if has_running_total && needs_start && is_selected {
             self.warn(warnings::RUNNING_TOTALS);
@@ -317,7 +320,9 @@ impl Visitor<'_, '_> {
         for (labels, kind, mut histogram) in all {
             histogram.iter_mut().for_each(|(_, rows)| rows.sort());
             let of_name = declared.get(labels.get(NAME));
-            // For each bucket and layer: the bucket's bound, the layer's rows, and the bound of the last cell to count.
+            // For each bucket and layer: the bucket's `le`, the layer's rows, and the bound up to which each row's
+            // cells are counted. The two bounds differ only for `Bounds::Lost`, whose cells lie at the ladder's bounds,
+            // so that a borrowed bound must be rounded up to one of those.
             let mut cuts: Vec<(f64, &Counter<Cells>, f64)> = Vec::new();
             for (bounds, rows) in histogram.iter().filter(|(_, rows)| !rows.is_empty()) {
                 match (bounds, of_name) {

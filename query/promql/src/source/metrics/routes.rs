@@ -99,6 +99,7 @@ impl Names<'_> {
         let matchers = self.reading.selection.matchers;
         let part = |labels: &Labels| labels.with(NAME, &[labels.get(NAME), suffix].concat());
         let is_accepted = |labels: &Labels| {
+            // Match `__type__` against the statsd kind, although the series has no such label.
             let value = |name: &str| Some(self.statsd_kind).filter(|kind| name == TYPE && !kind.is_empty());
             let mut matchers = matchers.iter().filter(|matcher| matcher.name != open);
             matchers.all(|matcher| matcher.accepts(value(&matcher.name).unwrap_or(labels.get(&matcher.name))))
@@ -133,6 +134,8 @@ impl Metrics<'_> {
     /// Translates a stored series, given its first row, and matches the resulting series against the selection. Returns
     /// the index of the new routes, or `None` if nothing is wanted.
     pub(super) fn route(&mut self, stored: Stored<'_>, row: &Row<'_>) -> Option<usize> {
+        // An OTLP row stores a description, and a statsd timer stores its type, such as `ms`. A row with neither may be
+        // an OTLP row from an earlier release, so guess whether it is.
         let own = row.description.and_then(Description::read);
         let is_untyped = row.timer_types == TimerTypes::UNKNOWN;
         let guessed = (own.is_none() && is_untyped).then(|| stored.guess_description(row.has_statsd_times)).flatten();
@@ -175,6 +178,8 @@ impl Metrics<'_> {
         let names = Names { reading: &reading, labels, former, statsd_kind };
         let routes = Routes { id, resource, ..self.routes_of(stored.kind, form, &names) };
 
+        // Warn if a wanted series rests on a guess, such as a timer's unit. `has_durations` means that a wanted series
+        // depends on that unit, and `has_counts` that any counter, bucket or quantile is wanted.
         let has_durations = routes.sum.is_some() || routes.buckets.is_some() || routes.summary.is_some();
         let has_counts = has_durations || routes.count.is_some() || routes.native.is_some();
         let is_of_target = routes.resource.is_some() && names.is_named(&Labels::new([(NAME, TARGET_INFO)]));

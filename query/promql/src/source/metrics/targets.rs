@@ -17,6 +17,7 @@ pub(super) struct Resources {
     /// Maps a resource's labels to an index in `list`. The key's `bool` is true for the resource of older rows, which
     /// is keyed by only its target.
     places: HashMap<(Labels, bool), usize>,
+    /// Each resource's labels, and the times in milliseconds at which it sent a point, which is one measurement.
     list: Vec<(Labels, BTreeSet<i64>)>,
     pub(super) bytes: usize,
 }
@@ -58,6 +59,7 @@ impl Resources {
     /// Returns the labels and samples of each `target_info` series.
     pub(super) fn into_series(self) -> impl Iterator<Item = (Labels, Vec<(i64, f64)>)> {
         let mut older = vec![false; self.list.len()];
+        // For each target, the time of its first sample from newer rows.
         let mut firsts = HashMap::<Labels, i64>::new();
         for ((labels, is_older), place) in self.places {
             older[place] = is_older;

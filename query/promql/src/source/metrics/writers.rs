@@ -108,9 +108,10 @@ impl<T: Amount> Writers<T> {
 /// Builds the tracks of a series from its `points`, which must be sorted by time. Also returns whether any point in the
 /// selected time range has an unknown total.
 ///
-/// `increments` holds the series' rows that have only an increase. A point that precedes the first known total is added
-/// to them. The increments before that total are then removed, and become samples of the first writer: if the first
-/// known total is 10 with an increase of 3, the row before it gets the total 7.
+/// `increments` holds the series' rows that have only an increase. Points that precede the first known total have only
+/// an increase too, and are moved there. All increments before that total are then taken out again, and become samples
+/// of the first writer. Their totals are found by subtracting backwards: if the first known total is 10 with an
+/// increase of 3, the row before it gets the total 7.
 pub(super) fn tracks<T: Amount>(
     mut points: Vec<Point<T>>,
     increments: &mut Vec<Increment<T>>,

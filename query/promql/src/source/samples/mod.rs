@@ -234,6 +234,7 @@ impl<'s> Samples<'s> {
         let values = column::<Float64Array>(rows, "value").ok();
         // A slice keeps the whole batch in memory, so the first slice is charged for all of the batch.
         let mut unpaid_bytes = times.inner().capacity() + values.map_or(0, |it| it.values().inner().capacity());
+        // The first run may be only the short end of a long one, so judge the batch by its first two runs.
         let first_run = run_length(keys);
         let has_long_runs = first_run + run_length(&keys[first_run..]) >= RUN_ROWS_MIN;
         let mut start = 0;
