@@ -25,7 +25,7 @@ pub enum Error {
         /// Why the manifest cannot be read.
         reason: String,
     },
-    /// A manifest is cut short, or does not match its checksum. The compactor's next pass rebuilds the manifest.
+    /// A manifest is cut short, or does not match its checksum. The compactor's next run rebuilds the manifest.
     #[error("{0} is damaged; `metlog compact` rebuilds it")]
     DamagedManifest(String),
     /// An object is missing or damaged, and the operator has not accepted the loss.
@@ -67,15 +67,16 @@ pub enum Error {
          upgrade it, or set `warehouse.compactor = \"none\"`"
     )]
     NoConditionalWrites,
-    /// A listener is storing old segments again, although the rows of these segments are already in the table, merged
-    /// or moved to their hours. A query would count the rows twice.
+    /// A listener is storing old *segments*, or batches of rows, again, although these rows are already in the table,
+    /// merged or moved to their hours. A query would count the rows twice.
     #[error("the listener is storing old segments of {} again; repeat the query when it has caught up", .0.name())]
     Redelivery(Table),
-    /// A move of rows from the unknown partition to their hours has begun or finished since the reader first looked at
-    /// the table.
+    /// Since the reader first looked at the table, the compactor has begun or finished moving rows to their hours from
+    /// the directory for rows that have no hour's directory yet.
     #[error("rows of {} have just been moved to their hours; repeat the query", .0.name())]
     Moved(Table),
-    /// A guard file shows that replacing or moving objects was interrupted, but the catalog has no record of that work.
+    /// A *guard*, a file that lies in the table while rows are there twice, shows that replacing or moving objects was
+    /// interrupted, but the catalog has no record of that work.
     #[error("{0} marks an interrupted replacement that the catalog does not record; run `metlog verify --repair`")]
     UnknownGuard(String),
 }

@@ -7,8 +7,9 @@
 //! history/messages/    records that must survive the loss of the catalog
 //! ```
 //!
-//! Merged objects and [guards](Kind::Guard) have paths that [`ObjectPath::parse`] accepts. So older releases read a
-//! merged object like any other, and fail on a guard, instead of silently missing rows.
+//! A [guard](Kind::Guard) is a file that is not Parquet, and lies in the table while rows are there twice. Merged
+//! objects and guards are named like the listeners' objects, so that [`ObjectPath::parse`] accepts them. Older releases
+//! therefore read a merged object like any other, and fail on a guard, instead of silently missing rows.
 use crate::rollup::Resolution;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::{Owner, Table};
@@ -25,9 +26,9 @@ pub const EMPTY: &str = "metlog.empty";
 /// The prefix of the file name of a *daily object*, which repeats the rows of a day's small merged objects.
 ///
 /// The name is chosen for earlier releases, which know nothing of daily objects but must still delete them when rows
-/// are erased. Such a release parses the name as that of a merged object with the ID `u64::MAX`, which no manifest
-/// names. So it deletes the object as garbage, but only after a commit of its own, which drops the daily object from
-/// the manifest.
+/// are erased. Such a release parses the name as that of a merged object with the ID `u64::MAX`. No manifest names that
+/// ID, so the release deletes the object as unused. It deletes such objects only after a commit of its own, and that
+/// commit drops the manifest's field for daily objects, so no manifest is left naming a deleted file.
 pub(crate) const DAILY: &str = "metlog.merged-18446744073709551615.daily-";
 
 /// Takes the place of the date in the name of the manifest of the *unknown partition*, the directory for rows that have
@@ -153,8 +154,10 @@ pub fn directory(root: &str, partition: impl Into<Partition>) -> String {
     format!("{root}/{}", partition.into().folder())
 }
 
-/// Identifies a merged object, side objects that were added to one later, or a *move*, which takes rows from the
-/// unknown partition to their hours.
+/// The ID in the file names of what a compactor writes.
+///
+/// Each merged object has an ID, which the side objects that are written with it share. Side objects that are added
+/// later get a new ID, and so does each *move*, which takes rows from the unknown partition to their hours.
 ///
 /// The ID contains the only manifest version that may introduce the object. For example, a compactor that has read
 /// version 6 names its objects for version 7. If version 7 then exists without these objects, that compactor can never

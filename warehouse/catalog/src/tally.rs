@@ -1,4 +1,5 @@
-//! The contents of the tallies of whole hours, for the compactor that writes tallies and the queries that read them.
+//! The format of *tallies*, the files with precomputed message counts, for the compactor that writes tallies and the
+//! queries that read them.
 //!
 //! A thousand busy hosts leave millions of objects a month, so a chart cannot open each object. A *tally* is a Parquet
 //! object that counts the messages of one finished hour, or of a day's finished hours, in several [`Grouping`]s. A row

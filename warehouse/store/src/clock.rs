@@ -24,9 +24,10 @@ pub const KEY: &str = "catalog/clock.json";
 pub const SLACK_MICROS: i64 = 10 * 60 * SECOND;
 /// How long a clock must keep a leap before the new time counts, in µs.
 const WAIT_MICROS: i64 = 7 * 24 * HOUR;
-/// After a reboot, the time since the last check counts towards a leap's week of waiting, but at most this many µs. No
-/// uptime proves that time. But without it, the week would never end where each pass of the compactor runs on a new
-/// machine.
+/// After a reboot, the time since the last check counts towards a leap's week of waiting, but at most this many µs.
+///
+/// No uptime proves that this time has passed. But if it did not count, the week would never end for a compactor that
+/// runs on a new machine each time.
 const START_MICROS_MAX: i64 = 24 * HOUR;
 /// The number of boots that are remembered. Several machines may share the directory.
 const STARTS_MAX: usize = 16;
@@ -60,7 +61,8 @@ pub struct Record {
     reached: i64,
     /// What the clock showed last.
     shown: i64,
-    /// For each boot ID, the time of the boot on the scale of `reached`. The most recently used boot is last.
+    /// For each boot ID, the value that `reached` would have had at the boot, so that adding the uptime gives the
+    /// proven time. The most recently used boot is last.
     starts: Vec<(String, i64)>,
     leap: Option<Leap>,
 }

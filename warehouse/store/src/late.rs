@@ -3,7 +3,7 @@
 //! Readers do not list an hour that is fully merged, and so would miss a late object, unless a marker names the hour.
 //!
 //! A listener writes the marker after the object, so a compactor that sees the marker also sees the object. The
-//! listener records the segment as delivered only after both writes.
+//! listener counts the rows as delivered only after both writes, so after a crash in between, it repeats both.
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `open` | opens the store of a URL |
 //! | `files` | writes durably to a local directory |
-//! | `late`, `stored` | name the markers of late objects, and the notes of stored objects |
+//! | `late`, `stored` | name the *markers* that announce late objects, and the *notes* about stored objects |
 //! | `clock` | detects leaps of the clock for a local directory |
 //! | `parquet` | has the settings that objects are written with |
 //! | `checksum` | adds and checks the checksums of objects |
@@ -70,7 +70,8 @@ pub const ONE_COPY_KEY: &str = "_created-to-keep-one-copy";
 /// Where earlier releases wrote [`ONE_COPY_KEY`]. A compactor moves the object to the current key.
 pub const EARLIER_ONE_COPY_KEY: &str = "catalog/created-to-keep-one-copy";
 
-/// The listener name of the objects into which a compactor has sorted the rows of the unknown partition.
+/// The listener name of the objects with rows that a compactor has moved to their hours. Such rows were first stored in
+/// the *unknown partition*, the directory for rows that have no hour's directory yet.
 pub const MOVED: &str = "metlog.moved";
 
 /// The directory in which listeners report objects that they have stored, but that a restored warehouse lacks. Each

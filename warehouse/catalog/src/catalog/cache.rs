@@ -63,8 +63,8 @@ pub struct OpenDay {
 /// The state of an hour, borrowed from a cached manifest or split.
 ///
 /// To learn whether the hour is *sealed*, and so needs no listing, ask the day's outline and not this state. A
-/// compactor with a fast clock can seal an hour too early. Such a seal is removed from the outline, but stays in the
-/// split's hours.
+/// compactor with a fast clock can seal an hour too early. Opening a split detects such a seal and removes it from the
+/// outline, but the hours that are fetched from the split later are not corrected.
 #[derive(Debug)]
 pub enum SharedHour {
     /// An hour of a whole manifest.
@@ -93,6 +93,7 @@ pub struct ManifestCache {
     days: Mutex<Lru<FileVersion, OpenDay>>,
     /// Keyed by checksum, so that an unchanged hour stays cached across versions of the manifest.
     parts: Mutex<Lru<u64, Arc<HourState>>>,
+    /// Held while a large manifest is being read.
     reading_large: futures::lock::Mutex<()>,
 }
 

@@ -1,4 +1,5 @@
-//! What a manifest knows about the rows in its objects, so that a query can skip or count an object without opening it.
+//! What a day's *manifest*, the catalog's file for that day, knows about the rows in the day's objects, so that a query
+//! can skip or count an object without opening it.
 //!
 //! An object is written only once, so facts from its footer stay true as long as the key and the size are the same.
 //!
@@ -97,8 +98,8 @@ impl HourState {
         Vec::from_iter(keys.filter_map(|(key, _)| ObjectPath::parse(key))).iter().collect()
     }
 
-    /// Returns the size and the ETag of each replacement (a merged object that is in the table) that the hour's seal
-    /// names.
+    /// Returns the size and the ETag that each replacement (a merged object that is in the table) had when the hour was
+    /// sealed.
     pub(crate) fn sealed_versions(&self) -> BTreeMap<MergedId, (u64, &str)> {
         let among_originals = self.sealed_objects.iter().filter(|object| object.listener == MERGED);
         among_originals
@@ -144,8 +145,9 @@ impl HourState {
     /// Distrusts the row counts of objects that may have been overwritten since their footers were read.
     ///
     /// Earlier releases erased rows by overwriting objects, so they stored a checksum of the ETag in `tag` beside each
-    /// row count. If the tag matches the ETag in the hour's seal, the count is still right, and the tag is dropped. Any
-    /// other tag stays, which makes the object's rows count as unknown until the compactor reads the footer again.
+    /// row count. If the tag matches the ETag that was recorded when the hour was sealed, the count is still right, and
+    /// the tag is dropped. Any other tag stays, which makes the object's rows count as unknown until the compactor
+    /// reads the footer again.
     pub(super) fn doubt_overwritten(&mut self) {
         if self.checked.values().all(|checked| checked.tag.is_none()) {
             return;

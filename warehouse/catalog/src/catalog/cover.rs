@@ -1,7 +1,7 @@
 //! The *cover* of a merged object: the exact set of originals whose rows the object holds.
 //!
-//! An *original* is an object that a listener has stored. It is named by its listener and its segment number, so a
-//! cover stores ranges of segments:
+//! An *original* is an object that a listener has stored. It is named by its listener and its *segment*, the number of
+//! the batch of rows that it came from, so a cover stores ranges of segments:
 //!
 //! ```text
 //! originals   web-7, web-8, web-9, web-12, db-3
@@ -132,6 +132,7 @@ impl Cover {
             let holes = other.0.get(listener).map_or(&[][..], Vec::as_slice);
             let mut left = Vec::new();
             for (first, last) in ranges.iter().copied() {
+                // `next` is the lowest segment of this range that has been neither kept nor removed yet.
                 let mut next = Some(first);
                 let reached = &holes[holes.partition_point(|(_, hole_last)| *hole_last < first)..];
                 for &(hole_first, hole_last) in reached.iter().take_while(|(hole_first, _)| *hole_first <= last) {

@@ -3,10 +3,12 @@
 //! A quiet day has many small merged objects, and opening each would take most of a query's time. A daily object
 //! repeats the rows of these objects, its *parts*, in a single file.
 //!
-//! A daily object is outdated as soon as a part changes, even if the change is made by an earlier release that knows
-//! nothing of daily objects. Every release does clear a merged object's list of [side objects](Side) (summaries and
-//! rollups) when the object changes. So each part gets a *mark* in that list: an entry of size 0 with the daily
-//! object's ID. A missing mark then shows that a part has changed:
+//! A daily object is outdated as soon as a part changes. The change may be made by an earlier release that knows
+//! nothing of daily objects, so it must be detectable afterwards.
+//!
+//! The manifest has a list of [side objects](Side), such as summaries and rollups, for each merged object, and every
+//! release clears that list when the object changes. So each part gets a *mark* in that list: an entry of size 0 with
+//! the daily object's ID. A missing mark then shows that a part has changed:
 //!
 //! ```text
 //! the daily object D is built from A, B and C    3 parts, 3 marks    queries read D
@@ -149,8 +151,8 @@ impl Manifest {
         });
     }
 
-    /// Keeps only the daily objects that `keep` accepts. Kinds that only a newer release knows are dropped too, because
-    /// their objects are collected as garbage.
+    /// Keeps only the daily objects that `keep` accepts. Kinds that only a newer release knows are dropped too. This
+    /// release would take their files for unused and delete them, so the manifest must stop naming them.
     fn retain_daily(&mut self, table: Table, keep: impl Fn(&Manifest, DailyKind, &StoredDaily) -> bool) {
         let kept = self.daily_objects(table).filter(|(kind, daily)| keep(self, *kind, daily));
         self.daily = kept.map(|(kind, daily)| (kind.name(), *daily)).collect();

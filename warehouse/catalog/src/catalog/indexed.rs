@@ -1,8 +1,10 @@
-//! Records which of the listeners' journal segments the *trace index* must cover. The index tells which objects have
-//! the spans of a trace. A lookup that finds a gap in the index searches all spans instead.
+//! Records which *segments*, the numbered batches in which listeners store rows, the *trace index* must cover. The
+//! index tells which objects have the spans of a trace. A lookup that finds a gap in the index searches all spans
+//! instead.
 //!
 //! Listeners write and merge the index without the catalog, so a missing index object would otherwise look just like
-//! segments without spans. The compactor's passes therefore record the segments that they have seen in the index. The
+//! segments without spans. The compactor therefore records the segments that it has seen in the index, and *expects*
+//! them from then on. A segment whose index object is deleted on purpose is *retired*, and is never expected again. The
 //! record belongs to no day, so it is kept in the manifest for the rows of `spans` that have no hour's directory.
 //!
 //! For example, if segments 1 to 9 of `web` are expected, and the index objects cover only 1 to 4 and 7 to 9, then
@@ -20,14 +22,14 @@ use serde::{Deserialize, Serialize};
 pub struct IndexedSegments {
     /// The segments for which the index must have an object.
     expected: Cover,
-    /// The segments whose entries a pass has found missing. A listing cannot be relied on to show the gap again: if 5
-    /// is lost and the listener merges 4 and 6, the result is named 4 to 6. So only a repair removes segments from this
-    /// set.
+    /// The segments whose entries the compactor has found missing. A listing cannot be relied on to show the gap again:
+    /// if 5 is lost and the listener merges 4 and 6, the result is named 4 to 6. So only a repair removes segments from
+    /// this set.
     lost: Cover,
     /// The segments whose index objects were deleted on purpose, or whose entries are now under other names.
     retired: Cover,
-    /// True once a pass has compared `expected` with the stored spans. Until then, `expected` may have been taken from
-    /// an incomplete index.
+    /// True once the compactor has compared `expected` with the stored spans. Until then, `expected` may have been
+    /// taken from an incomplete index.
     pub is_compared: bool,
 }
 

@@ -1,7 +1,8 @@
 //! An hour's *losses*, as the day's manifest records them. A loss is an object that is missing, damaged or *doubled*. A
 //! doubled object repeats some rows of another object.
 //!
-//! A manifest keeps a loss until the object is back, or the operator accepts the loss.
+//! The *manifest* is the catalog's file that says which objects hold a day's rows. It keeps a loss until the object is
+//! back, or the operator accepts the loss.
 use super::{Cover, Manifest, Merged, version_of};
 use crate::loss::{Defect, Loss};
 use crate::storage::Listed;

@@ -30,9 +30,11 @@ use std::ops::RangeInclusive;
 
 /// The format that this release reads and writes.
 pub(crate) const FORMAT: u32 = 1;
-/// An hour is *closed*, and can be sealed, this many µs after its end. By then, even a writer whose clock is ten
-/// minutes slow announces each new object of the hour with a *marker*, an empty object that makes readers list the hour
-/// again.
+/// An hour is *closed*, and can be sealed, this many µs after its end.
+///
+/// A writer that stores an object more than `LATE_AFTER_MICROS` after the end of its hour announces the object with a
+/// *marker*, an empty object that makes readers list the hour again. The extra ten minutes make sure that even a writer
+/// with a slow clock does so for every object of a sealed hour.
 pub const CLOSED_AFTER_MICROS: i64 = LATE_AFTER_MICROS + 10 * 60 * SECOND;
 /// Readers trust a seal for this many µs, which bounds how long an unannounced change stays unnoticed.
 pub const TRUST_MICROS: i64 = 24 * HOUR;
@@ -50,7 +52,7 @@ pub struct Manifest {
     /// The [version](super::version_of) of the manifest's file, which changes if the file is damaged or restored.
     #[serde(skip)]
     pub stored_as: Option<u32>,
-    /// The compactor's background passes leave the day alone until this time, in µs, because rows are being erased.
+    /// Compactors that run in the background leave the day alone until this time, in µs, because rows are being erased.
     /// That only saves conflicts between commits, and correctness does not depend on it.
     pub held_until: i64,
     /// A time that the store's clock had reached before the hours were listed, in µs. Earlier releases drop this field.
@@ -124,7 +126,8 @@ impl Manifest {
     /// Such a compactor may have sealed an hour before it was really closed. Writers were then still adding objects
     /// without markers, and readers who trust the seal would miss these objects. So a doubtful seal is removed.
     pub(super) fn correct_times(&mut self, day: Day, stored_at: i64) {
-        // Copying the warehouse may have given the file an earlier time than the one at which it was written.
+        // Copying the warehouse may have given the file an earlier time than the one at which it was written. The
+        // manifest cannot have been written before `store_reached`.
         let stored_at = stored_at.max(self.store_reached);
         for hour in day.hours() {
             let state = self.hour_mut(hour);
@@ -178,8 +181,8 @@ pub struct HourState {
     /// of both the originals and the replacements.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealed_objects: Vec<SealedObject>,
-    /// Set while the hour has unfinished work, so that the next pass lists it. The time, in µs, is when the oldest
-    /// original that waits to be merged was stored, or else when the work was found.
+    /// Set while the hour has unfinished work, so that the compactor's next run lists it. The time, in µs, is when the
+    /// oldest original that waits to be merged was stored, or else when the work was found.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pending_since: Option<i64>,
     /// A counter that goes up whenever a replacement starts. A listing that is made while inputs are being deleted can
@@ -209,8 +212,8 @@ pub struct HourState {
     /// True while the hour's objects are being deleted for their age. Objects that vanish meanwhile are not losses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_expired: bool,
-    /// When retention or the size cap took the hour out of the Iceberg export, in µs. The objects are deleted some time
-    /// later.
+    /// When the hour was taken out of the Iceberg export, because it has expired or the warehouse is too large, in µs.
+    /// The objects are deleted some time later.
     #[serde(default, skip_serializing_if = "is_default")]
     pub released_at: Option<i64>,
     /// When the oldest of the listed objects was stored, in µs.
@@ -455,8 +458,8 @@ impl Merged {
     }
 }
 
-/// Finds a listener's objects with these segments by binary search. A fleet's hour has thousands of merged objects and
-/// tens of thousands of originals, so scanning the listing for each merged object would be too slow.
+/// Finds a listener's objects with these segments by binary search. With many listeners, an hour has thousands of
+/// merged objects and tens of thousands of originals, so scanning the listing for each merged object would be too slow.
 fn segments_in<'l>(listing: &'l [Listed], listener: &str, segments: RangeInclusive<u64>) -> &'l [Listed] {
     debug_assert!(listing.iter().take(8).is_sorted_by_key(|it| (&it.path.listener, it.path.segment)));
     let first = (listener, *segments.start());

@@ -168,8 +168,9 @@ pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result
     Ok((manifest, damaged))
 }
 
-/// Replaces a day's damaged manifests, and returns a new listing of the versions. As with a catalog that was restored
-/// from a backup, the next listing of each hour supplies whatever the result lacks.
+/// Replaces a day's damaged manifests, and returns a new listing of the versions. The new manifest is based on the
+/// newest intact version, and may be out of date. The next listing of each hour brings it up to date, just as for a
+/// catalog that was restored from a backup.
 pub async fn rebuild(storage: &Storage, table: Table, day: Day) -> Result<Versions> {
     let (mut manifest, damaged) = salvage(storage, &Versions::list(storage, table).await?, day).await?;
     if manifest.stored_as.is_none() {

@@ -9,8 +9,8 @@
 //! | current | the sources | the pieces |
 //! | finished | the pieces | the sources |
 //!
-//! **Invariant.** Each row counts once under every version of the manifest, provided that all listings were made in
-//! that version's [epoch](Moves::epoch).
+//! **Invariant.** A reader sees each row once, whichever version of the partition's manifest it uses, provided that no
+//! move begins or finishes while the reader lists objects. Readers check that with the counter [`Moves::epoch`].
 use super::cover::Cover;
 use crate::layout::{Kind, MergedId};
 use metlog_model::object_path::ObjectPath;
@@ -34,7 +34,8 @@ pub struct Moves {
 /// A move that has begun. A move is never rolled back, and any compactor may finish it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Move {
-    /// The ID in the file names of the pieces, and of the guards that make other engines fail during the move.
+    /// The ID in the file names of the pieces, and of the *guards*: files that are not Parquet, and so make other
+    /// engines fail during the move instead of counting rows twice.
     pub id: MergedId,
     /// Identifies the latest attempt to carry out the move. Only that attempt may finish the move.
     pub attempt: MergedId,

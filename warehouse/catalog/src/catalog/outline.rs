@@ -1,4 +1,4 @@
-//! The *outline* of a manifest: totals for each hour, in place of the lists of objects.
+//! The *outline* of a day's manifest: totals for each hour, in place of the lists of objects.
 //!
 //! Unless objects are lost, an outline's size does not grow with their number. A compactor therefore keeps only the
 //! outline of each day in memory, and a reader uses the outline to decide which hours to load.
@@ -31,7 +31,8 @@ pub struct Outline {
     /// kind of seal.
     pub head: Manifest,
     hours: Box<[HourOutline; 24]>,
-    /// Each listener's highest segment that is merged, or named by a seal.
+    /// For each listener, the highest *segment* (the number in the names of its objects) that is in a merged object or
+    /// in a sealed hour.
     pub last_segments: BTreeMap<String, u64>,
 }
 
@@ -60,7 +61,8 @@ pub struct HourOutline {
     /// The size of the inputs of the copies that [only need to wait](Merged::is_ready) before replacing them; `None` if
     /// there is no such copy.
     pub ready_bytes: Option<u64>,
-    /// The size of the inputs that are being replaced, and wait only for running queries.
+    /// The size of the inputs that merged objects are replacing, and that are kept only until running queries have
+    /// finished.
     pub replacing_bytes: u64,
     /// True if [`Losses::merged`] has any entry.
     pub has_lost_merged: bool,
@@ -69,7 +71,8 @@ pub struct HourOutline {
     /// The keys and sizes of the objects in the table [whose footers were read](HourState::checked); `None` if there
     /// are more than `FILES_MAX`.
     pub files: Option<Vec<(String, u64)>>,
-    /// The hour's share of each kind of daily object, in the order in which [`DailyKind`] lists a table's kinds.
+    /// What the hour contributes to each kind of daily object, in the order in which [`DailyKind`] lists a table's
+    /// kinds.
     daily: Vec<DailyShare>,
 }
 

@@ -127,6 +127,8 @@ impl HourState {
             if size_in_table.is_some_and(|size| size != merged.size) {
                 merged.sides.clear();
             }
+            // True if the inputs are all listed unchanged. An entry that was rebuilt from a footer does not know the
+            // sizes of its inputs, so this is never true for such an entry.
             let has_inputs = || merged.inputs.objects > 0 && merged.is_intact(listing);
             if merged.state == State::Copy {
                 expected.insert_all(&merged.cover);
@@ -202,8 +204,8 @@ impl HourState {
         // If one arrival has replaced another, the later one has the larger cover and must be admitted first.
         arrivals.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
         for new in arrivals {
-            // The objects that `new` replaces are about to be deleted. Raise the epoch, so that readers who are listing
-            // the hour meanwhile list it again.
+            // The objects that `new` replaces are about to be deleted. Raise the *epoch*, a counter that readers
+            // compare before and after a listing, so that readers who are listing the hour meanwhile list it again.
             self.epoch += 1;
             self.losses.doubled = self.losses.doubled.without(&name(&new));
             let claimed = new.cover.union(&name(&new));
@@ -231,9 +233,12 @@ impl HourState {
         let is_superseded = |new: &Merged, old: &Merged| old.state != State::Copy && new.supersedes(old, &name(old));
         let is_rival =
             |old: &&mut Merged| old.state != State::Copy && !is_superseded(&new, old) && old.cover.overlaps(&new.cover);
-        // A *rival* is a replacement that shares only some inputs with `new`. In that case the compactor stores the
-        // rows that only `new` has under another name, and deletes `new`. `own` has the deleted inputs that these rows
-        // came from. They join the rival's cover, so that they stay hidden if a restore brings them back.
+        // A *rival* is a replacement that shares only some inputs with `new`. The rival stays, and `new` is recorded as
+        // doubled. The compactor later stores the rows that only `new` has under another name, and deletes `new`.
+        //
+        // `own` has the inputs that only `new` covers, and that have been deleted: segment 9 in the example above. They
+        // join the rival's cover. Otherwise readers would use them if a restore brought them back, and count their rows
+        // twice.
         let own = self.merged.iter().fold(new.cover.without(listed), |own, old| own.without(&old.cover));
         if let Some(rival) = self.merged.iter_mut().find(is_rival) {
             // Only extend the cover of a finished replacement. A rival that is still replacing its inputs deletes

@@ -1,8 +1,10 @@
 //! What a manifest records about its day's [tallies](crate::tally), which hold message counts for whole hours.
 //!
 //! **Invariant.** A tally stays in the manifest only while each of its hours is sealed (the manifest names all the
-//! hour's objects), with exactly the objects that were counted. A tally's file is named like a daily object (see
-//! `daily`). So the same code deletes both kinds of files, and does so at once when rows have been erased.
+//! hour's objects), with exactly the objects that were counted.
+//!
+//! A tally's file is named like a *daily object*, which repeats a day's small objects (see `daily`). So the code that
+//! deletes outdated daily objects deletes outdated tallies too, and does so at once when rows have been erased.
 use crate::layout::{Day, MergedId};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;

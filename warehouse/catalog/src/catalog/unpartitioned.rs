@@ -42,8 +42,9 @@ impl HourState {
     /// change before deleting the objects.
     pub fn release(&mut self, objects: &Cover) {
         self.unmerged = self.unmerged.without(objects);
-        // Also release all lower segments that are not expected, such as segments without an object here. That keeps
-        // the set small: releasing 3 and 7 stores the one range from 0 to 7.
+        // Objects are numbered by their listener's *segments*, or batches of rows. Also release all lower numbers that
+        // are not expected, such as those of segments without an object here. That keeps the set small: releasing 3 and
+        // 7 stores the one range from 0 to 7.
         self.released = self.released.union(objects).filled().without(&self.unmerged);
     }
 }

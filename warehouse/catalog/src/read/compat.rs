@@ -1,8 +1,8 @@
 //! Methods with which a program can check for lost objects in *sealed* hours, which readers do not list because the
 //! manifest names all their objects.
 //!
-//! These methods are part of the public API. metlog itself does not call them, because the compactor's passes notice
-//! such losses.
+//! These methods are part of the public API. metlog itself does not call them, because the compactor notices such
+//! losses.
 use super::{Catalog, TableView};
 use crate::catalog::fingerprint;
 use crate::error::Result;
@@ -12,17 +12,19 @@ use metlog_model::time::Hour;
 use metlog_runtime::boxed;
 
 impl Catalog {
-    /// True if only [`TableView::changed_hours`] can tell that an hour has lost an object since the last pass. That is
-    /// so in a remote store, whereas readers check a local directory by themselves.
+    /// True if only [`TableView::changed_hours`] can tell that an hour has lost an object since the compactor last
+    /// listed it. That is so in a remote store, whereas readers check a local directory by themselves.
     pub fn is_check_due(&self, _table: Table, _hour: Hour, _now: i64) -> bool {
         self.directory.is_none()
     }
 }
 
 impl TableView {
-    /// Returns the hours whose recorded totals cannot be trusted, so that their objects must be read. The hours are
-    /// compared with listings until about `objects_max` objects have been listed, and any further hour counts as
-    /// changed only if readers would distrust its seal anyway.
+    /// Returns the hours whose recorded totals cannot be trusted, so that their objects must be read.
+    ///
+    /// An hour is returned if a query would list it anyway, or if its listing differs from the manifest. Listings are
+    /// made only while the hours so far have at most `objects_max` objects in all, so a change in a later hour can go
+    /// unnoticed.
     ///
     /// # Errors
     /// If the store fails, or a manifest cannot be read.

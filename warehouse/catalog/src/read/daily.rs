@@ -173,8 +173,8 @@ impl TableView {
     ///
     /// The caller then skips checking that each *copy*, a merged object outside the table, exists. That check would
     /// take longer than the query, which probably reads the daily objects instead of the copies. The daily objects lie
-    /// in the same directory tree, so at least that tree has not been deleted as a whole. If a single copy is missing
-    /// after all, the query starts again.
+    /// in `merged/` like the copies, so their presence shows that this directory has not been deleted as a whole. If a
+    /// single copy is missing after all, the query starts again.
     pub(super) fn has_daily_objects(&self, manifest: &Manifest, day: Day) -> bool {
         !manifest.daily.is_empty()
             && manifest.daily_files(self.table, day).all(|(key, size)| self.storage.file_size(&key) == Some(size))

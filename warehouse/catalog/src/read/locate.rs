@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Catalog {
-    /// Like [`Catalog::find_originals`], but ignores losses.
+    /// Like [`Catalog::find_originals`], but does not report the objects that are missing or damaged.
     ///
     /// # Errors
     /// Same as [`Catalog::find_originals`].
@@ -93,7 +93,7 @@ impl Catalog {
 
 impl Resolver<'_> {
     /// Adds to `objects` the merged objects that have replaced the `missing` originals. Returns false if a replacement
-    /// cannot be found or the hour has losses, and the caller must then list the hour.
+    /// cannot be found or the hour has missing or damaged objects, and the caller must then list the hour.
     async fn add_replacements(
         &self,
         hour: Hour,

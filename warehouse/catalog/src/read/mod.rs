@@ -2,7 +2,8 @@
 //!
 //! Readers take no locks, so correctness rests on the order of their requests:
 //!
-//! 1. List the markers with which writers announce *late* objects, which were stored long after their hour.
+//! 1. List the *markers*, empty objects with which writers announce *late* objects, which were stored long after their
+//!    hour.
 //! 2. List and read the manifests. A compactor deletes a marker only after committing the late object, so the reader
 //!    sees either the marker or the commit.
 //! 3. List the objects of the hours that have no trusted seal. An hour is *sealed* if the manifest names all its
@@ -63,8 +64,9 @@ pub struct Catalog {
     directory: Option<PathBuf>,
     manifests: Arc<ManifestCache>,
     invalidated_at: Mutex<Option<Instant>>,
-    /// The epoch of each table's moves, as last seen. A *move* takes rows from the unknown partition to their hours,
-    /// and the epoch grows whenever a move begins or finishes.
+    /// The epoch of each table's moves, as last seen. A *move* takes rows to their hours from the *unknown partition*,
+    /// the directory for rows that have no hour's directory yet, and the epoch grows whenever a move begins or
+    /// finishes.
     epochs: Mutex<TableMap<u64>>,
 }
 
@@ -268,7 +270,7 @@ impl TableView {
             && !outline.is_modified(&self.storage, self.table, hour)
     }
 
-    /// True if a hot segment may be in one of a day's merged or sealed objects. The outline cannot tell in which
+    /// True if hot rows may be in one of a day's merged objects, or in a sealed hour. The outline cannot tell in which
     /// object: that needs the list of each merged object's inputs.
     fn may_have_hot_rows(&self, outline: &Outline) -> bool {
         let Some(hot) = &self.hot else { return false };
@@ -380,6 +382,8 @@ impl TableView {
         let is_usable = |hour, merged: &Merged| {
             existing.is_none() || merged.state == State::Replaced || exists(&resolver.copy(hour, merged).meta)
         };
+        // A sealed hour needs no listing. But if one of its merged objects is missing or has hot rows, the query needs
+        // that object's inputs instead, so the hour joins the `open` ones, which are listed.
         let (sealed, mut open): (Vec<Hour>, Vec<Hour>) = hours.iter().partition(|it| self.trusts_seal(outline, **it));
         let detail = if self.may_have_hot_rows(outline) { Detail::Covers } else { Detail::Objects };
         let states = self.manifests.hours(&self.storage, &stored, &sealed, detail).await?;
@@ -395,6 +399,8 @@ impl TableView {
         let states = self.manifests.hours(&self.storage, &stored, &open, Detail::Covers).await?;
         let states: Vec<HourState> = states.into_iter().map(|state| HourState::clone(&state)).collect();
         let mut listing = self.list(day, outline, &open).await?;
+        // Cut the listing into hours, starting from its end. For each hour, read the footers of the merged objects that
+        // the manifest does not know.
         let mut surveys = Vec::new();
         for (hour, mut state) in open.iter().zip(states).rev() {
             listing.truncate(listing.partition_point(|object| object.path.partition <= Partition::Hour(*hour)));
@@ -425,6 +431,8 @@ impl TableView {
         let root = self.table.name();
         let mut hours = hours.to_vec();
         if hours.len() > FEW_HOURS {
+            // One listing of the whole day is used if all hours are wanted or the day has merged objects, but not if it
+            // has copies: their many inputs are still in the table, and would be listed too.
             let is_wanted = hours.len() == 24 || outline.has_merged();
             if is_wanted && !outline.has_copies() {
                 return self.storage.list_with_empty(&day.directory(root)).await;

@@ -10,7 +10,7 @@
 //! | a copy | if all its inputs are listed unchanged, and none is hot |
 //! | a merged object that is replacing or has replaced its inputs | always; a hot input is an error |
 //! | an original | unless it is hot, or in the cover of a merged object that is read |
-//! | a guard | never; a guard that the manifest cannot know of is an error |
+//! | a guard | never; a guard that is newer than the manifest is an error |
 use crate::catalog::{Contents, Defect, HourState, Loss, Manifest, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Kind, MergedId, Side};
@@ -25,8 +25,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A reader names at most this many of an hour's *losses*: objects that are missing or damaged, or repeat rows.
 pub(super) const LOSSES_MAX: usize = 16;
 
-/// The rows that a query takes from running listeners rather than from the store. For each listener, these are the rows
-/// from one segment onwards.
+/// The rows that a query takes from running listeners rather than from the store. A listener stores its rows in
+/// numbered batches, the *segments*. For each listener, this map has the first segment whose rows the query takes from
+/// the listener.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Hot(BTreeMap<String, u64>);
 

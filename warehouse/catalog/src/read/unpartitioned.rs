@@ -27,8 +27,10 @@ use metlog_store::stored;
 use object_store::{ObjectMeta, ObjectStore};
 use std::sync::Arc;
 
-/// Listeners write a *note* about each segment that they store, and notes pile up while no compactor runs. So a lookup
-/// of traces reads at most this many notes, which is one page of a listing.
+/// A lookup of traces reads at most this many notes, which is one page of a listing.
+///
+/// Listeners write a *note* about each *segment*, or batch of rows, that they store. From the notes, a lookup learns
+/// which new segments the trace index must cover. The limit is needed because notes pile up while no compactor runs.
 const NOTES_MAX: usize = 1_000;
 
 /// The conditions under which a listing of the trace index is complete.

@@ -92,8 +92,8 @@ pub(super) struct Encoder {
     sides: Sides,
 }
 
-/// The output: written by the `parquet` crate's own writer, or by metlog's `Writer`, which can add a search index and
-/// copy row groups.
+/// The object being written. `Plain` uses the `parquet` crate's own writer. `Grouped` uses metlog's `Writer`, which can
+/// add a search index and copy row groups.
 enum File {
     Plain(Box<ArrowWriter<Vec<u8>>>),
     Grouped(Box<Groups>),
@@ -168,8 +168,9 @@ impl Encoder {
         let is_indexed = is_joined(path.table) && path.partition != Partition::Unknown;
         match Kind::from(path) {
             Kind::Original if !is_indexed => Encoder::original(path.table, path.partition, compression_level),
-            // Given more rows than fit in one row group, `merged` would choose shorter groups of equal length. Here the
-            // caller ends a row group wherever the existing object does, so cap the count to get the full length.
+            // The caller ends a row group wherever the existing object does, so the encoder must not end one earlier.
+            // Given more rows than fit in one row group, `merged` would choose shorter groups of equal length. So tell
+            // it of at most one full row group.
             _ if is_indexed => {
                 let rows_max = Config::default().row_group_rows as u64;
                 Encoder::merged(path.table, rows.min(rows_max), &[], compression_level)

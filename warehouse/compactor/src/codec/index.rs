@@ -1,8 +1,10 @@
 //! Reads, builds and prunes the objects of the trace index.
 //!
-//! An object of the index is Parquet, sorted by trace ID. Each entry says in which segment and hour a trace has spans.
-//! A listener's object has the listener in its name, whereas a *shard*, into which the compactor merges the objects of
-//! many listeners, has a `listener` column.
+//! An object of the index is Parquet, sorted by trace ID. Each entry leads from a trace to an object with its spans,
+//! which is identified by a listener, an hour, and a *segment*: the number of one batch of the listener's rows.
+//!
+//! An index object that a listener has written has the listener in its name. The compactor merges the index objects of
+//! many listeners into *shards*, whose objects have a `listener` column instead.
 use super::decode::decode_as;
 use crate::catalog::Shard;
 use crate::error::Result;

@@ -6,9 +6,9 @@
 //! 60 seconds, the first and the third are kept. The kept rows are enough to list Graphite's names. The summary
 //! consists of real rows, so the table's columns and permissions apply unchanged.
 //!
-//! A row from OpenTelemetry also uses `percentiles` for further entries, whose keys start with `sent::PREFIX`. Only the
-//! first such key, which describes the point, counts towards the series, because PromQL's names are derived from the
-//! description.
+//! A row from OpenTelemetry also uses the map `percentiles` for further data, under keys that start with
+//! `sent::PREFIX`. The first such key describes the data point, and PromQL derives the names of its series from that
+//! description. So the first such key counts as one of the row's percentile names, and the later ones are ignored.
 use super::side::SideWriter;
 use crate::error::Result;
 use arrow::array::{AsArray, BooleanArray, MapArray, RecordBatch, StringArray};

@@ -119,6 +119,8 @@ impl SideWriter for NoIndex {
     }
 }
 
+/// Writes the summary of spans. The spans are collected until a row group ends or they take too much memory, and are
+/// then summarized trace by trace.
 struct TraceSummaries {
     writer: ArrowWriter<Vec<u8>>,
     spans: Vec<RecordBatch>,

@@ -171,7 +171,8 @@ impl Sorter {
         self.runs.push(Waiting::compressed(self.order.sort(std::mem::take(&mut self.chunk))?, 0)?);
         self.chunk_bytes = 0;
         self.chunks += 1;
-        // Only neighbouring runs are merged, which keeps the sort stable.
+        // If the newest runs of one level would take too much memory in the final merge, merge them now into one run of
+        // the next level, and repeat the check there. Only neighbouring runs are merged, which keeps the sort stable.
         for level in 0.. {
             let first = self.runs.iter().rposition(|run| run.level != Some(level)).map_or(0, |other| other + 1);
             let last = &self.runs[first..];

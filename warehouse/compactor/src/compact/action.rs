@@ -1,8 +1,10 @@
 //! The results of planning one hour: merges to run before the day's manifest is committed, or an action to carry out
 //! after that commit.
 //!
-//! An action changes the table's directory. So an action runs only after a commit has allowed the change and the
-//! Iceberg export has stopped naming the affected objects. Every action is safe to repeat after a crash.
+//! A *commit* stores the next version of the manifest, which tells readers which objects hold the day's rows. An action
+//! deletes objects from the table's directory. So an action runs only after a commit has told metlog's readers not to
+//! use these objects, and the Iceberg metadata for other engines has stopped naming them too. Every action is safe to
+//! repeat after a crash.
 use super::merge::Merges;
 use crate::layout::MergedId;
 use crate::storage::Listed;
@@ -30,7 +32,7 @@ impl Action {
 
 /// The result of planning one hour.
 pub(super) enum HourOutcome {
-    /// The hour needs no more work in this pass.
+    /// The hour needs no more work in this run of the compactor.
     Finished,
     /// These merges must run before the commit. The listing contains their inputs.
     Merge(Merges, Vec<Listed>),

@@ -1,7 +1,8 @@
 //! Measures whether merging keeps up with the listeners, and publishes the result in `catalog/merging.json`.
 //!
 //! A table's *backlog* is the size of the *originals*, the objects stored by listeners, that still wait to be merged. A
-//! pass over the warehouse that falls behind may not end for hours. So the backlog is published after each *round*, the
+//! *pass*, one run of the compactor over the warehouse, may not end for hours once it has fallen behind. Waiting for
+//! the end of the pass would hide the backlog when it matters most. So the backlog is published after each *round*, the
 //! work on a day that leads to one commit, if that round has left merge jobs undone.
 use super::context::Context;
 use super::outlines::Outlines;

@@ -1,8 +1,9 @@
 //! Checks the compactor's clock against a second source of time.
 //!
-//! A clock that is ahead is dangerous: the compactor would expire rows early, declare hours complete that still get
-//! rows, and replace segments that a listener may store again. A clock that is behind only delays this work. A *leap*
-//! is the amount by which the clock has advanced more than the machine's uptime accounts for.
+//! A clock that is ahead is dangerous. The compactor would expire rows early, and declare hours complete that still get
+//! rows. It would also replace an object with a merged one while the object's listener may still store it again, which
+//! duplicates rows. A clock that is behind only delays this work. A *leap* is the amount by which the clock has
+//! advanced more than the machine's uptime accounts for.
 //!
 //! | warehouse | second source | if the clock is ahead |
 //! |---|---|---|
@@ -31,10 +32,10 @@ const REPORTED_MICROS: i64 = 24 * HOUR;
 const RECORD_MICROS: i64 = 60 * SECOND;
 /// The name prefix of an empty object in `catalog`, which is written when the volume has no room for the record.
 ///
-/// Uptime counts as elapsed time only from the moment when the record first saw the machine's current boot. If the
-/// record cannot be written, that moment is kept in this object's name instead, since an empty object needs no room.
-/// After the prefix come the checksum of the stored record, the ID of the boot, and the uptime and time at the first
-/// failed write.
+/// Only the growth of the uptime between two checks in the same boot proves that time has passed. If the volume is full
+/// after a reboot, the first check cannot be recorded, so no time would ever count as passed, and retention could not
+/// free any space. That check is therefore kept in this object's name, since an empty object needs no room. After the
+/// prefix come the checksum of the stored record, the ID of the boot, and the uptime and time of the check.
 const UNRECORDED: &str = "clock_";
 
 /// A source of time, with what is known about its errors. Times are in µs.
@@ -43,7 +44,7 @@ pub(crate) struct Clock {
     pub(super) read: Box<dyn Fn() -> i64>,
     /// True if the caller supplied the clock, in which case all checks are skipped.
     pub(crate) is_skipped: bool,
-    /// True if the operator vouches for the machine's clock.
+    /// True if the operator has declared the machine's clock right, so that a leap counts as time that has passed.
     pub(super) is_trusted: bool,
     /// How far this clock is ahead of the store's.
     lead: i64,
@@ -55,6 +56,7 @@ pub(crate) struct Clock {
     leap: i64,
     /// For a directory only: the time at the last check, without the leap.
     proven: Option<i64>,
+    /// When this process last stored the [`Record`].
     recorded_at: i64,
     /// The name that this process has given to an [`UNRECORDED`] object. The name is also kept in memory, because the
     /// volume may have been too full even for an empty object.
@@ -205,8 +207,8 @@ async fn probe_clock(storage: &Storage, mode: Mode) -> Result<Option<i64>> {
     if mode == Mode::DryRun {
         return Ok(None);
     }
-    // Listeners only check that the object at `COMPACTOR_KEY` exists, so overwriting it is harmless. An empty file also
-    // fits on a full disk.
+    // The object at `COMPACTOR_KEY` tells listeners that a compactor runs. They only check that it exists, so
+    // overwriting it is harmless. An empty file also fits on a full disk.
     match storage.put(COMPACTOR_KEY, Bytes::new()).await {
         Ok(()) => stored_at(storage, COMPACTOR_KEY).await,
         // The disk may be full, and retention must still be able to make room.

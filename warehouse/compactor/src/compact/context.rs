@@ -4,7 +4,8 @@
 //! module also has the reads and checks that several parts need.
 //!
 //! An *original* is an object that a listener has stored. A *copy* is a merged object that lies outside the table until
-//! it replaces its originals. The *export* is the Iceberg metadata through which other engines read the tables.
+//! it replaces its originals. The *export* is the Iceberg metadata through which other engines read the tables. A
+//! *pass* is one run of the compactor over the warehouse.
 use super::clock::Clock;
 use super::policy;
 use super::refusals::Refusals;
@@ -74,7 +75,8 @@ pub(crate) struct Limits {
     pub(crate) free_bytes_min: u64,
     /// An original of this size or more is not merged with others.
     pub(crate) original_bytes_max: u64,
-    /// An original of this size or more is not even copied, provided that it has a search index.
+    /// An original of this size or more *stays*, provided that it has a search index: it gets no copy, and queries go
+    /// on reading the original. A smaller original stays only in the cases that `policy::STAYING_FRACTION` lists.
     pub(crate) staying_bytes_min: u64,
     /// A manifest of this size or more also gets a split (see `SPLIT_BYTES_MIN`).
     pub(crate) split_bytes_min: u64,
@@ -171,8 +173,11 @@ impl Context {
         self.has_run_full || self.storage.free_bytes().is_some_and(|free| free < FULL_BYTES)
     }
 
-    /// True for an hour that was taken out of the export in preparation for deleting it, while the *size cap*
-    /// `max_bytes` is set. The hour stays out until the cap has either deleted the hour or no longer needs the space.
+    /// True for an hour that must be kept out of the export, because it may be about to be deleted to keep the
+    /// warehouse below `max_bytes`.
+    ///
+    /// An hour leaves the export some time before it is deleted, so that running queries can finish. If `max_bytes` is
+    /// set, the hour stays out until a pass has either deleted the hour, or found that the space is no longer needed.
     pub(super) fn is_withheld(&self, state: &HourState) -> bool {
         self.settings.max_bytes.is_some() && state.released_at.is_some()
     }
@@ -230,9 +235,10 @@ impl Context {
 
     /// Fails unless the store refuses to create an object twice, which every commit relies on.
     ///
-    /// The test object has a second purpose. Readers stop listing an hour once a compactor has finished it, so a
-    /// listener must announce each object that it stores long after the object's hour. Listeners begin to do so when
-    /// the test object exists, which is before any compactor has listed an hour.
+    /// The test object also tells listeners that a compactor runs. Readers stop listing an hour once a compactor has
+    /// finished it, and would miss an object that is stored there later. So once the test object exists, listeners
+    /// announce each object that they store long after its hour. A compactor makes this check before it lists any hour,
+    /// so the announcements begin in time.
     pub(super) async fn check_conditional_writes(&self) -> Result<()> {
         for _ in 0..2 {
             // Each attempt has its own content. Otherwise a retry of the second create could find the first object, and

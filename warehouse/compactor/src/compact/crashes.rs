@@ -1,7 +1,8 @@
 //! Keeps an hour that crashes the compactor, usually for lack of memory, from stopping all compaction.
 //!
-//! The compactor reports each step to a supervisor. When the process dies, the supervisor hands the last step to the
-//! next process, which then takes these precautions:
+//! The compactor runs in a child process, and reports each step to a *supervisor*, which restarts the process. When the
+//! process dies, the supervisor hands the last step to the next process. That process takes these precautions in each
+//! *pass*, or run over the warehouse:
 //!
 //! | earlier crashes | precaution |
 //! |---|---|

@@ -1,12 +1,15 @@
 //! Keeps each table's *export*, the Iceberg metadata that other engines read, naming the same objects that a metlog
 //! query would read. Days that have not changed are skipped.
 //!
+//! Each version of the export has a *snapshot*, which lists the table's objects in one *Iceberg manifest* for each day.
+//! These files are not the manifests of metlog's own catalog, from which the export is derived.
+//!
 //! # Invariant
 //!
 //! The newest snapshot names only objects that exist. So an object that queries may have read is deleted in three
 //! steps:
 //!
-//! 1. Commit the manifest that hides the object from metlog's readers.
+//! 1. Commit the catalog's manifest that tells metlog's readers to ignore the object.
 //! 2. [Release](Exporter::release) the object's partition: export a snapshot without the object.
 //! 3. Delete the object.
 //!
@@ -34,7 +37,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 
-/// An export is given up for this pass after this many conflicts with other compactors.
+/// An export is left to the compactor's next run after this many conflicts with other compactors.
 const ATTEMPTS_MAX: usize = 4;
 
 /// The partitions from which objects are about to be deleted.
@@ -67,8 +70,9 @@ struct Attempt<'a> {
     /// True for the hours that are about to be deleted.
     is_leaving: &'a dyn Fn(Hour) -> bool,
     transaction: Transaction,
-    /// The table as a query sees it. The view is created on first use, after the transaction has read the previous
-    /// version. So the next version never shows an older state than the previous one.
+    /// The table as a query sees it. The view is created on first use, which is after the transaction has read the
+    /// previous version of the export. A view from before that read could be older than the previous version, and would
+    /// bring back objects that the previous version has dropped.
     view: Option<TableView>,
 }
 
@@ -117,8 +121,9 @@ impl Exporter<'_> {
                 return Ok(());
             }
             transaction.announce_if_first().await?;
-            // The newest version may have no manifests to reuse, for example because the warehouse has moved. Other
-            // engines may still be reading that version, so it must be superseded: export the whole table.
+            // Exporting only some partitions reuses the Iceberg manifests of the newest version. That version may have
+            // none that can be reused, for example because the warehouse has moved. Other engines may still be reading
+            // that version, so it must be superseded all the same: export the whole table.
             let release = release.filter(|_| transaction.has_snapshot());
             let attempt = Attempt { context, catalog: &catalog, table, is_leaving, transaction, view: None };
             match self.try_export(attempt, release).await {
@@ -129,6 +134,7 @@ impl Exporter<'_> {
         }
     }
 
+    /// Builds and commits the next version of the export. Fails with a conflict if another compactor commits first.
     async fn try_export(&mut self, mut attempt: Attempt<'_>, release: Option<&Release>) -> Result<()> {
         // The day `None` stands for the unknown partition. Skip looking that partition up if only hours are released
         // and the last version had no file there.
@@ -159,8 +165,8 @@ impl Exporter<'_> {
         attempt.transaction.commit(&manifests, release.is_some_and(|it| it.is_final), now, now - GRACE_MICROS).await
     }
 
-    /// Returns the Iceberg manifests of all days. Only the days that the pass has found changed are looked up again,
-    /// unless `doubts_all` is set.
+    /// Returns the Iceberg manifests of all days. Only the days whose [digest](Exporter::digest) has changed are looked
+    /// up again, unless `doubts_all` is set.
     async fn export_days(&mut self, attempt: &mut Attempt<'_>, doubts_all: bool) -> Result<Vec<ManifestFile>> {
         let mut manifests = Vec::new();
         // The days are listed again, because another compactor may have exported one that this pass has not seen.
@@ -197,8 +203,8 @@ impl Exporter<'_> {
     fn digest(&self, table: Table, day: Day, is_leaving: &dyn Fn(Hour) -> bool) -> Option<u32> {
         let outline = self.outlines.days.get(&(table, day))?;
         let mut text = String::new();
-        // Including the column's name makes sure that a manifest written without this column's bounds has another
-        // digest, and so is written again.
+        // Earlier releases export no minimum and maximum for the column `RECEIVED_AT`. With the column's name in the
+        // digest, their manifests count as outdated, and are written again with these bounds.
         if table.schema().index_of(RECEIVED_AT).is_ok() {
             text.push_str(RECEIVED_AT);
         }

@@ -52,14 +52,15 @@ pub(super) struct Garbage {
 }
 
 impl Garbage {
-    /// Returns the hours of the copies in this garbage. The export may still name these copies.
+    /// Returns the hours of the copies in this garbage. The Iceberg export may still name these copies, so the caller
+    /// must export these hours again before deleting.
     pub(super) fn hours(&self, storage: &Storage) -> Vec<Hour> {
         let in_table = |path| ObjectPath::parse(storage.key(path).strip_prefix(COPIES)?.trim_start_matches('/'));
         self.copies.iter().filter_map(|path| in_table(path)?.partition.hour()).collect()
     }
 
-    /// Deletes the garbage. The manifests go last, because a background pass looks for garbage only if it finds an old
-    /// manifest. So if deleting the copies fails, the next pass tries again.
+    /// Deletes the garbage. The manifests go last, because a periodic run of the compactor looks for garbage only if it
+    /// finds an old manifest. So if deleting the copies fails, the next run tries again.
     pub(super) async fn delete(self, storage: &Storage) -> Result<()> {
         storage.delete(self.copies).await?;
         storage.delete(self.manifests).await
@@ -89,9 +90,9 @@ impl GarbageCollector<'_> {
         // A copy's name has the version of the manifest that will introduce the copy. If that version does not exist
         // yet, a compactor may still commit the copy, so it is not garbage.
         //
-        // The exception is a copy in `self.copies`, which existed before the latest commit. No compactor could have
-        // named that copy after a still later version, so it is left from a deleted catalog with higher version
-        // numbers.
+        // The exception is a copy in `self.copies`, which existed before the latest commit. For example, if that commit
+        // has created version 5, a copy from before it can be meant for version 5 at most. If its name says 9, the copy
+        // is left from a catalog that has been deleted, and is garbage.
         let is_decided = |path: &Path, id: MergedId| id.version() <= *newest || self.copies.contains_key(path);
         garbage.retain(|path, _| path.filename().and_then(MergedId::parse).is_some_and(|id| is_decided(path, id)));
         let first_used = if collect == Collect::WithoutGrace { all.len() - 1 } else { first_kept };
@@ -147,9 +148,10 @@ impl GarbageCollector<'_> {
     }
 
     /// Returns the copies that were written since `started_at` and have already replaced their inputs in the table.
-    /// These copies need no grace period. They are so new that only a query which began in the few seconds since
-    /// `started_at` can be reading one, and the command that runs the pass has not waited before deleting their inputs
-    /// either.
+    ///
+    /// These copies need no grace period, because only a query that began in the few seconds since `started_at` can be
+    /// reading one. This method is only used for a command such as `metlog compact`, which takes the same risk with the
+    /// inputs: it deletes them without waiting for queries.
     pub(super) fn replaced_copies(&self, manifest: &Manifest, started_at: i64) -> Vec<Path> {
         let is_new = |merged: &Merged| merged.state == State::Replaced && merged.created_at >= started_at;
         let new = manifest.merged_by_hour(self.day).filter(|(_, merged)| is_new(merged));

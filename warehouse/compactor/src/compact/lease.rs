@@ -12,9 +12,9 @@
 //!
 //! A *server* is a compactor on a dedicated machine, and a *host* is one on an application's machine (see [`Role`]).
 //! With a lease for each table, a server that is held up by a busy table leaves the remaining tables to other servers.
-//! A host normally takes no lease while a server is alive. The exception is a host with settings that delete data, such
-//! as retention, which differ from the server's. That host goes on working, because nobody else would apply its
-//! settings.
+//! Servers *announce* themselves in a shared file, and a host normally takes no lease while a server is alive. The
+//! exception is a host with settings that delete data, such as retention, which differ from the server's. That host
+//! goes on working, because nobody else would apply its settings.
 use super::settings::micros;
 use crate::error::Result;
 use crate::storage::Storage;
@@ -75,9 +75,11 @@ pub(super) struct Lease {
     passes: u64,
     /// When this compactor last made sure that a server counts as alive, in µs.
     announced_at: i64,
+    /// True once this host has logged that it goes on working because the server's settings differ.
     has_warned: bool,
 }
 
+/// Who has won a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Holder {
     This,
@@ -217,7 +219,8 @@ impl Lease {
         let key = format!("{directory}/{}", start.saturating_add(self.interval));
         // Only a server's lease has content, so that its size tells a server's lease from a host's.
         let content = Bytes::from_static(if self.role == Role::Server { b"server" } else { b"" });
-        // The lease is looked up first, which costs a twelfth of what a rejected write does.
+        // Look the lease up before trying to create it. Most compactors find it taken, and stores charge about a
+        // twelfth as much for a lookup as for a rejected write.
         let holder = match storage.head(&key).await? {
             Some(lease) if lease.size > 0 => Holder::Server,
             None if storage.create(&key, content).await? => Holder::This,

@@ -96,7 +96,9 @@ pub struct Compactor {
 
     // The configuration.
     replacement: Replacement,
+    /// How many merge jobs may run at once.
     workers: usize,
+    /// How long to wait for the merge jobs that other servers have taken.
     pub(crate) patience: Patience,
     /// False if this compactor only finishes the moves out of the unknown partition (see `moves`) that other compactors
     /// have begun.
@@ -108,13 +110,17 @@ pub struct Compactor {
     // What the compactor remembers between passes. Each part borrows only the fields that it uses.
     /// True once the store has passed the check for conditional writes.
     has_checked_store: bool,
+    /// A summary of each day's newest manifest.
     outlines: Outlines,
+    /// Decides whether this compactor or another one works in the current interval.
     lease: Lease,
     crashes: Crashes,
+    /// How much work the pass has done on the current table.
     pace: Pace,
     index_health: IndexHealth,
     cap_outcome: CapOutcome,
     skipped: SkippedObjects,
+    /// The count of an hour's messages that ran out of time, and that the next pass continues.
     unfinished_tally: Option<daily::tallies::UnfinishedTally>,
     /// The keys and versions of damaged objects that could not be healed.
     incurable: BTreeSet<(String, u32)>,

@@ -19,15 +19,15 @@ pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(30 * 60);
 pub(super) enum Replacement {
     /// Only [`super::Settings::replace_after`] decides.
     AsSet,
-    /// Originals are replaced if the warehouse has the marker, and the store allows deleting. The value is the result
-    /// of the last test of deleting, or `None` before the first test.
+    /// Originals are replaced if the warehouse has the marker, and the store allows deleting. The value says whether
+    /// the store allowed deleting when that was last tested, and is `None` before the first test.
     ByDefault(Option<bool>),
     /// The operator has turned replacing off. The marker is deleted, so that other compactors stop replacing too.
     Never,
 }
 
 impl Replacement {
-    /// Sets `replace_after` for the coming pass.
+    /// Sets `replace_after` for the compactor's next run over the warehouse.
     pub(super) async fn decide(&mut self, context: &mut Context, mode: Mode) -> Result<()> {
         if *self == Replacement::AsSet {
             return Ok(());

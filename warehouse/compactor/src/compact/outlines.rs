@@ -1,4 +1,5 @@
-//! What a compactor remembers of the warehouse between passes, so that a pass reads only what has changed.
+//! What a compactor remembers of the warehouse between its *passes*, or runs, so that a pass reads only what has
+//! changed.
 //!
 //! For each day, the compactor keeps an [`Outline`]: a summary of the newest manifest that takes about 20 KiB, however
 //! many objects the day has.
@@ -25,7 +26,8 @@ pub(super) struct Outlines {
     pub(super) unpartitioned: BTreeMap<Table, Losses>,
     /// The tables on which this compactor's last work ended without an error.
     pub(super) finished_tables: BTreeSet<Table>,
-    /// Each listener's highest segment seen so far. A listener may store that segment again, but no lower one.
+    /// Each listener's highest *segment* seen so far, which is the number in the names of the listener's objects. A
+    /// listener may store the objects of that segment again, for example after a crash, but none with a lower number.
     pub(super) last_segments: HashMap<String, u64>,
     /// The inputs of each *held-back copy* in the manifests that this compactor has committed. Such a copy is a merged
     /// object that lacks the expired rows of an input, but cannot replace that input while a listener could store it
@@ -48,15 +50,16 @@ impl Outlines {
         days.any(|((_, day), outline)| day.hours().any(|hour| outline.head.hour(hour).expects_objects()))
     }
 
-    /// Returns the hours of a table that are [kept out](Context::is_withheld) of the Iceberg export, because the size
-    /// cap may be about to delete them.
+    /// Returns the hours of a table that are [kept out](Context::is_withheld) of the Iceberg export, because they may
+    /// be about to be deleted to keep the warehouse below `max_bytes`.
     pub(super) fn withheld_hours(&self, context: &Context, table: Table) -> BTreeSet<Hour> {
         let days = self.days.iter().filter(|((of, _), _)| *of == table);
         days.flat_map(|((_, day), outline)| day.hours().filter(|hour| context.is_withheld(outline.head.hour(*hour))))
             .collect()
     }
 
-    /// True if the table has inputs that are already hidden by a merged object, and are only kept for running queries.
+    /// True if the table has objects whose rows readers already take from a merged object, and that are only kept for
+    /// running queries.
     pub(super) fn is_replacing(&self, table: Table) -> bool {
         let mut days = self.days.iter().filter(|((of, _), _)| *of == table);
         days.any(|((_, day), outline)| day.hours().any(|hour| outline.hour(hour).replacing_bytes > 0))
@@ -182,6 +185,8 @@ impl Outlines {
         ended.map(|((_, hour), _)| *hour)
     }
 
+    /// Stores a day's outline, takes over the highest segments that it has seen, and forgets the day's held-back
+    /// copies.
     fn keep(&mut self, table: Table, day: Day, mut outline: Outline) {
         self.held_back.retain(|(of, hour), _| (*of, Day::from(*hour)) != (table, day));
         for (listener, segment) in std::mem::take(&mut outline.last_segments) {

@@ -13,7 +13,8 @@
 //! 3. *sweeps*: expires the data that belongs to no hour, in the unknown partition and the trace index;
 //! 4. stores message counts, combines each quiet day's small objects into one (see `daily`), and writes the status.
 //!
-//! If one table fails, the error is reported and the pass goes on with the other tables.
+//! If one table fails, the error is reported and the pass goes on with the other tables. A *background* pass is one
+//! that runs periodically, and skips work that is not due. A command such as `metlog compact` runs a complete pass.
 //!
 //! Several servers can share a pass through *leases* (see `lease`). One server holds the lease of the pass, and does
 //! the work on the whole warehouse. The others are *guests*, and only work on the tables whose leases they get.
@@ -152,6 +153,8 @@ impl Compactor {
                 let outcome = Box::pin(self.sweep(&task, *table, &wanted, &mut report)).await;
                 self.or_report(*table, outcome, &mut report);
             }
+            // The export has *links*, second names for objects of the unknown partition, which normally outlive these
+            // objects for the sake of running queries. A command does not wait for queries, and a full disk cannot.
             let may_skip_wait = mode == Mode::Complete || (mode == Mode::Background && self.context.is_disk_full());
             if may_skip_wait && self.context.export_url.is_some() {
                 let outcome = self.exporter().delete_unused_links(*table).await;
@@ -294,10 +297,10 @@ impl Compactor {
             report.errors.push((table, Hour::of(self.context.now()).into(), error));
         }
         self.run_table(task, table, report).await?;
-        // Retention removes rows by writing a merged object without them. That object cannot replace an input while the
-        // input is its listener's last segment (see `replace::filter`). The hours that were listed later may have shown
-        // a higher segment, which ends the wait. A command such as `metlog compact` has no next pass to notice that, so
-        // go through the table once more.
+        // Retention removes rows by writing a merged object without them. That object has to wait if its input is the
+        // newest object seen from a listener, because the listener might store the input again (see `replace::filter`).
+        // An hour that was listed later in this pass may have shown a newer object from that listener, which ends the
+        // wait. A command such as `metlog compact` has no next pass to notice that, so go through the table once more.
         if task.mode == Mode::Complete && self.outlines.ended_holds(table).next().is_some() {
             let again = Task { mode: Mode::Background, cutoffs: task.cutoffs.clone(), ..*task };
             Box::pin(self.run_table(&again, table, report)).await?;
@@ -310,15 +313,18 @@ impl Compactor {
 
     /// Works through a table's days, newest first, because recent data is queried most.
     pub(super) async fn run_table(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
-        // A *marker* announces a late object. Each hour with an entry here is listed, even if it was finished.
+        // A *marker* is an empty object with which a listener announces that it has stored an object in an old hour.
+        // Each hour with an entry here is listed, even if an earlier pass has finished it.
         let mut markers = catalog::late_markers(&self.context.storage, table).await?;
         let versions = Versions::list(&self.context.storage, table).await?;
         let mut existing = self.context.storage.days(table.name()).await?;
-        // Even the newest day is expiring, so add an empty object from which other engines can take the columns.
+        // If even the newest day is expiring, the table may be left without objects. Other engines take a table's
+        // columns from its files, so add an empty object.
         if task.mode != Mode::DryRun && existing.last().is_some_and(|day| task.cutoffs.expires_all(Hour(day.0 * 24))) {
             existing.push(self.context.keep_columns(table).await?);
         }
-        // A day that was lost together with its manifests is known only from `history/`.
+        // Also visit the days whose objects and manifests are both lost. Such a day is known only from the lists of
+        // objects in `history/`.
         if task.mode != Mode::Background || versions.days().next().is_none() {
             let remembered = self.context.storage.days(&layout::history(table)).await?;
             existing.extend(remembered.into_iter().filter(|day| versions.newest(*day).is_none()));
@@ -331,7 +337,8 @@ impl Compactor {
         }
         let late = markers.keys().map(|hour| Day::from(*hour));
         let mut days: BTreeSet<Day> = existing.iter().copied().chain(versions.days()).chain(late).collect();
-        // An erasure must also reach the copies of a day whose originals and manifests were both deleted by hand.
+        // An erasure must also reach the merged objects in `merged/`, even for a day whose directory in the table and
+        // whose manifests were both deleted by hand.
         for root in layout::roots(table).filter(|_| task.erase.is_some()) {
             days.extend(self.context.storage.days(&format!("{}/{root}", layout::COPIES)).await?);
         }

@@ -38,7 +38,8 @@ const COPY_BYTES_MAX: u64 = 16 << 20;
 ///
 /// Smaller originals are merged, because only merged objects can be combined into a day's single object (see `daily`).
 pub(super) const STAYING_FRACTION: u64 = 8;
-/// A move out of the unknown partition (see `moves`) takes no further object once its objects have this many bytes.
+/// A *move*, which takes rows that were stored without an hour's directory to their hours (see `moves`), takes no
+/// further object once its objects have this many bytes.
 pub(super) const MOVE_BYTES: u64 = 8 << 20;
 /// Inputs are divided evenly among the fewest jobs that keep each job below about this size.
 pub(super) const JOB_BYTES: u64 = 2 * COPY_BYTES_MAX;
@@ -68,7 +69,7 @@ pub(super) struct Candidate {
 #[derive(Debug, Clone)]
 pub(super) struct Situation {
     pub(super) now: i64,
-    /// True if no more originals are expected, or if the pass does not wait for more.
+    /// True if no more originals are expected, or if a command such as `metlog compact` wants everything merged now.
     pub(super) is_over: bool,
     /// True if the table's merged objects get a search index.
     pub(super) has_index: bool,
@@ -79,7 +80,9 @@ pub(super) struct Situation {
     /// True if even a single small original is merged, so that the manifest can name all the hour's objects and readers
     /// need no listing.
     pub(super) is_worth_sealing: bool,
+    /// An original of this size or more is not merged with others.
     pub(super) original_bytes_max: u64,
+    /// The target size of a job's inputs.
     pub(super) job_bytes: u64,
     pub(super) memory_bytes: u64,
 }

@@ -1,8 +1,8 @@
 //! Tracks the objects that the store refuses to deliver, such as objects in an archive tier. A refused object is
 //! skipped and named in the status, but does not count as lost.
 //!
-//! A background compactor remembers refusals between passes. Otherwise a year of archived hours would cost every pass
-//! one request for each object.
+//! A compactor that runs in the background remembers refusals from one *pass* over the warehouse to the next. Otherwise
+//! a year of archived hours would cost every pass one request for each object.
 use super::report::Report;
 use crate::error::{Error, Result};
 use crate::layout::{self, COPIES};

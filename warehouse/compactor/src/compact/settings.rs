@@ -1,4 +1,5 @@
-//! A compactor's [`Settings`], the [`Task`] of one pass, and the [`Cutoffs`] that follow from retention.
+//! A compactor's [`Settings`], the [`Task`] of one *pass*, or run over the warehouse, and the [`Cutoffs`] that follow
+//! from retention.
 use crate::codec::RowFilter;
 use crate::layout;
 use arrow::array::{AsArray, BooleanArray, RecordBatch};
@@ -56,10 +57,11 @@ pub(super) struct Task<'t> {
     pub(super) cutoffs: Cutoffs,
     /// Selects the rows to erase. A pass that erases starts no other work.
     pub(super) erase: Option<&'t dyn RowFilter>,
-    /// True if objects that a commit has hidden are kept for running queries before they are deleted. Background passes
-    /// wait, but commands such as `metlog compact` do not.
+    /// True if objects that readers no longer use are kept a while for running queries before they are deleted.
+    /// Background passes wait, but commands such as `metlog compact` do not.
     pub(super) waits: bool,
-    /// True if `cutoffs` do not yet include the hours that the size cap deletes. The pass determines these hours later.
+    /// True if `cutoffs` do not yet include the hours that are deleted to meet the *size cap*, `max_bytes`. The pass
+    /// determines these hours later.
     pub(super) awaits_cap: bool,
 }
 
@@ -87,6 +89,7 @@ pub(super) fn micros(duration: Duration) -> i64 {
 #[derive(Debug, Clone)]
 pub(crate) struct Cutoffs {
     table: Table,
+    /// The cutoff for the rows whose logger or service has none in `owners`.
     default: i64,
     owners: BTreeMap<String, i64>,
     /// As a filter, the cutoffs also match the rows from this time on. See [`Cutoffs::until`].

@@ -42,11 +42,11 @@ const SHARD_OBJECTS_DUE: usize = 4;
 const INPUT_BYTES: u64 = 16 << 20;
 /// The entries that are being sorted take at most the compactor's memory divided by this.
 const MEMORY_DIVISOR: u64 = 8;
-/// A background pass starts no further merge of the index after this many µs, so that a backlog holds up neither the
-/// merging of rows nor retention.
+/// A periodic run of the compactor starts no further merge of the index after this many µs, so that a backlog holds up
+/// neither the merging of rows nor retention.
 const BACKGROUND_MICROS: i64 = 60 * SECOND;
 
-/// The objects that a pass may still merge.
+/// The objects that this *pass*, or run of the compactor, may still merge.
 #[derive(Default)]
 struct Candidates {
     /// The listeners' objects, largest first. Merges take the small objects from the end first, since a small object
@@ -142,9 +142,10 @@ impl ShardMerger<'_> {
             tracing::warn!("warehouse: cannot merge the trace index, so lookups by trace ID will be slow: {error}");
             return Ok(false);
         }
-        // The catalog expects an index object for each segment that a listener has stored, so that a lost object is
-        // noticed. A merge *retires* the segments of its inputs, and with them all lower segments that the catalog does
-        // not expect yet. For example, retiring 7 also retires an unexpected 5, whose loss would then go unnoticed.
+        // A listener stores its spans in numbered batches, the *segments*. The catalog keeps a record of the segments
+        // for which it *expects* an index object, so that a lost object is noticed. A merge *retires* the segments of
+        // its inputs, so that they are no longer expected, and with them all lower segments that the catalog does not
+        // expect yet. For example, retiring 7 also retires an unexpected 5, whose loss would then go unnoticed.
         //
         // So first make the catalog expect every stored segment. Listeners write a note about each segment that they
         // store. The notes are read after the index was listed, and so name all segments that are new to the catalog.
@@ -159,7 +160,8 @@ impl ShardMerger<'_> {
     async fn merge(&mut self, shard: Shard, inputs: Vec<IndexObject>, report: &mut Report) -> Result<Vec<IndexObject>> {
         let context = self.index.context;
         let indexed = load_unpartitioned(&context.storage, Table::Spans).await?.indexed;
-        // Until the catalog's record has been compared with the stored spans, retiring segments could hide a loss.
+        // A new record expects only the segments that the index had when the record was made. Until the record has been
+        // compared with the stored spans, the index may lack other segments, and retiring these would hide the loss.
         if !indexed.is_compared {
             return Err(Error::Conflict);
         }

@@ -57,7 +57,8 @@ pub(super) async fn list_index(context: &Context) -> Result<Vec<IndexObject>> {
     Ok(context.index_objects(Table::Spans).await?.into_iter().filter_map(parse).collect())
 }
 
-/// True if spans are being erased. Merging the index meanwhile is safe, but makes the erasure start again.
+/// True if spans are being erased. Merging the index meanwhile is safe, but would make the erasure start again, so
+/// merges wait.
 pub(super) async fn is_erasing(context: &Context) -> Result<bool> {
     let since = context.store_time() - ERASURE_MICROS;
     Ok(context.storage.list(NOTES).await?.iter().any(|note| note.last_modified.timestamp_micros() > since))
@@ -70,9 +71,10 @@ pub(super) async fn last_pruning(context: &Context) -> Result<Option<Bytes>> {
 
 /// True for an object that a compactor has added to the index in the last minute, and that must not be merged yet.
 ///
-/// The catalog expects each object of the index by its number, so that a loss is noticed. A merge *retires* the numbers
-/// of its inputs, and all lower numbers that are not expected. A slower compactor may be about to add an object with a
-/// slightly lower number, which the catalog would then never expect.
+/// The catalog records the number of each object that the index should have, so that a loss is noticed. A merge
+/// *retires* the numbers of its inputs, and all lower numbers that are not recorded, so that they are never recorded
+/// again. Added objects are numbered by the time, and a slower compactor may be about to add one with a slightly lower
+/// number. If a merge had retired that number already, the loss of that object would go unnoticed.
 pub(super) fn is_newly_added(context: &Context, path: &IndexPath) -> bool {
     path.listener == REBUILT && (path.first >> RANDOM_BITS) + 60 > (context.now() / SECOND).unsigned_abs()
 }

@@ -31,8 +31,8 @@ pub(crate) fn directory(table: Table) -> String {
     format!("{ICEBERG_DIRECTORY}/{}/{DIRECTORY}", table.name())
 }
 
-/// Parses a link's name, and returns the version number with which the name begins. No other version can introduce the
-/// link. Returns `None` for the name of any other file.
+/// Parses a link's name, and returns the version number with which the name begins. Only that version of the export may
+/// be the first to use the link. Returns `None` for the name of any other file.
 pub(super) fn version_in(name: &str) -> Option<u64> {
     name.strip_suffix(".parquet")?.split_once('-')?.0.parse().ok()
 }

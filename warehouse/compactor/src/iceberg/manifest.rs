@@ -24,8 +24,8 @@ pub(crate) struct ManifestFile {
     /// The first and the last hour of the manifest's files, or `None` for the unknown partition.
     pub(crate) hours: Option<(i64, i64)>,
     /// A checksum of the day's state in metlog's catalog, taken before the day's objects were looked up. As long as the
-    /// catalog gives the same checksum, the day needs no new export. `None` if that state did not determine the
-    /// manifest's content, as when the day had unfinished work.
+    /// catalog gives the same checksum, the day needs no new export. `None` if the day must be looked up again in any
+    /// case, as when it had unfinished work.
     pub(crate) digest: Option<u32>,
     pub(super) name: String,
     pub(super) size: usize,

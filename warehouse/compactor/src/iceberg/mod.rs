@@ -44,11 +44,13 @@ use std::collections::{BTreeMap, HashMap};
 
 /// The file with the newest version's number, for engines that read Iceberg without a catalog.
 const VERSION_HINT: &str = "version-hint.text";
-/// A file that exists while the first version is being made. The name sorts before the versions, so a concurrent
-/// listing sees this file or the first version.
+/// A file that exists while the first version is being made, and is deleted once that version is stored.
+///
+/// The name sorts before the versions. So a listing that comes too late to see this file reaches the versions later
+/// still, and finds the first one.
 const FIRST_EXPORT: &str = "first-export.text";
-/// If there are more versions than this, the oldest are kept only half as long as usual. That is half an hour, which is
-/// still as long as running queries are promised to work.
+/// A superseded version is normally kept for an hour. If there are more versions than this, the oldest are kept for
+/// only half an hour, which is the time for which running queries are promised to keep working.
 const VERSIONS_MAX: usize = 100;
 /// New manifests stay in memory until the commit, so that a failed export leaves none behind. Beyond this many bytes,
 /// they are written early.
@@ -150,9 +152,10 @@ impl Transaction {
     /// that version.
     ///
     /// A compactor normally updates the export before deleting objects, but skips that for a table without an export.
-    /// The first version could then name objects that are being deleted. With the announcement, the deleting compactor
-    /// either sees it and exports too, or has already hidden the objects in the catalog, so that the lookup misses
-    /// them.
+    /// The first version could then name objects that are being deleted. The announcement prevents that. If the
+    /// deleting compactor sees the announcement, it updates the export too. If it has looked too early to see it, it
+    /// had already committed to metlog's catalog that the objects are no longer used, so the lookup for the first
+    /// version leaves them out.
     pub(crate) async fn announce_if_first(&self) -> Result<()> {
         if self.is_unexported() {
             self.storage.put(&self.key(FIRST_EXPORT), "metlog is writing the first version.\n".into()).await?;
@@ -299,8 +302,9 @@ impl Transaction {
         } else {
             self.create(manifests, now).await?
         };
-        // The pointers to the newest version are checked even without a change, because an earlier compactor may have
-        // been killed or stalled before writing them.
+        // Two files with fixed names lead engines to the newest version: a duplicate of its metadata, and its number.
+        // They are checked even without a change, because an earlier compactor may have been killed or stalled before
+        // writing them.
         for (name, content) in [(ICEBERG_CURRENT_METADATA, metadata), (VERSION_HINT, version.to_string().into())] {
             if !is_unchanged || self.get(name).await?.as_ref() != Some(&content) {
                 self.storage.put(&self.key(name), content).await?;

@@ -95,7 +95,8 @@ async fn probe(client: &dyn ObjectStore, directory: &Path, sample: Vec<ObjectMet
     Verdict::Trusted
 }
 
-/// An offset that sorts just before `offset`, and is the name of no directory: `hour=17~` for `hour=18`.
+/// Returns an offset that sorts just before `offset`: `hour=17~` for `hour=18`. The result is the name of no directory,
+/// so a store that skips the directory named by an offset skips nothing.
 fn just_before(offset: &Path) -> Path {
     let mut text = offset.to_string();
     match text.pop() {

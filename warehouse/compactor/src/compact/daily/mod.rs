@@ -1,9 +1,10 @@
-//! The last stage of a pass: builds the daily objects that are due, and drops the ones that do not fit under the *size
-//! cap*, `warehouse.max_bytes`.
+//! Builds the daily objects that are due, and drops the ones that do not fit under the *size cap*,
+//! `warehouse.max_bytes`. This is the last stage of a *pass*, one run of the compactor over the warehouse.
 //!
 //! A *daily object* combines the small merged objects of a quiet day, called its *parts*, so that a query of the day
-//! makes fewer requests. The parts stay in place. Since a daily object only duplicates rows, this stage makes its own
-//! commits, and leaves a day to the next pass after any conflict.
+//! makes fewer requests. The parts stay in place. A daily object only duplicates rows, so it is never urgent. This
+//! stage commits the day's manifest separately from merging, and if another compactor commits first, the day is simply
+//! left to the next pass.
 //!
 //! For a table with one small merged object an hour, and with `PARTS_MIN` at 6:
 //!
@@ -145,6 +146,8 @@ impl DailyBuilder<'_> {
         let ready: Vec<Hour> = day.hours().filter(is_ready).collect();
         for kind in DailyKind::for_table(table) {
             let stored = manifest.daily.get(&kind.name());
+            // Each ready hour's share: how many parts it offers, their size, and how many of them the stored daily
+            // object lacks.
             let shares: Vec<_> = ready.iter().map(|hour| outline.hour(*hour).daily(table, kind)).collect();
             let parts: usize = shares.iter().map(|share| share.candidates).sum();
             let new: usize = shares.iter().map(|share| share.new).sum();

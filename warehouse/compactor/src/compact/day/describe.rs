@@ -13,8 +13,8 @@ use crate::storage::{CONCURRENT_REQUESTS, Listed};
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::time::Hour;
 
-/// A background pass describes no further day of a table once it has read this many footers, so that a long history
-/// does not hold up merging.
+/// A periodic run of the compactor describes no further day of a table once it has read this many footers, so that a
+/// long history does not hold up merging.
 pub(super) const FOOTERS_MAX: usize = 20_000;
 
 impl DayJob<'_> {
@@ -65,6 +65,8 @@ impl DayJob<'_> {
             stream::iter(&objects).map(&check).buffered(CONCURRENT_REQUESTS).try_collect().await?;
         for (object, checked) in objects.iter().zip(checks) {
             let key = storage.key(&object.meta.location);
+            // The outer `None` means that the store has refused to deliver the object, and the inner one that its
+            // footer is damaged.
             match checked {
                 None => (),
                 Some(Some(checked)) => drop(state.checked.insert(key.to_owned(), checked)),

@@ -69,13 +69,14 @@ impl DayJob<'_> {
         if has_new_piece && has_unfinished_piece(&self.compactor.context.storage, self.table, &listing.objects).await? {
             // Rows are being moved to this hour from the directory for rows without an hour (see `moves`). Readers
             // ignore the new object, a *piece*, until the move is finished, so leave the hour alone. The move also
-            // writes a *marker*, an empty object that makes readers list the hour. Forget the hour's markers, so that
-            // this round does not delete them.
+            // writes a *marker*, an empty object that makes readers list the hour. The markers of a finished hour are
+            // normally deleted, but this one is still needed, so forget the hour's markers.
             self.markers.remove(&hour);
             return Ok(HourOutcome::Finished);
         }
-        // The hour has expired, but queries on the Iceberg export may still read it. For now, only record when the hour
-        // leaves the export.
+        // The hour has expired, but other engines may still be reading it through the *export*, the table's Iceberg
+        // metadata. For now, only record when the hour leaves the export. A later run of the compactor deletes the
+        // objects.
         if self.planner().waits_to_expire(hour, state, &listing.objects) {
             state.released_at.get_or_insert(listing.started_at);
             self.markers.remove(&hour);
@@ -211,7 +212,8 @@ impl DayJob<'_> {
             return Ok(None);
         }
         let due = self.expirer().plan(manifest, hour, objects).await?;
-        // Originals that have appeared since the hour's first listing are left to the next pass.
+        // Originals that have appeared since the hour's first listing are left to the compactor's next run, so that a
+        // steady flow of late rows cannot keep the hour from being finished.
         let is_newcomer = |path: &ObjectPath| self.planner().is_newcomer(hour, path);
         let mut inputs = match due {
             Due::Nothing => return Ok(None),

@@ -15,6 +15,10 @@
 //! round 2    list nothing, commit that the hour is empty
 //! ```
 //!
+//! A *pass* is one run of the compactor over all tables and days. A *background* pass is one that a server runs
+//! periodically, as opposed to one that a command such as `metlog compact` runs. An *erasure* is a pass that removes
+//! the rows that match a condition.
+//!
 //! An *original* is an object that a listener has stored, and a *copy* is a merged object outside the table. An
 //! original that appears after an hour's first listing is left to the next pass. Listeners that store late rows would
 //! otherwise keep the hour from ever being finished.
@@ -145,14 +149,16 @@ impl<'j> DayJob<'j> {
         let key = (self.table, self.day);
         // A large manifest should also be stored as a *split*, from which readers can fetch single hours. The split is
         // missing if an earlier release committed the manifest, if the compactor was killed after the commit, or if the
-        // manifest comes from a backup. Other modes commit the day again anyway, which writes the split.
+        // manifest comes from a backup. Only a background pass needs to add the split here. A command commits the day
+        // again anyway, which writes the split.
         if self.task.mode == Mode::Background && self.compactor.context.lacks_split(versions, self.day) {
             Box::pin(self.add_split(versions)).await?;
         }
         self.compactor.outlines.refresh(&self.compactor.context.storage, self.table, self.day, versions).await?;
         let outline = self.compactor.outlines.days.get(&key).cloned().unwrap_or_default();
         let is_empty = |hour| !outline.head.hour(hour).expects_objects() && outline.head.hour(hour).summary_bytes == 0;
-        // A day that is gone keeps its manifest, so that the day's version numbers are never used twice.
+        // A day whose objects are all gone needs no round. Its manifest is kept, so that the day's version numbers are
+        // never used twice.
         let is_gone = !exists && self.markers.is_empty() && self.day.hours().all(is_empty);
         let age_max = self.compactor.pace.listing_age_max();
         let is_wanted = |hour: Hour| self.markers.contains_key(&hour) || self.is_description_due(&outline, hour);
@@ -230,9 +236,9 @@ impl<'j> DayJob<'j> {
     /// Updates the Iceberg export so that it no longer names the `garbage`, or the objects that the `actions` will
     /// delete. Then deletes the garbage, which consists of the files that no query needs any more.
     ///
-    /// In the `waiting` hours, the commit has just hidden objects that stay a while longer for running queries. These
-    /// hours are exported now as well. Otherwise other engines would go on starting queries on these objects until the
-    /// whole table is exported, which may be a long time away.
+    /// In the `waiting` hours, the commit has just told readers to stop using some objects, which are deleted only
+    /// after running queries have had time to finish. These hours are exported now as well. Otherwise other engines
+    /// would go on starting queries on these objects until the whole table is exported, which may be a long time away.
     ///
     /// Returns false if the export has failed, in which case nothing may be deleted. Merging goes on whether the export
     /// or the deletion fails.
@@ -348,7 +354,8 @@ impl<'j> DayJob<'j> {
             garbage.copies.sort();
             garbage.copies.dedup();
         }
-        // Find the hours in which this commit has hidden objects, by starting a replacement or by expiring the hour.
+        // Find the hours in which readers must stop using some objects from this commit on, because a merged object has
+        // begun to replace them, or because the hour is about to be deleted.
         let is_new = |merged: &Merged| merged.state == State::Replacing && merged.id.version() == manifest.version;
         let begins_to_wait = |state: &HourState| state.merged.iter().any(is_new) || state.released_at >= Some(started);
         let waiting = Vec::from_iter(self.day.hours().filter(|hour| begins_to_wait(manifest.hour(*hour))));

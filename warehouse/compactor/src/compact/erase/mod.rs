@@ -1,7 +1,7 @@
 //! Erases the rows that match a condition from every place where a table stores them, or only counts the matching rows.
 //!
-//! An erasure uses the same code that expires rows: it runs the compactor's usual pass over one table, with a filter in
-//! place of the retention rules. This module puts the steps in order:
+//! An erasure uses the same code that expires rows: it runs the compactor's usual *pass*, a run through all days, over
+//! one table, with a filter in place of the retention rules. This module puts the steps in order:
 //!
 //! 1. Remove the rows from the *unknown partition*, the directory for rows without an hour's directory, and then from
 //!    the hours.
@@ -114,7 +114,8 @@ impl Compactor {
         if layout::has_traces(table) && report.errors.is_empty() {
             forget_traces(&self.context, &mut report).await?;
         }
-        // Objects were deleted to make room on a full volume. Record that now, or they would be reported as lost.
+        // The `freed` objects were deleted without a commit, to make room on a full volume. Record these deletions in
+        // the manifests now, or the objects would be reported as lost.
         if !self.freed.is_empty() {
             self.unpartitioned().update(table, &Cover::default(), |_| ()).await?;
             let notes = read_notes(&self.context.storage).await?;
@@ -140,8 +141,8 @@ impl Compactor {
         if after.moves.epoch != epoch {
             return Err(Error::Moved(table));
         }
-        // On a full volume, `room` has deleted objects with erased rows without a commit. Another compactor may have
-        // read these objects before, in order to move their rows to the hours. Commit now, so that the other
+        // On a full volume, the module `room` has deleted objects with erased rows without a commit. Another compactor
+        // may have read these objects before, in order to move their rows to the hours. Commit now, so that the other
         // compactor's commit fails and its move cannot bring the erased rows back.
         if !self.freed.is_empty() {
             commit_unpartitioned(storage, table, &mut after).await?;

@@ -1,5 +1,5 @@
-//! Plans the size cap: finds how many of the oldest hours must go for the warehouse to fit `max_bytes`. The pass then
-//! deletes these hours as if they had expired.
+//! Plans the size cap: finds how many of the oldest hours must go for the warehouse to fit `max_bytes`. The *pass*, the
+//! current run of the compactor, then deletes these hours as if they had expired.
 //!
 //! For example, with a cap of 10 GB and four hours of 3 GB each, the oldest hour goes.
 //!
@@ -104,8 +104,9 @@ struct Inventory {
     /// The sizes of the objects that cannot be decoded, by key.
     unreadable: BTreeMap<String, u64>,
     /// The tables that have no object in the current hour, each with its last day. If the cap deletes that day, the
-    /// table gets an empty object, whose size counts too.
+    /// table gets an empty object from which other engines can read its columns, and that object's size counts too.
     idle: Vec<(Table, Day)>,
+    /// The tables that have rows dated after the current hour.
     with_future_rows: BTreeSet<Table>,
 }
 
@@ -137,6 +138,7 @@ impl CapPlanner<'_> {
         let sparse = inventory.unpartitioned.iter().flat_map(|(_, hours)| hours);
         let past: BTreeSet<Hour> = inventory.hours.keys().chain(sparse).copied().filter(|hour| *hour < now).collect();
         let past: Vec<Hour> = past.into_iter().collect();
+        // The *floor* is the first hour that is kept if the `deleted` oldest hours go.
         let floor_after = |deleted: usize| deleted.checked_sub(1).map(|last| Hour(past[last].0 + 1));
         let mut low = 0;
         let mut high = past.len();

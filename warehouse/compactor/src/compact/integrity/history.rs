@@ -5,7 +5,7 @@
 //! | `objects.json` | the *inventory* of the partition's objects | shows a lost object even without a manifest |
 //! | `erased-…` | the hashes of erased rows | keeps a restored object from bringing these rows back |
 //!
-//! An hour's records are deleted once the hour has no objects left, and no losses.
+//! An hour's records are deleted once the hour has no objects left, and none that is known to be missing or damaged.
 use super::rows::RowSet;
 use crate::catalog::{CLOSED_AFTER_MICROS, Cover, HourState, Manifest};
 use crate::compact::context::{Context, download, is_full};

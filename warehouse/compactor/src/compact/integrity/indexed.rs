@@ -1,9 +1,9 @@
 //! Notices when objects of the *trace index* are missing. The index tells which objects have the spans of a trace.
 //!
-//! Each object of the index is named after the segments of a listener's journal whose spans it indexes. This module
-//! keeps a *record* in the catalog (`catalog::IndexedSegments`) of the segments that the index is *expected* to have. A
-//! segment is *retired* from the record before its index object is deleted on purpose. A *survey* compares the record
-//! with a listing of the index.
+//! A listener stores its rows in numbered batches, the *segments* of its journal. Each object of the index is named
+//! after the segments whose spans it indexes. This module keeps a *record* in the catalog (`catalog::IndexedSegments`)
+//! of the segments that the index is *expected* to have. A segment is *retired* from the record before its index object
+//! is deleted on purpose. A *survey* compares the record with a listing of the index.
 //!
 //! For example, the catalog expects the segments 1 to 9 of the listener `web`, but the names of the index's objects
 //! cover only 1 to 6. The segments 7 to 9 are then a *gap*, and lookups search all spans until a repair has indexed the
@@ -167,7 +167,8 @@ impl IndexKeeper<'_> {
     /// Compares a new record with the stored spans, and indexes the traces that the index lacks.
     ///
     /// A new record starts from a listing of the index, and so cannot reveal the objects that were lost before. The
-    /// comparison runs after a survey, and only once a pass has brought the manifests of `spans` up to date.
+    /// comparison takes the stored segments from the manifests of the table `spans`, so it runs only once the compactor
+    /// has brought these manifests up to date. A survey must have run before.
     pub(in crate::compact) async fn complete(&mut self, lease: &mut Lease, report: &mut Report) {
         if !self.index_health.is_comparison_due || !self.outlines.finished_tables.contains(&Table::Spans) {
             return;

@@ -100,8 +100,9 @@ impl RowRescuer<'_> {
             rows => self.context.skip_unreadable(&holder, rows, self.report)?.ok_or(Error::Conflict)?,
         };
         let mut rows = with_erased(&self.context.storage, rows, self.table, hour).await?;
-        // Rows have been removed from the merged object, and the listed inputs are the very ones that were merged. So
-        // any rows that only the inputs have were removed on purpose, even if `history/` has no record of that.
+        // Rescue nothing if retention or an erasure has removed rows from the merged object, and the listed inputs are
+        // the very ones that were merged. Any rows that only the inputs have were then removed on purpose, even if
+        // `history/` has no record of that.
         if (merged.is_filtered || holder.size != merged.size) && merged.is_intact(listing) {
             return Ok(());
         }

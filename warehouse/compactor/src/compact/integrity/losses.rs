@@ -1,7 +1,7 @@
 //! Finds the objects of a partition that are missing or damaged.
 //!
 //! A *survey* compares a listing with what the manifest expects. Readers make the same comparison, through
-//! `catalog::survey`. A pass also reads the footers of some objects, to find the objects that are cut short.
+//! `catalog::survey`. The compactor also reads the footers of some objects, to find the objects that are cut short.
 //!
 //! An *original* is an object that a listener has stored. A merged object is a *copy* while it lies outside the table,
 //! and a *replacement* once it is in the table. The object's *cover* is the set of its inputs. For an hour in which the
@@ -128,7 +128,7 @@ impl Surveyor<'_> {
     }
 
     /// Surveys the *unknown partition*, the directory for rows that have no hour's directory yet, and updates its
-    /// newest `manifest`.
+    /// newest `manifest`. A *move* (see `moves`) later takes these rows to their hours.
     ///
     /// Returns the listed objects that readers use, including files of size 0. `noted` has the objects that listeners
     /// have reported, which must have been stored before this call.
@@ -230,6 +230,7 @@ impl Surveyor<'_> {
         let originals = listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original && is_unmerged(it));
         let has_few_originals = originals.count() <= FEW_ORIGINALS;
         let copies = state.merged.iter().filter(|merged| merged.state == State::Copy);
+        // The inputs of the copies whose inputs no longer have the names and sizes that were merged.
         let changed = Merged::joint_cover(copies.filter(|copy| !copy.is_intact(listing)));
         let mut suspects = Vec::new();
         for object in listing.iter().filter(|object| object.meta.size > 0 && !state.losses.is_damaged(object)) {

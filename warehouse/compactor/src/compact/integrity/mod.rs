@@ -1,4 +1,5 @@
-//! Keeps a pass from deleting or hiding rows after something other than metlog has changed the warehouse.
+//! Keeps a *pass*, one run of the compactor, from deleting or hiding rows after something other than metlog has changed
+//! the warehouse.
 //!
 //! The rest of the compactor assumes that objects change only through metlog, and that the clock is right. In practice
 //! a disk flips a bit, a lifecycle rule deletes an object, a restore brings back what was replaced, and a clock leaps.

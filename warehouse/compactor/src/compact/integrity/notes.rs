@@ -1,7 +1,9 @@
-//! Compares the objects that listeners say they have stored with the objects that passes have found.
+//! Compares the objects that listeners say they have stored with the objects that the compactor's *passes*, or runs
+//! over the warehouse, have found.
 //!
-//! A listener writes a *note* after storing a segment (see `metlog_store::stored` and `MISSING_KEY`). Without notes, an
-//! object that vanished before any pass listed it would never be missed.
+//! After storing a batch of objects, a listener writes a *note*: a file whose name says which objects these are (see
+//! `metlog_store::stored`). A listener that finds one of its objects missing writes a note too, below `MISSING_KEY`.
+//! Without notes, an object that vanished before any pass listed it would never be missed.
 //!
 //! A pass lists the notes before the tables. So by the time of the comparison, the manifests nearly always know the
 //! noted objects, and no commit is needed.
@@ -105,7 +107,8 @@ impl NoteChecker<'_> {
             let day = path.partition.hour().map_or(Day::UNPARTITIONED, Day::from);
             days.entry((path.table, day)).or_default().push(path);
         }
-        // Only this process knows which objects it has deleted to make room, so their notes cannot be left for later.
+        // If this process has deleted objects to make room, leave no note for later. Another process might not know of
+        // these deletions, and would record the noted objects as lost.
         let thorough = thorough || !self.freed.is_empty();
         let mut unfinished = BTreeSet::new();
         let of_spans = || notes.objects().filter(|path| layout::has_traces(path.table));

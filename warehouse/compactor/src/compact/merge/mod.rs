@@ -103,8 +103,8 @@ impl HourMerger<'_> {
         // they would delay the replacement of the settled ones.
         let is_held = |original: &Listed| is_replace_due && !self.planner.is_settled(original);
         let has_held = |merged: &Merged| merged.inputs_in(listing).any(is_held);
-        // A copy with both settled and held inputs is dropped, so that the two kinds are merged again separately. The
-        // copy stays if an input is unreadable, because only the copy then has that input's rows.
+        // A copy with held inputs and at least two settled ones is dropped, so that the two kinds are merged again
+        // separately. The copy stays if an input is unreadable, because only the copy then has that input's rows.
         let mut split = Vec::new();
         for copy in state.merged.iter().filter(|it| it.state == State::Copy && has_held(it)) {
             if self.planner.is_worth_splitting(copy, listing)
@@ -128,6 +128,8 @@ impl HourMerger<'_> {
             held.originals.append(&mut settled.originals);
             held.originals.sort_unstable();
         }
+        // If merging this hour has crashed an earlier process, `piece_bytes` limits the size of each job. Existing
+        // copies are then not merged again.
         let piece_bytes = self.runner.crashes.piece_bytes(self.table, hour);
         // Only a dry run meets copies of the coming version. These copies were never stored, so they cannot be inputs.
         let is_stored = |merged: &&Merged| merged.state == State::Copy && merged.id.version() != version;
@@ -136,7 +138,7 @@ impl HourMerger<'_> {
         settled.copies.extend(state.merged.iter().filter(is_stored).filter(is_wanted));
 
         // The *newcomers*, originals that have appeared since the hour's first listing, are not merged now. Recording
-        // that they are waiting makes the next pass plan the hour again.
+        // that they are waiting makes the compactor's next run plan the hour again.
         let waiting_since = newcomers.iter().map(|at| listing[*at].meta.last_modified.timestamp_micros()).min();
         let mut merges = Merges { pending_since: waiting_since, waiting_since, ..Merges::default() };
         for candidates in [settled, held] {
@@ -251,6 +253,7 @@ impl HourMerger<'_> {
         Ok(has_more)
     }
 
+    /// Gathers what `policy` needs to know in order to choose merges among `candidates`.
     fn situation(&self, hour: Hour, listing: &[Listed], candidates: &Candidates<'_>) -> Situation {
         let now = self.context.now();
         let original = |at: &usize| {
@@ -291,8 +294,8 @@ impl HourMerger<'_> {
     fn is_pending(&self, state: &HourState, covered: &Cover, object: &Listed) -> bool {
         let skipped = &self.skipped;
         // An original cannot be replaced while its listener may store it again, which can last a week. A copy would
-        // duplicate the rows for all that time. So such an original stays unmerged, if it has a search index and is not
-        // too small.
+        // duplicate the rows for all that time. So such an original stays unmerged, as a large original always does, if
+        // it has a search index and is not too small.
         let is_held = self.context.settings.replace_after.is_some() && !self.planner.is_settled(object);
         let is_large = object.meta.size >= self.context.limits.staying_bytes_min;
         let stays = (is_large || is_held) && self.context.can_stay(state, covered, object);

@@ -69,8 +69,9 @@ impl Mover<'_> {
         Box::pin(self.publish_pieces(table, &planned, &staged.partitions)).await?;
         let indexed = store_traces(self.context, staged.traces).await?;
         let moved: Cover = sources.iter().map(|source| &source.path).collect();
-        // The commit that finishes the move. It fails if another compactor has taken the move over meanwhile. Raising
-        // the epoch makes readers that have listed objects during the move start again.
+        // The commit that finishes the move. It fails if another compactor has taken the move over meanwhile. The
+        // *epoch* is a counter that readers compare before and after listing objects. Raising it makes readers that
+        // have listed objects during the move start again.
         let finish = |manifest: &mut Manifest| {
             if manifest.moves.current.as_ref() != Some(&planned) {
                 return Err(Error::Moved(table));
@@ -86,8 +87,9 @@ impl Mover<'_> {
         self.unpartitioned().change(table, &Cover::default(), finish).await?;
         add_to_record(self.context, table, MoveRecord::Finished, &moved).await?;
 
-        // A later attempt may have kept pieces of an earlier one, and so cannot be sure that the pieces have all rows
-        // of its sources. Such an attempt leaves the sources to a repeated move, which compares the rows.
+        // Only the first attempt deletes the sources. A later attempt may have kept pieces that an earlier one has
+        // published, and so cannot be sure that the pieces have all rows of the sources as they are now. Such an
+        // attempt leaves the sources to a repeated move, which compares the rows.
         if is_first_attempt {
             // The Iceberg export must stop naming the sources before they are deleted. Normally all their rows are in
             // the staged partitions, so only these are exported again. After a repeated move, rows may also be in the
@@ -150,8 +152,8 @@ impl Mover<'_> {
     async fn rows_to_add(&self, view: Option<&TableView>, path: &ObjectPath, piece: Bytes) -> Result<Option<Bytes>> {
         let Some((view, hour)) = view.zip(path.partition.hour()) else { return Ok(Some(piece)) };
         let mut found = view.find(&[path.partition]).await?;
-        // Ignore the objects that `room` has deleted on a full volume. The manifest still expects them, because the
-        // pass records these deletions only after it has moved rows.
+        // Ignore the objects that were deleted to make room on a full volume. The manifest still expects them, because
+        // the compactor records these deletions only after it has moved rows.
         found.losses.retain(|loss| !self.freed.contains(&self.context.storage.path(&loss.path.key())));
         let rows =
             rows_of(self.context, path.table, found.objects.into_iter().map(|object| object.meta).collect()).await?;

@@ -3,7 +3,8 @@
 //! Imported history can spread one segment of a listener's journal over thousands of hours. Among the hours with few
 //! rows, the listener gives only 64 their own objects. The remaining rows go into one object in the *unknown
 //! partition*, a directory without an hour. A *move* cuts such objects, its *sources*, into *pieces*, one for each
-//! hour. Passes then merge the pieces like any objects from listeners.
+//! hour. The compactor then merges the pieces like any objects from listeners. Moves are the first step of each *pass*,
+//! or run of the compactor, over a table.
 //!
 //! # Example
 //!
@@ -167,10 +168,11 @@ impl Mover<'_> {
             return Ok(true);
         }
         objects.retain(|object| {
-            // Skip the pieces that hold the rows which an earlier move left here, unless a move has used the piece as a
-            // source, which happens only when rows are removed from it. The manifest may not know of that move if the
-            // catalog was lost (the epoch, which counts moves, is then 0) or if guards are left. The piece is then
-            // kept, to be looked up in `history/` below.
+            // The rows that a move leaves in this partition are in a piece of their own, which is normally not moved
+            // again. But removing rows from such a piece makes it the source of another move, and if that move was
+            // interrupted, the piece needs a repeated move. The manifest may not know of the interrupted move if the
+            // catalog was lost (the epoch, which counts moves, is then 0), or if guards are left. So in these cases the
+            // piece stays a candidate, and is looked up in `history/` below.
             let may_be_source =
                 manifest.moves.finished.contains(&object.path) || manifest.moves.epoch == 0 || !guards.is_empty();
             (object.path.listener != MOVED || may_be_source)
@@ -186,8 +188,8 @@ impl Mover<'_> {
         let (mut repeated, mut fresh): (Vec<Listed>, Vec<Listed>) =
             objects.into_iter().partition(|object| begun.contains(&object.path));
         let is_repeated = !repeated.is_empty();
-        // A piece is moved alone. The piece repeats rows of the sources that it was made from, so moving it together
-        // with these sources would store the rows twice.
+        // A source that is itself a piece is moved alone. The piece repeats rows of the sources that it was made from,
+        // so moving it together with these sources would store the rows twice.
         if let Some(piece) = repeated.iter().find(|object| object.path.listener == MOVED).cloned() {
             repeated = vec![piece];
         }

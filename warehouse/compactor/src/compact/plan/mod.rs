@@ -13,7 +13,7 @@
 //!
 //! An *original* is an object that a listener has stored. A *copy* is a merged object that lies outside the table. A
 //! *swap* puts a copy into the table and deletes the copy's inputs. The *export* is the Iceberg metadata for other
-//! engines.
+//! engines, and a *pass* is one run of the compactor over the warehouse.
 pub(super) mod rules;
 
 use super::context::{Context, is_guard};
@@ -100,8 +100,8 @@ impl Planner<'_> {
             || outline.is_modified(&self.context.storage, self.table, hour)
     }
 
-    /// Returns how long objects are kept after a commit has hidden them, in µs. Queries that began before the commit
-    /// may still be reading these objects.
+    /// Returns how long objects are kept after a commit has told readers to stop using them, in µs. Queries that began
+    /// before the commit may still be reading these objects.
     pub(super) fn wait(&self) -> i64 {
         let wait = micros(self.context.settings.replace_after.unwrap_or(REPLACE_AFTER)).min(GRACE_MICROS);
         if self.task.waits && !self.context.is_disk_full() { wait } else { 0 }
@@ -140,8 +140,9 @@ impl Planner<'_> {
         state.merged.iter().filter(|it| it.state == State::Replacing).filter(is_due).map(|merged| merged.id).collect()
     }
 
-    /// Records a listing in the hour's state, and marks the hour as one that readers must list. The listing must have
-    /// been checked for missing and damaged objects already.
+    /// Records a listing in the hour's state. Until the caller has finished the hour, the manifest no longer claims to
+    /// name all the hour's objects, so readers list the hour themselves. The listing must have been checked for missing
+    /// and damaged objects already.
     ///
     /// The merged objects are brought up to date too. Copies and their summaries and rollups are dropped if they no
     /// longer exist, and finished swaps become `Replaced`. A copy without expired rows, which has been *held back* from
@@ -159,6 +160,8 @@ impl Planner<'_> {
             true
         });
         let listed = catalog::fingerprint(objects);
+        // `checked_rules` says that some retention rules match none of the hour's rows. That holds only while the hour
+        // has the same objects.
         state.checked_rules = state.checked_rules.filter(|_| listed == state.listed);
         // Another compactor, with a shorter retention, may have marked the hour as expired. If no object has gone
         // since, and this compactor would keep the hour, remove the mark. Should the other compactor resume deleting,
@@ -224,6 +227,7 @@ impl Planner<'_> {
     /// A copy with unsettled inputs stays a `Copy`. If it has too few settled inputs for a separate copy, it is also
     /// marked with `is_held`, so that passes do not list the hour again for its sake.
     pub(super) fn start_replacing(&self, state: &mut HourState, hour: Hour, objects: &[Listed]) -> Vec<MergedId> {
+        // Queries that began before a copy was made may still be reading its inputs, so a young copy has to wait.
         let created_before = self.context.now() - self.wait();
         let is_due = self.is_replace_due(hour);
         let mut started = Vec::new();

@@ -1,9 +1,10 @@
 //! The rules that decide which objects and rows survive. Each rule is a pure function of a listing, a manifest and the
 //! time, so the tests below need no store.
 //!
-//! An *original* is an object that a listener has stored. A merged object starts as a *copy* outside the table, and
-//! later replaces its inputs in the table. During that replacement, *guard* files make other engines fail, so that they
-//! cannot count rows twice.
+//! An *original* is an object that a listener has stored. Its name, such as `web-7`, consists of the listener's name
+//! and the number of a *segment*, one batch of the listener's rows. A merged object starts as a *copy* outside the
+//! table, and later replaces its inputs in the table. During that replacement, *guard* files make other engines fail,
+//! so that they cannot count rows twice.
 use super::Listing;
 use crate::catalog::{HourState, Merged, State};
 use crate::compact::context::is_guard;
@@ -19,7 +20,7 @@ use std::collections::BTreeSet;
 /// have learnt that the segment is stored.
 const SETTLED_AFTER_MICROS: i64 = 7 * 24 * HOUR;
 
-/// Which of an hour's rows a pass must remove.
+/// Which of an hour's rows the compactor must remove.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::compact) enum Removal {
     /// All rows stay.
@@ -31,7 +32,7 @@ pub(in crate::compact) enum Removal {
 }
 
 /// Decides what must be removed from an hour that has objects. `checked_rules` identifies the retention rules that an
-/// earlier pass has found to match none of the hour's rows.
+/// earlier run of the compactor has found to match none of the hour's rows.
 pub(in crate::compact) fn removal(
     cutoffs: &Cutoffs,
     hour: Hour,
@@ -50,8 +51,9 @@ pub(in crate::compact) fn removal(
 
 /// True if an original is *settled*: its listener will not store the original again, so a merged object may replace it.
 ///
-/// A listener starts storing a segment only when the previous one is stored, so only the `last_segment` is in doubt.
-/// For example, `web-7` is settled as soon as `web-8` has been seen.
+/// A listener stores a segment again if it has not learnt that its first attempt succeeded. But it starts on a segment
+/// only once it knows that the previous one is stored, so only its `last_segment` is in doubt. For example, `web-7` is
+/// settled as soon as `web-8` has been seen.
 pub(super) fn is_settled(original: &Listed, last_segment: Option<u64>, now: i64) -> bool {
     original.path.listener == MOVED
         || Kind::from(&original.path) != Kind::Original

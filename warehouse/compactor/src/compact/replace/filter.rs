@@ -56,7 +56,9 @@ impl Replacer<'_> {
         let mut pending = VecDeque::from(inputs);
         let mut copies = Vec::new();
         while !pending.is_empty() {
-            // A disk that is nearly full may have room for only one more object at a time.
+            // A disk that is nearly full may have room for only one more object. So stop after one copy that can
+            // replace its inputs, and let the caller delete these inputs first. If that deletion need not wait for
+            // running queries, the copy is also kept small, by making it from a single input.
             let is_low = worker.stores && self.context.is_low_on_disk();
             let is_cramped = is_low && self.planner.wait() == 0;
             if is_low && state.merged.iter().any(|it| it.id.version() == version && it.is_filtered && !it.is_held) {

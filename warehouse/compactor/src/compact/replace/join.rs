@@ -34,13 +34,14 @@ impl Replacer<'_> {
         listing: &[Listed],
         version: u64,
     ) -> Result<()> {
+        // A limit on the size of merges means that merging this hour has crashed an earlier process.
         let has_crashed = self.runner.crashes.piece_bytes(self.table, hour).is_some();
         if self.task.erase.is_some() || has_crashed || self.context.is_low_on_disk() {
             return Ok(());
         }
         let is_skipped = |listed: &Listed| self.skipped.contains(&(listed.path.key(), listed.meta.size));
-        // An object that this pass has joined is not joined again before the next pass, which bounds the work on one
-        // hour.
+        // An object that was joined in this run of the compactor is not joined again before the next run, which bounds
+        // the work on one hour.
         let is_new = |merged: &Merged| merged.created_at >= self.started_at && merged.joined().next().is_some();
         let replaced = state.merged.iter().filter(|merged| merged.state == State::Replaced && !is_new(merged));
         let found = replaced.filter_map(|merged| Some((merged, merged.replacement_in(listing)?)));

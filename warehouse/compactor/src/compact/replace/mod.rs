@@ -127,8 +127,8 @@ impl Replacer<'_> {
         if !started.is_empty() {
             return Ok(Some(HourOutcome::Act(Action::Replace(listing.to_vec(), started))));
         }
-        // Merge again only if the damaged copy is from an earlier pass. A store that damages every new copy would
-        // otherwise keep the pass in a loop.
+        // Merge again only if the damaged copy is from an earlier run of the compactor. A store that damages every new
+        // copy would otherwise keep this run in a loop.
         let Some((id, _)) = bad.iter().find(|(_, created_at)| *created_at >= self.started_at) else {
             return Ok(Some(HourOutcome::MoreToMerge));
         };

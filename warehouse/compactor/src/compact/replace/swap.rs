@@ -7,7 +7,8 @@
 //! 3. Delete the inputs.
 //! 4. Delete the guards.
 //!
-//! Every step can be repeated, so the next pass finishes a swap that was killed at any point.
+//! Every step can be repeated, so the next *pass*, or run of the compactor, finishes a swap that was killed at any
+//! point.
 use super::Replacer;
 use crate::catalog::{HourState, Merged};
 use crate::error::{Error, Result};

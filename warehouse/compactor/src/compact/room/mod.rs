@@ -1,7 +1,9 @@
 //! Makes room on a volume that is too full for a *commit*, the write of a day's next manifest.
 //!
-//! Objects are normally deleted in the order "commit, export, wait, delete". But a full volume takes no commit, so
-//! retention could never free any space. When a pass fails for lack of space, this module therefore:
+//! Normally the compactor first commits that an object is no longer used, takes the object out of the Iceberg *export*
+//! that other engines read, waits for running queries, and only then deletes the object. But a full volume takes no
+//! commit, so retention could never free any space. When a *pass*, one run of the compactor, fails for lack of space,
+//! this module therefore:
 //!
 //! 1. deletes the objects whose rows are all due to go, without a commit;
 //! 2. deletes old manifests and unused merged objects, and if necessary, objects that can be built again;
@@ -112,8 +114,9 @@ impl Compactor {
     async fn delete_expired(&mut self, room: &mut Room) -> Result<()> {
         self.context.check_clock(Mode::Complete).await?;
         if self.context.settings.max_bytes.is_some() {
-            // A dry run finds out which hours the size cap deletes. Take the compactor's lease away meanwhile, because
-            // a pass renews its lease by writing to the volume, which is full.
+            // A dry run finds out which hours the size cap deletes. Run it without the compactor's *lease*, the file
+            // that keeps other compactors from doing the same work. A pass renews its lease by writing to the volume,
+            // which is full.
             let lease = std::mem::take(&mut self.lease);
             let outcome = Box::pin(self.run_tables(Mode::DryRun, &Table::ALL)).await;
             self.lease = lease;
@@ -250,8 +253,8 @@ impl RoomMaker<'_> {
         write_trace_note(self.context, partition, traces).await
     }
 
-    /// Deletes garbage (see `garbage`) without waiting for running queries. If there is still too little room to remove
-    /// rows, also deletes objects that can be built again.
+    /// Deletes the *garbage*, which is old manifests and unused merged objects, without waiting for running queries. If
+    /// there is still too little room to remove rows, also deletes objects that can be built again.
     async fn delete_spare(&self, room: &Room) -> Result<()> {
         self.context.storage.remove_temporary_files(WRITE_TIME);
         let needed = room.rewritten_bytes.map_or(0, |bytes| bytes + COMMIT_BYTES);

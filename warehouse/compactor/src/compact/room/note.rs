@@ -59,8 +59,10 @@ pub(super) async fn read_freed(storage: &Storage, freed: &mut BTreeSet<Path>) ->
     Ok(notes)
 }
 
-/// Deletes old notes, after a whole pass has committed their deletions. A young note stays, because it may belong to a
-/// running erasure whose days the pass had to skip.
+/// Deletes old notes, after a run of the compactor over the whole warehouse has committed their deletions.
+///
+/// A young note stays, because it may belong to an erasure that is still running. Compactors keep away from the days in
+/// which rows are being erased, so the deletions in these days may not be committed yet.
 pub(super) async fn delete_old_notes(context: &Context, notes: Vec<ObjectMeta>) -> Result<()> {
     let is_old = |note: &ObjectMeta| note.last_modified.timestamp_micros() + GRACE_MICROS <= context.now();
     context.storage.delete(notes.into_iter().filter(is_old).map(|note| note.location).collect()).await

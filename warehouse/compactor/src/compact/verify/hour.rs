@@ -177,8 +177,8 @@ impl Inspector<'_> {
         Ok(Inspection { problems, manifest: Some(manifest), listing, damaged: Vec::new() })
     }
 
-    /// Updates the marks of damage in `state`: an object that was read is marked if, and only if, it has lost rows.
-    /// Returns the problems that cost no rows: damage outside the rows, and outdated marks.
+    /// Updates which objects `state` *marks* as damaged: an object that was read is marked if, and only if, it has lost
+    /// rows. Returns the problems that cost no rows: damage outside the rows, and outdated marks.
     fn update_marks(&self, state: &mut HourState, listing: &[Listed]) -> Vec<Problem> {
         let mut problems = Vec::new();
         for object in listing {
@@ -303,7 +303,7 @@ impl Inspector<'_> {
                     let fix = match entry(id) {
                         Some(merged) if merged.state == State::Replacing && age < REPLACING_MICROS_MAX => continue,
                         Some(merged) if state.merged.contains(merged) && merged.state != State::Copy => Fix::Pass,
-                        // The catalog and the merged object are both gone, so nothing tells whether the interrupted
+                        // The catalog and the merged object are both gone, so nothing shows whether the interrupted
                         // replacement had deleted originals. Rows may be lost, so only accepting the loss removes this
                         // guard.
                         None if stored.listed_at == 0 && state.merged.is_empty() => Fix::None,

@@ -6,8 +6,8 @@
 //!
 //! 1. An `Inspector` reads the day's objects, and lists the problems.
 //! 2. The *remedies* (see `remedy`) put lost objects back, and remove damaged ones.
-//! 3. An ordinary pass of the compactor over the day, without retention, rebuilds the *derived* objects: merged copies,
-//!    summaries, rollups and the like.
+//! 3. An ordinary *pass*, or run of the compactor, over the day, without retention, rebuilds the *derived* objects:
+//!    merged copies, summaries, rollups and the like.
 //! 4. A second inspection shows which problems are left.
 mod content;
 mod counts;
@@ -53,7 +53,8 @@ pub struct Scope {
     /// True to give up the rows of the objects that are still missing or damaged after any repair.
     pub accepts_losses: bool,
     /// Describes the damage in a file of `saved/`, where users' saved items are kept, or returns `None` for a sound
-    /// file. `saved/` and the listeners' claims in `_owners/` are checked only if the scope has all tables.
+    /// file. `saved/` and `_owners/`, where each listener reserves its name, are checked only if the scope has all
+    /// tables.
     pub damage_of_saved: fn(&[u8]) -> Option<String>,
 }
 
@@ -263,8 +264,8 @@ impl Verifier<'_> {
         self.mend(&index).await?;
         let left = if self.scope.repairs { Vec::new() } else { self.inspector().look_at_index().await? };
         self.tell(index, left);
-        // A *gap* is a segment whose entries the trace index has lost. Only a repair of all hours may declare the gaps
-        // closed, because only such a repair adds every lost trace.
+        // A *gap* is a listener's batch of spans whose entries the trace index has lost. Only a repair of all hours may
+        // declare the gaps closed, because only such a repair adds every lost trace.
         let has_all_hours = self.scope.hours.start <= Hour(0) && self.scope.hours.end >= Hour::of(TIMESTAMP_END);
         let index_gaps = match layout::has_traces(table) && self.scope.repairs && has_all_hours {
             true => Box::pin(self.compactor.index_keeper().survey(&Cover::default(), true)).await?,

@@ -1,5 +1,5 @@
 //! The changes that `metlog verify` makes directly: recording losses, putting objects back, and removing damaged
-//! objects. All other repairs are left to an ordinary pass of the compactor.
+//! objects. All other repairs are left to a *pass*, an ordinary run of the compactor.
 //!
 //! The rows of a lost object may survive in a *copy*, which is a merged object outside the table, or in a *daily
 //! object*, which repeats a day's small merged objects. For example, with two *originals*, as listeners' objects are
@@ -238,8 +238,9 @@ impl Verifier<'_> {
             self.accepted.insert(finding.key.clone());
             given_up.extend(path);
         }
-        // Commit nothing unless a loss was accepted or an object is whole again. A commit would also record the damage
-        // that a repair could still mend, and queries would then stop reading the copy that has these rows.
+        // Commit nothing unless a loss was accepted or an object is whole again. The corrected manifest also marks the
+        // damaged objects that a repair could still mend from a copy. If that manifest were committed, queries would
+        // stop reading the copy, and would lack these rows until the repair.
         let has_healed = look.problems.iter().any(|problem| matches!(problem.fix, Fix::Unmark));
         if self.accepted.len() == accepted_before && !has_healed {
             return Ok(());

@@ -184,7 +184,7 @@ impl Inspector<'_> {
 
 impl Verifier<'_> {
     /// Indexes the traces that are spread over several objects, in the partitions that `gaps` may affect. The gaps are
-    /// the segments whose index objects are lost.
+    /// the *segments*, the listeners' numbered batches of spans, whose index objects are lost.
     ///
     /// Such a trace needs an entry for each object. If only one entry has survived, the trace passes the ordinary
     /// check, but a lookup finds only some of its spans.

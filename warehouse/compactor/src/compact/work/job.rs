@@ -39,7 +39,8 @@ const ROWLESS_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) hour: i64,
-    /// The only version of the manifest that may introduce the job's copy.
+    /// The version of the day's manifest that the job was planned for. The version becomes part of the copy's name, and
+    /// no other version may add the copy to the manifest.
     pub(crate) version: u64,
     /// The key and size of each input.
     pub(crate) inputs: Vec<(String, u64)>,
@@ -120,7 +121,8 @@ impl JobResult {
     }
 }
 
-/// A job's copy with its summaries and rollups, which no manifest names yet.
+/// A job's copy that is stored, but that no manifest names yet. `sides` has the copy's *side objects*: the summaries
+/// and rollups that are stored beside it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Uploaded {
     pub(crate) id: MergedId,
@@ -149,8 +151,8 @@ impl Uploaded {
 
 /// The result of one attempt at a job.
 enum AttemptOutcome {
-    /// The attempt is final. `output` is `None` if the job must be planned again without an input that cannot be
-    /// decoded.
+    /// No further attempt is needed. `output` is `None` if an unreadable input has left nothing to upload, so that the
+    /// job must be planned again without that input. `share` keeps the job's memory reserved until the upload is done.
     Ended { done: JobResult, output: Option<Output>, share: Share },
     /// The copy grew too large. The value is the number of inputs that should fit.
     TooLarge(usize),
@@ -202,8 +204,8 @@ impl Worker {
         on_step: &dyn Fn(Step),
     ) -> Result<JobResult> {
         // Decoding the inputs lazily, while the copy is written, needs less memory. But only decoding them eagerly, one
-        // by one, shows which input causes an error or a crash. So read eagerly once this job has met an error, or this
-        // hour has caused a crash. So read eagerly once this job has met an error, or this hour has caused a crash.
+        // by one, shows which input causes an error or a crash. So read eagerly once this job has met an error, or if
+        // `piece_bytes` shows that merging this hour has crashed before.
         let mut reading = if job.piece_bytes.is_some() { Reading::Eager } else { Reading::Lazy };
         let mut taken = job.inputs.len();
         let (mut done, output, _share) = loop {
@@ -235,8 +237,9 @@ impl Worker {
         on_step: &dyn Fn(Step),
     ) -> Result<AttemptOutcome> {
         let hour = Hour(job.hour);
-        // `step` tells the supervisor what to blame if the process runs out of memory (see `crashes`). A job with one
-        // input cannot be made smaller, so that input is blamed for any crash until the copy is stored.
+        // `step` tells the supervising process what to blame if this process runs out of memory (see `crashes`). A
+        // crash is normally blamed on the input that is being decoded, or else on the size of the job. A job with one
+        // input cannot be made smaller, so its input is blamed throughout.
         let blamed = job.inputs.first().filter(|_| job.inputs.len() == 1);
         let step = |input: Option<&(String, u64)>, bytes| on_step(Step::new(self.table, hour).merging(input, bytes));
         step(blamed, 0);
@@ -313,8 +316,9 @@ impl Worker {
         done: &mut JobResult,
     ) -> Result<Bytes> {
         let key_in_table = key.strip_prefix(COPIES).map(|rest| rest.trim_start_matches('/'));
-        // Reject a copy without checksums. Merging would give undetected damage valid checksums, and the copy can still
-        // be made again from its inputs.
+        // Reject an input that is itself a copy and has no checksums. Damage in that copy could not be detected, and
+        // the merge would store the damaged rows with valid checksums. Nothing is lost by rejecting it, because the
+        // copy can be made again from the objects that were merged into it.
         if key_in_table.is_some() && self.codec.check(&object)? == Integrity::NoChecksum {
             return Err(ParquetError::General("it has no checksums".to_owned()).into());
         }

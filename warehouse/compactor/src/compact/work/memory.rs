@@ -15,7 +15,8 @@ const UNPACKED_BYTES_PER_BYTE: u64 = 2;
 /// The most working memory that a job reserves.
 const WORKING_BYTES_MAX: u64 = 160 * MIB;
 
-/// The memory that concurrent jobs share. The default has no limit, and is for jobs that run one at a time.
+/// The memory that concurrent jobs share: a semaphore with one permit for each MiB, and the total number of permits.
+/// The default has no limit, and is for jobs that run one at a time.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Memory(Option<(Arc<Semaphore>, u32)>);
 

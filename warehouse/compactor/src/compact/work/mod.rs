@@ -1,7 +1,19 @@
-//! Runs the merge jobs that were planned for one commit, several at a time, and shares the jobs with other servers.
+//! Runs a batch of merge jobs, several at a time, and shares the batch with other servers.
 //!
-//! `job` carries out one merge, `threads` and `memory` let several jobs run side by side, and `offer` is the protocol
-//! between the server that has planned the jobs and the servers that help.
+//! A *job* merges some objects of one hour into a new object, and uploads the result. The caller plans the jobs, and
+//! afterwards records all their results in one commit of the day's manifest.
+//!
+//! A server that has more jobs than it can run at once posts an *offer*: a file in the store that lists the jobs. Any
+//! server, including the one that posted the offer, may then *claim* a job by creating a file for it, which only one
+//! server can do. For example, if server A has three jobs and runs one at a time:
+//!
+//! 1. A posts the offer, then claims and runs job 0.
+//! 2. Meanwhile the idle server B finds the offer, claims and runs job 1, and stores the job's result.
+//! 3. A cannot claim job 1, so A claims and runs job 2.
+//! 4. A collects B's result, deletes the offer, and returns all three results.
+//!
+//! The module `job` carries out one merge, `threads` and `memory` let several jobs run side by side, and `offer` reads
+//! and writes the files of an offer.
 mod job;
 mod memory;
 mod offer;
@@ -26,8 +38,9 @@ use threads::Threads;
 /// The memory that a worker needs for a job of the usual size.
 const WORKER_BYTES: u64 = 256 << 20;
 
-/// Returns the default number of workers: one for each core, as far as the workers fit in `memory_bytes`, but at least
-/// one.
+/// Returns the default number of *workers*, which is how many jobs run at once.
+///
+/// There is one worker for each core, as far as the workers fit in `memory_bytes`, but at least one.
 pub fn default_workers(memory_bytes: u64) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     cores.min((memory_bytes / WORKER_BYTES) as usize).max(1)
@@ -36,29 +49,36 @@ pub fn default_workers(memory_bytes: u64) -> usize {
 /// Runs merge jobs, on local threads and on other servers.
 pub(super) struct JobRunner<'a> {
     pub(super) context: &'a Context,
+    /// Knows where earlier compactor processes crashed, and tells the supervising process what this one is doing.
     pub(super) crashes: &'a Crashes,
+    /// This compactor's right to work on the table. The lease is limited in time, so it is renewed before each job.
     pub(super) lease: &'a mut Lease,
     /// How many jobs may run at once.
     pub(super) workers: usize,
+    /// How long to wait for the results of the jobs that other servers have claimed.
     pub(super) patience: Patience,
 }
 
 impl JobRunner<'_> {
+    /// Returns how many jobs may run at once, which is only one if an earlier compactor process has crashed.
     pub(super) fn workers(&self) -> usize {
-        // An earlier crash may have come from several jobs that together needed too much memory.
+        // The crash may have come from several jobs that together needed too much memory.
         if self.crashes.has_any() { 1 } else { self.workers }
     }
 
-    /// Runs the jobs, and returns the result of each, or `None` for a job that was not run. After `deadline`, in µs, a
-    /// worker starts a job only if that job is the worker's first.
+    /// Runs the jobs, here or on other servers, and returns the result of each, or `None` for a job that was not run.
+    ///
+    /// After `deadline`, in µs, no further job starts. But this process always starts as many jobs as it runs at once,
+    /// so that a call makes progress even if the deadline has already passed.
     pub(super) async fn run_jobs(
         &mut self,
         worker: &Worker,
         jobs: &[Job],
         deadline: i64,
     ) -> Result<Vec<Option<JobResult>>> {
-        // Post an *offer*, a file that lets other servers claim jobs, if there are more jobs than local workers. An
-        // hour that has crashed this server is not offered, because it could crash the other servers too.
+        // Only a dedicated server shares jobs, and only if it cannot start them all at once. While the compactor
+        // retries an hour whose merge has crashed an earlier process, it shares nothing: the same jobs could crash the
+        // other servers too.
         let shares = self.lease.role == Role::Server && jobs.len() > self.workers() && !self.crashes.is_retrying();
         let name = shares.then(|| Offer::name(deadline, self.context.random()));
         let Some(name) = name else { return self.run_claimed(worker, jobs, deadline, None).await };
@@ -72,7 +92,7 @@ impl JobRunner<'_> {
         outcome
     }
 
-    /// Adds the results of other servers to `results`.
+    /// Waits for the jobs that other servers have claimed, and fills their results into the gaps of `results`.
     ///
     /// If another server could not read an input, the job is run again here. That server may run an older release, so
     /// its failure does not prove that the input is damaged.
@@ -83,6 +103,8 @@ impl JobRunner<'_> {
         offer: &Offer,
         mut results: Vec<Option<JobResult>>,
     ) -> Result<Vec<Option<JobResult>>> {
+        // The positions of the jobs that did not run here. Once the results are in, this list is narrowed to the jobs
+        // in which another server could not read an input.
         let mut foreign: Vec<usize> = (0..jobs.len()).filter(|at| results[*at].is_none()).collect();
         if let Err(error) = offer.collect(&mut results, self.patience).await {
             tracing::warn!("warehouse: cannot collect what other servers have merged: {error}");
@@ -110,8 +132,11 @@ impl JobRunner<'_> {
         Ok(taken)
     }
 
-    /// Runs jobs in this process, and claims each one first if there is an `offer`. The result is `None` for a job that
-    /// there was no time for, or that another server has claimed.
+    /// Runs jobs in this process, and claims each one first if there is an `offer`. The offer is either this server's
+    /// own, or *foreign*: posted by another server, which this one is helping.
+    ///
+    /// A job's result is `None` if the deadline had passed, if another server has claimed the job, or if the job is
+    /// foreign and too large for this server's memory.
     pub(super) async fn run_claimed(
         &mut self,
         worker: &Worker,
@@ -119,22 +144,26 @@ impl JobRunner<'_> {
         deadline: i64,
         offer: Option<&Offer>,
     ) -> Result<Vec<Option<JobResult>>> {
-        // The random part of each copy's name.
+        // For each job, the random part of the name of the merged object that it will upload.
         let names: Vec<u32> = jobs.iter().map(|_| self.context.random()).collect();
         let largest = jobs.iter().map(Job::bytes).max().unwrap_or_default();
+        // A job needs up to `MEMORY_FACTOR` times the size of its inputs. `width`, the number of jobs that run at once,
+        // is chosen so that the memory would suffice even if all of them were as large as the largest.
         let fitting = self.context.limits.memory_bytes / largest.saturating_mul(MEMORY_FACTOR).max(1);
-        // The number of jobs that run at once, as far as the memory allows for the largest job.
         let width = self.workers().min(fitting as usize).min(jobs.len()).max(1);
         let mut worker = worker.clone();
         if width > 1 {
             worker.memory = Memory::shared(self.context.limits.memory_bytes, largest * width as u64);
         }
         let worker = &worker;
+        // Each of the concurrent jobs renews the lease, which needs mutable access. So the lease moves into a mutex
+        // until all jobs have ended, and the jobs share the rest of `self`.
         let lease = Mutex::new(std::mem::take(&mut *self.lease));
         let this = &*self;
         let threads = (width > 1).then(Threads::default);
         let started = &Cell::new(0);
         let has_failed = &Cell::new(false);
+        // Runs the job at the position `at`, unless it is too late, an earlier job has failed, or the claim fails.
         let attempt = async |at: usize| {
             let is_late = started.get() >= width && this.context.now() >= deadline;
             if is_late || has_failed.get() || (offer.is_some_and(Offer::is_foreign) && !this.has_room_for(&jobs[at])) {
@@ -149,8 +178,8 @@ impl JobRunner<'_> {
             started.set(started.get() + 1);
             let done = this.run_job(worker, &jobs[at], names[at], threads.as_ref()).await;
             if let Some(offer) = offer.filter(|offer| offer.is_foreign()) {
-                // Deliver a result even after a failure, so that the server that offered the job does not wait for this
-                // job.
+                // The server that posted the offer waits for a result of each claimed job. So if the job has failed,
+                // store an empty result, which means "not carried out".
                 offer.deliver(at, done.as_ref().unwrap_or(&JobResult::default())).await?;
             }
             done.map(Some)
@@ -168,6 +197,8 @@ impl JobRunner<'_> {
         job.bytes().saturating_mul(MEMORY_FACTOR) <= self.context.limits.memory_bytes
     }
 
+    /// Runs one job on one of `threads`, or on the current thread if there are none. Also tells the supervising process
+    /// what is being merged, so that the next compactor process knows what to blame if this one runs out of memory.
     async fn run_job(&self, worker: &Worker, job: &Job, name: u32, threads: Option<&Threads>) -> Result<JobResult> {
         let Some((threads, runtime)) = threads.zip(tokio::runtime::Handle::try_current().ok()) else {
             return worker.run(job, name, &|step| self.crashes.step(Some(step))).await;

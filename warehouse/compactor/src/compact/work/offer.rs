@@ -1,5 +1,8 @@
-//! How the server that has planned a round, the *planner*, shares the round's jobs with other servers. A *round* is the
-//! work on a day that leads to one commit. The servers communicate only through files in the store:
+//! The files through which one server shares its merge jobs with other servers.
+//!
+//! The *planner* is the server that has planned a *round*: a batch of jobs whose results go into one commit of a day's
+//! manifest. The planner lists the jobs in an *offer*, and idle servers help by running some of them. The servers
+//! communicate only through these files in the store:
 //!
 //! | file in `catalog/jobs` | written by | meaning |
 //! |---|---|---|
@@ -83,6 +86,8 @@ impl Offer {
     /// Tries to claim a job, and returns true if the caller got the job.
     pub(super) async fn claim(&self, job: usize) -> Result<bool> {
         let key = self.key(&format!("{job}.claim"));
+        // A helping server first checks that the job was unclaimed when it found the offer, and that the planner has
+        // not withdrawn the offer since.
         if let Some(found) = &self.found
             && (found.contains(&self.storage.path(&key)) || self.storage.head(&self.key(OFFER)).await?.is_none())
         {
