@@ -16,8 +16,9 @@ use output::logs;
 use startup::{footprint, heaps};
 use std::process::ExitCode;
 
-/// How much free memory the C library's allocator keeps for reuse. zstd allocates from the C library, and Parquet
-/// creates two zstd contexts for each column that it reads.
+/// How much free memory the C library's allocator keeps for reuse. Parquet creates two zstd contexts for each column
+/// that it reads, and zstd allocates these from the C library. Without a reserve, their pages would be returned to the
+/// kernel and faulted in again each time.
 const C_FREE_BYTES: i32 = 8 << 20;
 
 fn main() -> ExitCode {

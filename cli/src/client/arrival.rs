@@ -17,7 +17,8 @@ use tokio::runtime::Runtime;
 
 /// The wait for missing messages ends once the server's counts have not changed for this long.
 const QUIET: Duration = Duration::from_secs(1);
-/// The most that one poll counts towards `QUIET`, so that a stall of either process is not taken for a loss.
+/// One poll counts as at most this much of `QUIET`, however long it took. Otherwise a stall of this process or of the
+/// server could use up the whole wait, and messages that are merely late would be reported as missing.
 const LOOK_MAX: Duration = Duration::from_millis(100);
 /// How often the server is polled while waiting.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
@@ -57,6 +58,7 @@ pub struct Sent {
     pub json: u64,
 }
 
+/// A row of `/api/addresses`: a socket on which the server listens.
 #[derive(Deserialize)]
 struct Bound {
     name: String,

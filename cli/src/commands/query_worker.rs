@@ -113,9 +113,12 @@ fn launch(config: &Config) -> Result<Launch, Failure> {
         // The running binary itself, even if the file at its path has since been replaced.
         program: PathBuf::from("/proc/self/exe"),
         arguments: vec!["query-worker".into()],
-        // These variables make the worker's memory limit match what the worker really uses:
-        // - The allocator must not commit a gibibyte up front, or the limit would not see that memory being used.
-        // - Blocks above 16 MiB get their own mapping, or every size that a hash table has outgrown would still count.
+        // The worker's memory limit counts the memory that the allocator has committed (made writable), whether or not
+        // it is in use. These variables keep that close to what the worker really uses:
+        // - The allocator must not commit a gibibyte up front, because the limit is set on top of what the worker has
+        //   at its start, and queries could use that gibibyte too.
+        // - Blocks above 16 MiB get their own mapping, which stops counting when it is freed. Otherwise a growing hash
+        //   table would be charged for every size that it has outgrown.
         // - With little memory, nearly all blocks get their own mapping. That is slower, but a freed block stops
         //   counting.
         environment: vec![

@@ -1,4 +1,5 @@
-//! Makes a server take part in distributed queries, if the configuration says so.
+//! Makes a server take part in distributed queries, if the configuration says so. The servers of one warehouse then
+//! *lend* each other their workers, the processes that run queries.
 use super::{fleet, server};
 use crate::config::Config;
 use crate::failure::Failure;

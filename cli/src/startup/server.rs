@@ -122,7 +122,8 @@ pub fn serve(
     let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
     let (warehouse_status, merge_status) =
         super::compactor::start(config, warehouse.clone(), host, pool.is_some(), reloader)?;
-    // Servers without a listener may share a data directory, so the name of their alert state includes the port.
+    // The file that keeps the state of alerts. Several servers without a listener may share a data directory, so their
+    // file names include the port.
     let state = config.listener.data.join(match (listener, server.addresses().first()) {
         (None, Some(address)) => format!("alerts-serve-{}.json", address.port()),
         _ => "alerts.json".to_owned(),
@@ -130,8 +131,8 @@ pub fn serve(
     let identity = identity(config, &state);
     let log = NotificationLog::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), identity);
     let library = Library::new(warehouse.objects, warehouse.prefix, warehouse.folder);
-    // With the fleet turned off, servers cannot agree on who notifies. Only a server with a listener evaluates alerts
-    // then, so that nobody is notified twice.
+    // Servers agree on who notifies as members of the *fleet*, the processes that share a warehouse. With the fleet
+    // turned off, they cannot. Only a server with a listener evaluates alerts then, so that nobody is notified twice.
     let evaluates = listener.is_some() || config.fleet.is_some();
     let access = Arc::clone(server.ports().access());
     let saved = SavedRules::new(library.clone(), move |author| access.permissions_of(author));

@@ -94,11 +94,13 @@ pub fn release() {
     }
 }
 
-/// Makes glibc keep up to `bytes` of free memory at the end of a heap, and sets the size from which a block gets its
-/// own mapping to match. Returns false if glibc refuses the setting.
+/// Makes glibc keep up to `bytes` of free memory at the end of a heap. Returns false if glibc refuses the setting.
 ///
-/// By default, glibc keeps returning the pages of row buffers and zstd contexts and faulting them in again, which takes
-/// a quarter of the time of merging small objects.
+/// A large block gets its own mapping instead of a place in a heap, and returns to the kernel as soon as it is freed.
+/// So this also sets the size from which that happens, to half of `bytes` but at most 4 MiB.
+///
+/// With its defaults, glibc returns the pages of each freed row buffer and zstd context, and has to fault them in again
+/// for the next. That takes a quarter of the time of merging small objects.
 pub fn keep_free(bytes: i32) -> bool {
     c::keep_free(bytes)
 }

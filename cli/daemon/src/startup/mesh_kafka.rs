@@ -55,9 +55,11 @@ impl Publisher {
 }
 
 struct Queue {
+    /// The datagrams that the agent's client has sent to [`Publisher::destination`], which hold the results.
     captured: Captured,
     name: Arc<str>,
     waiting: pings::Rows,
+    /// The batch that is being sent. It stays here until Kafka accepts it, so that a failed write is repeated.
     sending: Option<Batch>,
     /// The number of the last batch. Numbers start at the time in milliseconds, so record IDs differ after a restart.
     number: u64,
@@ -106,6 +108,7 @@ impl Queue {
         }
     }
 
+    /// Moves the results from the captured datagrams to `waiting`, and counts those that do not fit.
     fn collect(&mut self) {
         let datagrams = self.captured.take_datagrams();
         let decoded = datagrams.iter().filter_map(|bytes| Datagram::decode(bytes).ok());

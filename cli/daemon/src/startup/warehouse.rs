@@ -1,4 +1,7 @@
-//! Keeps a process's view of the warehouse's status up to date.
+//! Keeps a process's copy of the warehouse's status up to date.
+//!
+//! The compactor merges and expires the warehouse's objects in *passes*, and writes the status to the warehouse after
+//! each. Any process can read it there, whether or not it runs the compactor.
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_store::Store;

@@ -134,6 +134,7 @@ impl Kept {
                 self.path.display()
             ));
         }
+        // Why the stored rows must be replaced, or `None` if they can be kept.
         let reason = match self.record.coverage {
             _ if is_archive => None,
             Coverage::Unknown => Some("the files changed during the last run".to_owned()),
@@ -204,8 +205,11 @@ impl Kept {
 fn claim(path: &Path, user: u32) -> io::Result<Option<Record>> {
     fs::create_dir_all(path)?;
     let metadata = path.metadata()?;
-    // The record is trusted only if no other program has stored rows since it was written, and if the directory is this
-    // user's alone or already an archive. Any other directory with this user's rows becomes an archive.
+    // There are three cases:
+    // - The record is used if no other program has stored rows since it was written, and the directory is either this
+    //   user's alone or already an archive.
+    // - Any other directory with this user's rows becomes an archive, since the origin of the rows is unknown.
+    // - An empty directory that is this user's alone starts with an empty record.
     let is_exclusive = metadata.uid() == user && metadata.mode() & STICKY == 0;
     let is_own = |name: &str| path.join(name).symlink_metadata().is_ok_and(|metadata| metadata.uid() == user);
     let has_rows = is_own("journal") && is_own("warehouse");

@@ -46,8 +46,9 @@ pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
     let mut recipe = Recipe::new(&options.files.template, options.server.config.as_deref())?;
     let sources = Sources::find(&files, &scratch, data, false)?;
     recipe.set_files(&sources);
-    // Log lines may hold counters, which only a listener can turn into rows of `metrics`. The interactive prompt also
-    // gets a listener, because storing and indexing the rows pays off over several queries.
+    // Scan directly only if the queries are known to read just messages. Log lines may hold counters, and only a
+    // listener can turn these into rows of `metrics`. The interactive prompt's queries are not known in advance, so it
+    // gets a listener too. Storing and indexing the rows also pays off over several queries.
     if reads_only_messages && data.is_none() && !recipe.needs_listener(&sources) {
         return scan(&options, &sources, &recipe, &scratch);
     }
@@ -86,11 +87,12 @@ fn store(config: Config, sources: &Sources) -> Result<Read, Failure> {
 /// Runs the queries directly on the files. Prints the results, and then the report about each file.
 fn scan(options: &QueryOptions, sources: &Sources, recipe: &Recipe, scratch: &Scratch) -> Result<(), Failure> {
     let table = recipe.table()?;
+    // Skip the queries if no file gave any row and some could not be read. Only the failures are reported then.
     let has_rows = table.scan(&[], None).flatten().any(|rows| rows.num_rows() > 0);
     let mut answered = Ok(());
     if has_rows || table.findings().failures.is_empty() {
-        // Show the bar only if stdout is a terminal. A pipe may lead to a pager, and output to a file has a row
-        // counter.
+        // Show the bar only if stdout is a terminal. A pipe may lead to a pager, which the bar would draw over. Output
+        // to a file already shows progress, as a count of rows.
         let bar = if stdout().is_terminal() { progress_bar() } else { ProgressBar::hidden() };
         bar.set_length(sources.bytes());
         let messages = Arc::new(Messages { table: table.clone(), bar: bar.clone() });

@@ -20,6 +20,7 @@ pub struct Recipe {
     /// the settings for files that no configured entry matches.
     pub intake: Options,
     pub privacy: Vec<Rule>,
+    /// Finds the configured entry of `intake.files` that matches a file.
     naming: Naming,
     hostname: String,
 }

@@ -20,6 +20,8 @@ pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
     let has_failed = |it: &Summary| failures.iter().any(|why| why.starts_with(&format!("{}: ", it.path.display())));
     let lists_all = sources.files.len() <= LISTED_MAX;
     let mut listed = 0;
+    // A summary's `plan` is the lines that tell the user how the file was interpreted. An unchanged plan is not
+    // repeated.
     let mut last_plan: &[String] = &[];
     for file in &sources.files {
         let name = sources.name_of(file).display();

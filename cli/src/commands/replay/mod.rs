@@ -261,6 +261,8 @@ struct Replay<'o> {
 impl Replay<'_> {
     fn message(&mut self, parsed: Parsed<'_>) -> Result<(), Failure> {
         self.totals.messages += 1;
+        // Metlog JSON and statsd lines are sent unchanged, without a sequence number. Plain lines are packed into
+        // numbered datagrams, and so is JSON that is too long for one datagram and must be split into fragments.
         let record = match parsed {
             Parsed::Text(record) => record,
             Parsed::Json(record, text) if text.len() > DATAGRAM_BYTES_MAX => record,

@@ -84,6 +84,8 @@ impl Listeners {
 
     /// Whether a listener may hold unstored rows of the range that queries cannot see.
     fn may_withhold(&self, row: &ListenerRow, range: &Range<i64>) -> bool {
+        // A listener that is up shows its unstored rows to queries, and one that has stopped has none. An *isolated*
+        // one runs, but cannot be queried. One that is down or gone may have received more after its last report.
         let is_hidden = match row.state {
             State::Up | State::Stopped => false,
             State::Isolated => row.report.ledger.held > 0,
@@ -157,7 +159,8 @@ pub struct Hosts {
 
 impl Hosts {
     /// Selects the hosts named by `--listener`, or else all hosts with rows. `spans` has the hosts with rows in or near
-    /// the range. Fails if a name is unknown, or if the selected hosts' rows cannot be sent unambiguously.
+    /// the range, each with the times of its first row and last window. Fails if a name is unknown, or if the selected
+    /// hosts' rows cannot be sent unambiguously.
     pub fn select(
         options: &ResendOptions,
         config: &Config,

@@ -3,6 +3,10 @@
 //! `hosts` decides whose rows are sent, `rows` reads those rows in time order, and `windows` rebuilds the listeners'
 //! statsd *windows*, each of which has the values of one flush interval. The Graphite sink then turns the windows into
 //! the same points as it sent originally.
+//!
+//! Carbon has two programs. A *carbon-cache* stores points, and a new point replaces the old one for its time. An
+//! *aggregator* adds up the points of several hosts, and passes the sums on to a carbon-cache. It would count resent
+//! points twice, so a resend normally goes straight to the cache behind it, with sums that this command computes.
 mod hosts;
 mod rows;
 mod windows;
@@ -115,7 +119,8 @@ async fn resend(
     let interval = (settings.flush_interval.as_micros() as i64).max(SECOND);
     let start_of_interval = |time: i64| time - time.rem_euclid(interval);
     let range = start_of_interval(options.from)..start_of_interval(options.to) + interval;
-    // Read earlier rows too, to know which series still get zeros or a last value when the range begins.
+    // An idle series keeps getting zeros, or its last value, for `idle_after`. So read that much earlier too, to know
+    // which series are in that state when the range begins.
     let read = range.start - idle_after..range.end;
 
     let resend = config.sinks.graphite.sink(&config.listener).with_running_totals(!is_to_aggregator).resend();
@@ -189,6 +194,7 @@ struct Sending {
     windows: Windows,
     /// The start of the range. Earlier rows are not sent, and only tell which series exist.
     start: i64,
+    /// How many timer rows were left out, because an older release stored them without all their statistics.
     old_timers: u64,
 }
 

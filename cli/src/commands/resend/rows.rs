@@ -52,6 +52,7 @@ impl Row {
 
 /// One series in one window of one host.
 pub struct WindowRow {
+    /// The end of the window. Like `length`, it is in µs.
     pub end: i64,
     pub length: i64,
     pub hostname: String,

@@ -2,6 +2,7 @@
 //!
 //! The work runs in a child process with a memory limit, which reports each step before taking it. If the child aborts
 //! because an allocation failed, the parent starts another child and tells it at which steps the earlier ones crashed.
+//! The new child takes those steps more carefully, and in the end skips an object that is too large.
 use super::{Opened, check, check_losses, failed, limit_memory, open, runtime};
 use crate::arguments::CompactOptions;
 use crate::commands::print;
@@ -66,6 +67,7 @@ fn run_child(crashes: &[Step]) -> io::Result<(ExitStatus, Option<Step>)> {
 }
 
 fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Result<(), Failure> {
+    // This is the child process. Make it die with its parent, so that killing the command stops the work.
     set_pdeathsig(Signal::SIGKILL).map_err(Failure::failed)?;
     let runtime = runtime()?;
     let Opened { compactor, store, memory_bytes, bar, emptiness } = open(&options.target, !options.dry_run, &runtime)?;

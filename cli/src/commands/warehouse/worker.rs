@@ -53,8 +53,8 @@ pub fn run() -> Result<(), Failure> {
     }
 }
 
-/// Returns a pass's first error, unless the error is already in the warehouse's status. Only a compactor that has run
-/// the whole pass writes that status.
+/// Returns a pass's first error, for the server to report. A compactor that has run the whole pass has already written
+/// its errors to the warehouse's status, and then the result is `None`.
 fn unrecorded_error(report: &Report) -> Option<String> {
     report.describe_errors(with_causes).next().filter(|_| report.status.updated_at == 0)
 }

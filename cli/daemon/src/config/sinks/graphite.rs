@@ -24,10 +24,15 @@ const AGGREGATOR_WAIT_INTERVALS: u32 = 4;
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub config: Config,
+    /// How long the sink waits between connecting and writing, so that a proxy that cannot reach carbon has time to
+    /// close the connection.
     confirm_after: Duration,
+    /// Whether the sink itself adds up the values that have the same timestamp. False for an aggregator, which does
+    /// that.
     has_running_totals: bool,
     /// The carbon-cache behind an aggregator, to which `metlog resend` sends.
     pub cache_address: Option<String>,
+    /// For how long carbon keeps each window by itself, before it rolls several up into one point.
     pub finest_retention: Duration,
     /// What follows the time range in the `metlog resend` command that `status` prints.
     resend_arguments: String,

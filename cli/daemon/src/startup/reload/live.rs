@@ -58,8 +58,8 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
     }
 }
 
-/// Returns a warning if the reload removes the last credential for sending messages, and one if it removes the last for
-/// reading, since the addresses then serve anyone.
+/// Returns warnings if the reload opens an address to anyone. That happens when it removes the last token for sending
+/// messages, or the last user, token or group for reading.
 ///
 /// # Errors
 /// If the file also changes those addresses, for example to loopback. An address changes only with a restart, so the

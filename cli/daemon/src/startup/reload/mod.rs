@@ -69,6 +69,7 @@ pub struct Reloader {
     started: Config,
     /// The state in force. The lock is held for a whole reload, so reloads never overlap.
     running: Mutex<Running>,
+    /// What the last reload left undone: why the file was refused, or which keys wait for a restart.
     pending: Mutex<Pending>,
     /// The latest result of the function that was given to [`Reloader::warn_with`].
     warning: Arc<Mutex<Option<String>>>,
@@ -80,6 +81,7 @@ pub struct Reloader {
     sockets: Mutex<Option<local::Sockets>>,
 }
 
+/// The configuration that is in force, and the parts to notify of changes.
 struct Running {
     settings: Settings,
     /// How many privacy rules are in force.
@@ -178,13 +180,15 @@ impl Reloader {
             )));
         }
         let mut changed = running.settings.differences(&config.settings);
-        // The default address depends on `[access]`, so the address can change although its key has not.
+        // The default of `query.listen` depends on `[access]`: it stays on loopback unless readers must log in. So the
+        // address can change although its key has not.
         if config.query.listen != self.started.query.listen {
             changed.insert("query.listen".to_owned());
         }
         let is_live = |key: &String| live::is_live(key, &changed, &self.started, &config);
         let (applied, needs_restart) = changed.iter().cloned().partition(is_live);
         let store = &self.started.sinks.parquet;
+        // The store's new credentials, if they differ from those in force and are still for the same store.
         let rotated = credentials::is_same_store(store, &config.sinks.parquet)
             .then(|| Credentials::new(store, &config.sinks.parquet))
             .filter(|new| *new != running.credentials);

@@ -24,7 +24,7 @@ pub fn certificate(reloader: &Reloader, table: &'static str, tls: Option<Tls>, f
 }
 
 /// Makes reloads update the listener's certificate, rules, signing keys, followed files, scrape jobs and tokens.
-/// `token` is the token that a forwarding host sends to its gateways.
+/// `token` is set on a host that forwards its data to gateways instead of storing it, and authenticates the host there.
 pub fn follow_listener(reloader: &Reloader, listener: &Listener, token: Option<Token>) {
     certificate(reloader, "listener.tls", listener.tls(), |config| {
         config.listener.tls.clone().map(|tls| TlsFiles { certificate: tls.certificate, key: tls.key })
@@ -50,6 +50,8 @@ pub fn follow_listener(reloader: &Reloader, listener: &Listener, token: Option<T
     });
 }
 
+/// Makes reloads update the listener's rules and signing keys, which the listener replaces together. If only the rules
+/// are to change, the keys in force are passed again, because those in the new file may need a restart.
 fn follow_rules(reloader: &Reloader, listener: Listener) {
     let keys_in_force = Arc::new(Mutex::new(reloader.started.listener.keys.clone()));
     reloader.add(move |change| {
