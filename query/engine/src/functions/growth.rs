@@ -1,8 +1,8 @@
 //! Guards functions that can turn small inputs into large results.
 //!
-//! DataFusion tracks the memory of operators, but not of expressions, so one call could exhaust a worker's memory. A
-//! guard estimates a call's output for a batch from the arguments, and refuses the call if the estimate is too large.
-//! For example, `replace(text, 'a', long)` is assumed to insert `long` at every byte of `text`.
+//! DataFusion tracks the memory of operators, but not of expressions, so one call could exhaust the memory of the
+//! process. A guard estimates a call's output for a batch from the arguments, and refuses the call if the estimate is
+//! too large. For example, `replace(text, 'a', long)` is assumed to insert `long` at every byte of `text`.
 //!
 //! [`Growth`] says which estimate a function gets. The guard is a wrapper around the function, and also corrects a few
 //! functions that give wrong results in DataFusion.
@@ -277,13 +277,17 @@ pub(super) fn check(function: &str, bytes: usize) -> Result<()> {
 /// the registry of functions, so the calls would otherwise have no size check.
 #[derive(Debug)]
 pub(super) struct Operators {
-    /// The guard for each operand of `||`. The other fields are the functions for `[…]`, `MAP {…}`, `@>`, `->` and
-    /// `->>`.
+    /// The guard for each operand of `||`.
     short: Arc<ScalarUDF>,
+    /// The function for `[…]`.
     list: Arc<ScalarUDF>,
+    /// The function for `MAP {…}`.
     map: Arc<ScalarUDF>,
+    /// The function for `@>` and `<@`.
     has_all: Arc<ScalarUDF>,
+    /// The function for `->`.
     json: Arc<ScalarUDF>,
+    /// The function for `->>`.
     json_text: Arc<ScalarUDF>,
 }
 

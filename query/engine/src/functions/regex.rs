@@ -15,9 +15,11 @@ use datafusion::logical_expr::{
 use regex::Regex;
 use std::sync::Arc;
 
-/// Wraps a `~` pattern in a group if DataFusion would otherwise change its meaning. DataFusion rewrites literal
-/// patterns to LIKE, where a backslash escapes the next character, and rewrites `.*` to a test that is false for null.
-/// Patterns with groups are never rewritten.
+/// Wraps a `~` pattern in a group if DataFusion would otherwise change its meaning.
+///
+/// DataFusion rewrites a pattern that is plain text to `LIKE`. There a backslash escapes the next character, so a
+/// pattern that matches a backslash changes its meaning. DataFusion also rewrites `.*` to a test that gives false for a
+/// null, instead of null. Patterns with groups are never rewritten.
 pub(super) fn kept(pattern: Expr) -> Expr {
     match pattern {
         Expr::Literal(ScalarValue::Utf8(Some(text)), metadata) if is_rewritten_wrongly(&text) => {

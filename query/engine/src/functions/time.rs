@@ -68,11 +68,12 @@ impl ScalarUDFImpl for TimeBucket {
     }
 }
 
-/// A fast path: returns the result for a whole batch if the earliest and the latest time fall into the same bucket.
-/// Rows are stored in time order, so this is the usual case.
+/// A fast path: returns the result for a whole batch if the earliest and the latest time fall into the same bucket. The
+/// rows of a batch are usually close together in time, so this is the usual case.
 fn shared_bucket(function: &TimeBucket, call: &ScalarFunctionArgs) -> Result<Option<ColumnarValue>> {
     let [ColumnarValue::Scalar(_), ColumnarValue::Array(times)] = call.args.as_slice() else { return Ok(None) };
-    // Stored times are in µs, but a call that `calendar_bucket` was rewritten to gets nanoseconds.
+    // Stored times are in µs. But `calendar_bucket` takes nanoseconds, and passes them on when it is rewritten to
+    // `time_bucket`.
     let found = ends::<TimestampMicrosecondType>(times).or_else(|| ends::<TimestampNanosecondType>(times));
     let Some(found) = found else { return Ok(None) };
     let args = vec![call.args[0].clone(), ColumnarValue::Array(found)];

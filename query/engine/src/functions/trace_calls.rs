@@ -23,8 +23,8 @@ use summaries::Summaries;
 mod calls;
 mod summaries;
 
-/// The names of the two aggregates. Each has a state as large as its input, so `plan::single_stage` runs them in one
-/// stage, rather than computing partial states and merging these.
+/// The names of the two aggregates. Each must keep all its input until the end, so partial results per partition would
+/// save nothing. The planner recognises these names, and runs the aggregates in a single stage.
 pub(crate) const NAMES: [&str; 2] = ["trace_calls", "summary_calls"];
 
 pub(super) fn function() -> AggregateUDF {

@@ -24,8 +24,8 @@ use tokio::sync::Notify;
 /// The most rows in a batch, however short they are.
 const ROWS_MAX: usize = 8 * 1024;
 
-/// The target size of a batch is a partition's memory divided by this number, so that a sort can merge many runs at a
-/// time.
+/// The target size of a batch is a partition's memory divided by this number. A sort that has spilled needs a batch of
+/// each file that it merges, so batches must be small for it to merge many files at a time.
 const MEMORY_FRACTION: usize = 64;
 /// The smallest target size of a batch.
 const BYTES_MIN: usize = 128 << 10;
@@ -43,13 +43,15 @@ const TOLERANCE: usize = 2;
 const SAMPLE_ROWS: usize = 1_024;
 /// Batches normally keep at least this many rows, because smaller batches are slow.
 const FAST_ROWS_MIN: usize = 128;
-/// Once the measured rows take this many times the target size, batches shrink regardless of the two limits above.
+/// Once the measured rows take this many times the target size, batches shrink regardless of [`SAMPLE_ROWS`] and
+/// [`FAST_ROWS_MIN`].
 const BURST_TOLERANCE: usize = 32;
 
 /// A scan decodes at most this multiple of a batch's target size at once.
 const DECODING_TOLERANCE: usize = 8;
 
-/// The batch size of one attempt at a query. Scans find this value among the extensions of the session's configuration.
+/// The batch size of one run of a query: the `rows` per batch, and the target size in `bytes`. Scans find this value
+/// among the extensions of the session's configuration.
 #[derive(Debug)]
 pub(crate) struct BatchSize {
     pub(crate) rows: usize,

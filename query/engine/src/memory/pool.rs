@@ -54,7 +54,7 @@ impl Consumer {
 struct State {
     /// The bytes that all operators have reserved.
     total: usize,
-    /// The part of `total` that belongs to operators that cannot spill.
+    /// The part of `total` that belongs to operators that fail when they are refused memory.
     held: usize,
     /// True once the query can no longer switch to another plan after a refusal.
     is_last_plan: bool,
@@ -88,8 +88,8 @@ impl QueryMemory {
     pub(crate) fn settle_on_plan(&self) {
         let mut state = self.state.lock();
         state.is_last_plan = true;
-        // Forget a refused join. That refusal concerned an earlier plan, in which a hash join may have taken the
-        // memory, so it does not show that the join's own side is too large.
+        // Forget that a join without an equality was refused memory. In the earlier plan, a hash join may have taken
+        // that memory, so the refusal does not show that the join's side is too large for this plan.
         state.has_refused_loop = false;
     }
 
@@ -150,7 +150,8 @@ impl State {
 
 impl fmt::Display for QueryMemory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The user's error message parses the limit from this text, which has the same form as in DataFusion's pools.
+        // The code that words errors for the user parses the limit from this text, so keep the form of DataFusion's
+        // pools.
         write!(f, "(pool_size: {})", size_text(self.bytes_max as u64))
     }
 }

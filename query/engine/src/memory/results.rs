@@ -1,8 +1,10 @@
 //! Accounts for the memory in which the server builds responses and keeps them until clients have read them.
 //!
 //! The server has one memory budget, `limits.memory`, and all results together may take half of it. Code that builds a
-//! result reserves the memory first, with [`ResultMemory::grow`], and waits if other results hold it. A result that
-//! reserves in several steps must hold the *turn*, a lock that only one result has at a time.
+//! result reserves the memory first, with [`ResultMemory::grow`], and waits if other results hold it.
+//!
+//! Two results that reserve in several steps could each take half of the memory, and then wait for the other's half. So
+//! such a result must hold the *turn*, a lock that only one result has at a time.
 use super::size_text;
 use crate::error::{Error, ErrorKind};
 use metlog_runtime::budget::{Budget, Reservation, Use};
@@ -14,7 +16,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// All results together may take the budget divided by this number, which leaves room for incoming data.
 const BUDGET_FRACTION: u64 = 2;
 
-/// A result up to this size is covered by the general allowance for buffers, and never waits for memory.
+/// A result up to this size reserves nothing, and never waits. The budget sets some memory aside for buffers in
+/// general, which covers such results.
 const SMALL_BYTES: u64 = 1 << 20;
 
 /// How long a result waits for others to release memory.
@@ -138,8 +141,8 @@ impl ResultMemory {
     fn try_reserve(&mut self, needed: u64) -> bool {
         let had = self.part.bytes();
         let whole = &self.budget.whole;
-        // Check for room before asking. The budget reports every refusal as a problem of the server, but a result that
-        // merely has to wait is not a problem.
+        // Check for room before asking. The server's budget reports each refused request as a problem, and a result
+        // that merely has to wait must not cause such a report.
         let has_room = whole.committed().saturating_add(needed - had) <= whole.bytes_max();
         let is_reserved = has_room && self.part.grow(needed) && self.whole.grow(needed);
         if !is_reserved {

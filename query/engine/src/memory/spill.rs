@@ -123,7 +123,8 @@ struct Blocks {
 impl SpillSpace {
     pub(crate) fn new(spill: Spill) -> SpillSpace {
         let space = Space { spill, file: OnceLock::new(), blocks: Mutex::default(), obstacle: OnceLock::new() };
-        // A query that knows in advance that it cannot spill may use all of its memory instead.
+        // Check the disk now. A query that can spill leaves part of its memory free for that, so a query that knows
+        // from the start that it cannot spill may use all of its memory instead.
         if let Err(obstacle) = space.spill.check_room(0) {
             space.fail(obstacle);
         }
@@ -218,7 +219,8 @@ impl SpillFile for Handle {
     fn read_stream(&self) -> Result<Pin<Box<dyn Stream<Item = Result<Bytes>> + Send>>> {
         let part = Arc::clone(&self.0);
         let mut offset = 0;
-        // A repartition reads a file while it is being written, so nothing is read ahead.
+        // DataFusion's repartitioning reads a spill file while the file is still being written. Reading ahead could hit
+        // the end of the file too early, so each block is read only when it is asked for.
         let next = move || {
             let read = part.read(offset).transpose()?;
             offset += read.as_ref().map_or(0, Bytes::len) as u64;

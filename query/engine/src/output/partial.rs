@@ -43,7 +43,8 @@ impl<T> MaybePartial<T> {
     }
 
     /// Runs `work` for a reader who has asked for partial results. The outcome is partial if `work` took any partial
-    /// result with [`MaybePartial::complete_unless_allowed`]. Tasks that `work` spawns stay strict.
+    /// result with [`MaybePartial::complete_unless_allowed`]. In tasks that `work` spawns, a partial result is still an
+    /// error.
     pub async fn allowing(work: impl Future<Output = T>) -> MaybePartial<T> {
         let noted = async {
             let value = work.await;
@@ -84,8 +85,8 @@ impl<T> MaybePartial<T> {
 }
 
 impl MaybePartial<RecordBatch> {
-    /// Returns the rows with the reason in their schema's metadata, which is how an [`crate::Evaluator`] returns a
-    /// partial result.
+    /// Returns the rows with the reason in their schema's metadata. This is for code that can return only a batch, such
+    /// as an [`crate::Evaluator`].
     pub fn into_marked(mut self) -> RecordBatch {
         if let Some(reason) = self.reason {
             self.value.schema_metadata_mut().insert(REASON.to_owned(), reason);

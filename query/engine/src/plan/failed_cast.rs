@@ -1,8 +1,11 @@
 //! Adds the key of an offending row to the error of a failed cast.
 //!
+//! For example, if `cast(payload as int)` fails on `'abc'`, the error ends with `found in messages where …`, and a
+//! condition that selects the row.
+//!
 //! By the time a cast fails, the key columns have usually been projected away. So the cast's operand is traced back to
-//! its table, and a second query looks for a row with the reported value. The second query reuses the original's table
-//! scans, and therefore has the same snapshot and permissions.
+//! its table, and a second query, the *lookup*, searches for a row with the reported value. The lookup reuses the
+//! original's table scans, and therefore sees the same rows and has the same permissions.
 use crate::error::Error;
 use crate::error::{message, predicate};
 use crate::plan::meaning;
@@ -42,8 +45,8 @@ pub(crate) struct RowSearch {
 }
 
 impl RowSearch {
-    /// Passes `rows` through, with each column's [`meaning`] added to the schema. The search runs only if the stream
-    /// ends in a failed cast.
+    /// Passes `rows` through, and searches for the offending row if the stream ends in a failed cast. Also adds
+    /// metadata about the [`meaning`] of the columns to the schema, such as which columns are counts.
     pub(crate) fn watch(self, rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
         let schema = meaning::described(&rows.schema(), &self.plan);
         let watched = stream::unfold(Some((Box::new(self), rows)), |running| async {
@@ -149,7 +152,8 @@ fn filters(node: &LogicalPlan, failed: &Expr) -> Vec<Expr> {
 }
 
 /// Follows conditions on the output of `node` down to table scans, and adds a lookup for each scan. The first condition
-/// is essential. The others only narrow the search, and are dropped where they cannot be followed.
+/// says that the cast fails on the reported value, so no lookup is made without it. The others only narrow the search,
+/// and are dropped where they cannot be followed.
 fn trace(node: &LogicalPlan, failed: &Expr, conditions: &[Expr], lookups: &mut Vec<(Table, LogicalPlan)>) {
     let applies = |expr: &&Expr| expr.column_refs().iter().all(|column| node.schema().has_column(column));
     let Some(essential) = conditions.first().filter(applies).filter(|_| lookups.len() < LOOKUPS_MAX) else { return };

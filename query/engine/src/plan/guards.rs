@@ -52,7 +52,8 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
     builder.with_optimizer_rules(rules).with_physical_optimizer_rule(Arc::new(GuardsFirst))
 }
 
-/// Seals each expression of an optimised plan that has a guard within it, and then applies [`workarounds::keys`].
+/// Seals each expression of an optimised plan that has a guard within it. Then corrects the keys of joins, sorts and
+/// windows with [`workarounds::keys`].
 ///
 /// The `AND` and `OR` of a sealed expression ignore an operand's failure for the rows that another operand decides.
 /// Filters are left until physical planning, so that scans can still inspect the conditions. This function also turns
@@ -105,8 +106,8 @@ fn props(options: Arc<ConfigOptions>) -> ExecutionProps {
     props
 }
 
-/// True if a plan has an expression that can fail. Arithmetic on an aggregate's results does not count, because trace
-/// searches have such arithmetic and need the join's dynamic filter.
+/// True if a plan has an expression that can fail. As an exception, expressions directly above an aggregate do not
+/// count. The queries that search for traces do arithmetic there, and must not lose their join's dynamic filter.
 fn has_fallible(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| {
         let schema = merge_schema(&node.inputs());
@@ -215,7 +216,8 @@ fn stays_above_projection(condition: &Expr, input: &LogicalPlan) -> bool {
     })
 }
 
-/// True if DataFusion may move a condition below a node that drops rows, or above which other conditions stay.
+/// True if DataFusion may push `condition` below `node`, and so past a possible guard. The guard may be `node` itself,
+/// such as a join that drops rows, or another condition that has to stay above `node`.
 fn would_overtake(condition: &Expr, node: &LogicalPlan) -> bool {
     let columns = condition.column_refs();
     match node {

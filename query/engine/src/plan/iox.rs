@@ -19,7 +19,8 @@ const TIME: &str = "time";
 /// Plans a query. The schema `iox` exists only for a query that mentions it, or each table would be listed twice.
 ///
 /// For an InfluxDB client, `iox` also becomes the default schema if planning fails for lack of a column `time`. That is
-/// only a fallback, because the column would take the place of a result's own `time` in `GROUP BY time`.
+/// only a fallback, because the added column can change a query's meaning. In `SELECT date_trunc('hour', timestamp) AS
+/// time … GROUP BY time`, the query would group by that column instead of by the alias.
 ///
 /// # Errors
 /// If [`prepare::plan`] refuses the text.

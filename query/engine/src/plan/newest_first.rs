@@ -1,8 +1,8 @@
 //! Answers `order by timestamp desc limit n` without reading, or even listing, the older hours.
 //!
-//! The sort's input is replaced by a node that runs the same sort over one [window](HourWindow) of stored hours after
-//! another, newest first. Each window is as long as the rate of matches so far suggests. For example, if a full first
-//! hour has 10 of the 100 wanted rows, the next window has 9 hours.
+//! The stored hours are divided into ranges, called [*windows*](HourWindow). The sort's input is replaced by a node
+//! that runs the same sort over one window after another, newest first. Each window is as long as the rate of matches
+//! so far suggests. For example, if a full first hour has 10 of the 100 wanted rows, the next window has 9 hours.
 //!
 //! The node stops once `n` rows are newer than every unread hour. The windows together cover all time, so their
 //! boundaries affect only the cost.
@@ -51,8 +51,8 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// With a higher limit, sorting twice costs more than the hours that may be skipped.
 const LIMIT_MAX: usize = 100_000;
 
-/// The number of newest days for which the store is asked which hours have rows, so that the first windows are not
-/// empty. Older days are taken as a whole.
+/// For this many of the newest days, the store is asked which hours have rows, so that the first windows are not empty.
+/// An older day is never split between windows.
 const DAYS_BY_HOUR: usize = 2;
 
 /// Matches may come in bursts, so growth is limited. A window has at most this multiple of the hours of all earlier
@@ -71,8 +71,8 @@ const NO_HOURS: HourWindow = HourWindow { from: None, before: Some(Hour(0)) };
 pub(crate) fn apply(plan: LogicalPlan, state: &SessionState, sources: &Arc<Sources>) -> Result<LogicalPlan> {
     let rewritten = plan.rewrite_down(|node| {
         let sort = match &node {
-            // EXPLAIN can show only one plan, and a recursive query may give its working table the name of a stored
-            // table.
+            // These are left alone. EXPLAIN can show only one plan, not one per window. In a recursive query, a scan
+            // with the name of a stored table may really read the recursion's own rows.
             LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::RecursiveQuery(_) => {
                 return Ok(Transformed::new(node, false, TreeNodeRecursion::Jump));
             }
@@ -177,7 +177,7 @@ impl NewestRows {
 /// Cuts all time into windows, newest first.
 #[derive(Debug, Clone)]
 struct Windows {
-    /// The stored periods that no window has covered yet, oldest first.
+    /// The days or single hours with stored rows that no window has covered yet, oldest first.
     unread: Vec<Hours>,
     hours_read: usize,
     /// The start of the most recent window. `None` before the first window, and after the last.
@@ -264,7 +264,8 @@ pub(crate) struct NewestFirstExec {
     rows: Arc<NewestRows>,
     /// The windows after the first.
     windows: Windows,
-    /// The portion of the peers' rows that the first window reads. `None` once that window has ended.
+    /// Asks the peers for only their newest rows, and records what they send in the first window. Taken when that
+    /// window ends, to decide whether the rest is needed.
     of_peers: Option<Arc<PeerPortion>>,
     plans: Arc<Mutex<Vec<Plan>>>,
     properties: Arc<PlanProperties>,
@@ -281,8 +282,8 @@ struct Progress {
     node: NewestFirstExec,
     context: Arc<TaskContext>,
     rows: SendableRecordBatchStream,
-    /// The times of the rows returned so far. Times are needed rather than a count, because unstored rows come with the
-    /// first window but may be older than unread hours.
+    /// The times of the rows returned so far. A count would not do: unstored rows come with the first window, but may
+    /// be older than hours that are still unread, and then do not help to reach the limit.
     times: Vec<i64>,
 }
 

@@ -1,8 +1,9 @@
 //! Assembles the physical optimiser's rules, and repairs the orderings that the optimiser loses track of.
 //!
-//! DataFusion leaves a key out of a sort if a filter makes the key constant. Moving a projection into that filter
-//! afterwards can hide the constant, and DataFusion's final check would then reject the query. The replacement check
-//! adds a sort wherever the plan no longer shows the order that a node needs.
+//! DataFusion leaves a key out of a sort if a filter makes the key constant: `where a = 1 order by a, b` sorts only by
+//! `b`. If a projection is later moved into that filter, the plan may no longer show that `a` is constant. DataFusion's
+//! final check would then find the rows not sorted by `a, b`, and reject the query. [`CheckOrSort`] replaces that
+//! check, and adds a sort wherever the plan no longer shows the order that a node needs.
 use super::workarounds::physical::AddFences;
 use super::workarounds::physical::joins::HeldSides;
 use super::workarounds::physical::namesakes::StopAtNamesakes;
@@ -42,8 +43,8 @@ pub(crate) fn rules() -> Vec<Rule> {
     rules
 }
 
-/// Makes the session's joins without an equality keep `sides` in memory. This is for a retry, after the sides that were
-/// chosen first did not fit.
+/// Chooses which side the session's joins without an equality hold in memory. This is for running a query again, after
+/// the sides that DataFusion chose did not fit.
 pub(crate) fn hold_sides(builder: &mut SessionStateBuilder, sides: HeldSides) {
     let rules = &mut builder.physical_optimizers().get_or_insert_default().rules;
     if let Some(at) = rules.iter().position(|rule| rule.name() == RemoveEstimates.name()) {

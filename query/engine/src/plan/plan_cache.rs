@@ -5,7 +5,8 @@
 //! `timestamp >= '2026-03-04T05:06:07Z'` becomes `timestamp >= $1`. The template is optimised and cached, and the times
 //! are put back afterwards. The optimiser never sees the values, so its result is right for any times.
 //!
-//! **Invariant.** A cached plan holds no rows and no snapshot. Each query that uses the plan supplies its own tables.
+//! **Invariant.** A cached plan holds no rows. A table refers to the rows and permissions of one query, so the tables
+//! are removed before a plan is cached, and each query that uses the plan supplies its own.
 use crate::scan::time_range::is_bound;
 use crate::walk::{Walk, WalkPlan, any_expression, any_node};
 use arrow::datatypes::{DataType, Field, TimeUnit};
@@ -170,8 +171,9 @@ impl Arguments {
         Ok(Transformed::yes(node))
     }
 
-    /// Replaces the time in each comparison of a bare column with a constant. Only such comparisons are safe, because
-    /// scans accept them in the same way whatever the time is.
+    /// Replaces the time in each comparison of a bare column with a constant. Only such comparisons are safe. The
+    /// optimiser asks each scan which filters it will apply, and for these comparisons the answer is the same for a
+    /// placeholder as for any time.
     fn take_times(&mut self, condition: &mut Expr, type_of: &impl Fn(&Expr) -> Option<DataType>) {
         let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return };
         if matches!(op, Operator::And | Operator::Or) {

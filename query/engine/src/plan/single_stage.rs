@@ -1,7 +1,8 @@
-//! Runs `trace_calls` and `summary_calls` in a single stage over all partitions.
+//! Runs the aggregates `trace_calls` and `summary_calls`, which count the calls between services, in a single stage.
 //!
-//! These aggregates have a state as large as their input. Partial aggregates would reduce nothing, and their states
-//! would have to be copied into the final stage.
+//! DataFusion normally runs a partial aggregate on each partition, and merges the partial results in a final stage.
+//! These two aggregates must keep all their input until the end. So the partial results would be as large as the input,
+//! and would only have to be copied into the final stage.
 use crate::functions::trace_calls;
 use crate::walk::Walk;
 use datafusion::common::tree_node::Transformed;

@@ -34,7 +34,8 @@ pub(super) fn plan(
     let Some(time) = substitutes.first().map(|it| it.object.path.table.definition().time) else {
         return scan(schema.clone(), objects, reading);
     };
-    // The path of a daily object has the right `dt`, but `hour` must come from the rows.
+    // The columns `dt` and `hour` normally come from an object's path. A daily object has rows of many hours, so if the
+    // query reads `hour`, these columns are computed from each row's time.
     let hour = schema.table_schema().index_of("hour").ok();
     let needs_hour = hour.is_some_and(|hour| reading.projection.as_ref().is_none_or(|columns| columns.contains(&hour)));
     let scan_daily = |daily: Vec<Object>, reading: Reading| match needs_hour {
@@ -43,6 +44,8 @@ pub(super) fn plan(
         }),
         false => scan(schema.clone(), daily, reading),
     };
+    // A daily object that replaces only some hours gets a scan of its own, with a filter on the time. The others are
+    // collected in `whole`, and are read together.
     let mut plans = Vec::new();
     let mut whole = Vec::new();
     for Substitute { object, hours, .. } in substitutes {

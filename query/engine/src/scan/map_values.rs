@@ -5,7 +5,7 @@
 //! encoding that is not understood counts as a possible match.
 //!
 //! DataFusion uses neither statistics nor Bloom filters of nested columns, and a Bloom filter would cost a hash per
-//! attribute at intake.
+//! attribute when rows are received.
 //!
 //! A *term* is one value to look for, and a *clause* is a list of terms of which a row must contain at least one.
 use crate::scan::predicate::terms::{Clause, Term};

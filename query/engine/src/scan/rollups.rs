@@ -1,8 +1,9 @@
 //! Presents `metrics` with the columns of a rollup. Stored rollups are read where they exist, and every other row of
 //! `metrics` is converted into a rollup of one row.
 //!
-//! A *rollup* has the totals of each series by minute or by hour, and is stored beside the merged object that it
-//! summarises.
+//! A *rollup* has the totals of each series by minute or by hour. When the small objects of an hour are merged into a
+//! large one, its rollups are stored beside it. Newer rows have no rollup yet. A query that adds up this table's totals
+//! gets the same result either way, but reads far fewer rows where rollups exist.
 //!
 //! **Invariant.** The table covers exactly the rows that the same query sees in `metrics`. A rollup is read only in
 //! place of the merged object that it summarises, and only if the time range includes that object's whole hour.
@@ -79,6 +80,8 @@ impl Rollups {
         let columns = projection.cloned().unwrap_or_else(|| (0..schema.fields().len()).collect());
         let (_, warehouse) = self.sources.get().await?;
         let objects = warehouse.list(Table::Metrics, &Pruning::new(state, &schema, filters)).await?;
+        // Read the rollups of the objects whose whole hour is in the time range. `rest` is `metrics` without these
+        // objects.
         let within = objects.into_iter().filter(|object| times.hold_throughout(object.path.partition));
         let rollup = |object: Object| summary_of(&object, object.side(Side::Rollup(self.resolution)), warehouse.gaps());
         let stored: Vec<Object> = within.filter_map(rollup).collect();
@@ -102,6 +105,8 @@ async fn unrolled(
     names: &[&str],
     filters: &[Expr],
 ) -> Result<Arc<dyn ExecutionPlan>> {
+    // For a single row, a count is 1, or 0 for a null. Every other total, such as a sum or a maximum, is the row's own
+    // value.
     let value = |name: &&str| match MEASURES.iter().find(|measure| measure.name == *name) {
         Some(it) if it.combine == Combine::Count => cast(ident(it.source).is_not_null(), DataType::Float64),
         Some(it) => ident(it.source),

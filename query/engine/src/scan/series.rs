@@ -1,7 +1,8 @@
 //! Reads the rows of chosen time series without SQL. A chart makes many small scans, and planning each scan as a query
 //! would take several times as long as reading the rows.
 //!
-//! A series scan uses the same snapshot, objects and permissions as [`super::table`].
+//! A series scan sees the same rows as an SQL query by the same user: those in stored objects, and the *hot* rows,
+//! which this server or another (a *peer*) has received but not stored yet.
 use crate::permissions::{Permissions, columns_of};
 use crate::scan::hot;
 use crate::scan::objects::series::{SeriesFilter, as_dictionary};
@@ -69,6 +70,8 @@ impl SeriesScan {
         let plain = table.schema();
         let schema = self.schema();
         let time = definition.time;
+        // `returned` has the wanted columns, the time and, for a user who may see only some rows, the columns that
+        // decide who may see a row. `tested` also has the columns that the conditions read.
         let owner = definition.owner.filter(|_| permissions.is_restricted()).map(|owner| columns_of(table, owner));
         let mut names = [&self.columns[..], &[time], &owner.unwrap_or_default()].concat();
         let places = |names: &[&str]| -> Vec<usize> {
@@ -83,6 +86,7 @@ impl SeriesScan {
         let times = Times::between(time, self.times);
         let of_texts = self.conditions.iter().filter_map(TextCondition::predicate);
         let predicates: Vec<_> = times.predicate().into_iter().chain(of_texts).collect();
+        // The servers that hold hot rows may return more than the predicates ask for, so these rows are filtered again.
         let mut unstored = Vec::new();
         if let Some(hot) = hot {
             let partitions = state.config().target_partitions();

@@ -1,7 +1,23 @@
-//! Resolves a query's table names against one snapshot, so that a table has the same rows wherever the query uses it.
+//! Gives a query its tables, and makes sure that a table has the same rows wherever the query uses it.
 //!
-//! The snapshot is taken lazily, when the first table is scanned: first the *hot* (not yet stored) rows of this
-//! listener and of its *peers*, the other listeners, and then the listings of the warehouse.
+//! A *listener* is a process that receives rows. It appends them to numbered files, called *segments*, and later stores
+//! each segment's rows as objects in the warehouse. Until then the rows are *hot*, and a query must get them from the
+//! listener. A query may have a *local* listener, which belongs to the server that runs the query. All other listeners
+//! are *peers*.
+//!
+//! Rows keep arriving and moving to the warehouse while a query runs. So the first scan takes a *snapshot*, which fixes
+//! the hot rows for the whole query. The warehouse is listed only afterwards. In the opposite order, a segment that is
+//! stored between the two steps would be missed by both. In this order, such a segment is seen twice, and the query
+//! ignores its objects:
+//!
+//! ```text
+//! the snapshot has   segments 7 and 8
+//! the listing has    segments 1 to 7     7 was stored after the snapshot
+//! the query reads    1 to 6 from the warehouse, 7 and 8 from the listener
+//! ```
+//!
+//! [`Sources`] takes and holds the snapshot. [`Snapshot`] is the DataFusion schema, which maps names to tables that
+//! read from these sources.
 use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::hot::plan::HotView;
@@ -36,26 +52,29 @@ use tokio::sync::OnceCell;
 pub(crate) const CATALOG: &str = "metlog";
 /// The schema's name in `information_schema`.
 pub(crate) const SCHEMA: &str = "public";
-/// The name of the table in which Graphite's series names are looked up; see [`FactTable::of_series`]. The table is not
-/// shown in lists of tables.
+/// The name of the table in which Graphite's series names are looked up.
+///
+/// The table is like `metrics`, but is cheaper to read because it guarantees only one row per series and hour.
 pub const SERIES: &str = "metric_series";
-/// The tables for looking up which series exist, each with the table that it reads. They are not shown in lists of
-/// tables.
+/// The tables for looking up which series exist, each with the full table that it is a cheaper version of. Queries can
+/// use these tables by name, but lists of tables do not show them.
 const SERIES_OF: [(&str, &str); 2] = [(SERIES, "metrics"), ("sample_series", "samples")];
 
-/// The sources from which all tables of a query get their rows, as of the time when the first table is scanned.
+/// Where the tables of one query get their rows: the warehouse, the local listener and the peers.
 pub(crate) struct Sources {
     store: Arc<QueryStore>,
     listener: Option<Arc<dyn Source>>,
     peers: Option<Arc<dyn Peers>>,
     permissions: Arc<Permissions>,
-    /// Set if the query belongs to a [`crate::Round`], a group of queries that share listings and a snapshot of the
-    /// peers. The number identifies what they share; see [`Progress::new`].
+    /// Set if the query is one of a group, such as the queries of one web page (a [`crate::Round`]). Queries with the
+    /// same number use the same snapshot of the peers, and so may reuse each other's listings of the warehouse.
     view_number: Option<u64>,
-    /// The latest time, in µs, for which any scan wants rows.
+    /// The latest time, in µs, for which any scan wants rows. If unset, all peers are contacted.
     latest: OnceLock<i64>,
-    /// The keys of `fields` that the query reads. Unset if the query may need all keys.
+    /// The keys that the query reads from the map column `fields`, such as `app` for `fields['app']`. Unset if the
+    /// query may need all keys.
     keys: OnceLock<BTreeSet<String>>,
+    /// Empty until the first scan.
     taken: OnceCell<Taken>,
 }
 
@@ -87,10 +106,13 @@ impl Sources {
         })
     }
 
-    /// Narrows the snapshot to what the optimised `plans` need. Peers whose rows are all too new are not contacted, and
-    /// unused keys of `fields` are not fetched with hot rows.
+    /// Narrows the snapshot to what the optimised `plans` need. Must be called before the snapshot is taken.
+    ///
+    /// Peers whose hot rows are all newer than the query's time range are then not contacted, and hot rows are fetched
+    /// without the keys of `fields` that no plan reads.
     pub(crate) fn narrow_to(&self, plans: &[LogicalPlan], state: &dyn Session) -> Result<()> {
-        // A restricted user's permission filter reads fields that the plan does not name, and so needs all keys.
+        // A *restricted* user may see only some rows. The filter that hides the other rows reads keys of `fields` that
+        // the plan does not name, so for such a user all keys are fetched.
         let keys: Option<Vec<BTreeSet<String>>> = plans.iter().map(keys::of_plan).collect();
         if let Some(keys) = keys.filter(|_| !self.permissions.is_restricted()) {
             let _ = self.keys.set(keys.into_iter().flatten().collect());
@@ -102,19 +124,20 @@ impl Sources {
         Ok(())
     }
 
-    /// Skips the peers whose rows are all newer than `latest`, in µs.
+    /// Leaves the peers whose hot rows are all newer than `latest`, in µs, out of the snapshot that is yet to be taken.
     pub(crate) fn end_at(&self, latest: i64) {
         let _ = self.latest.set(latest);
     }
 
-    /// Returns this listener's hot rows, and a view of the warehouse that hides objects whose rows are hot here or in a
-    /// peer. The first call takes the snapshot, which ensures that the warehouse is listed only afterwards.
+    /// Returns the local listener's hot rows, and the warehouse without the objects whose rows are in the snapshot.
+    ///
+    /// The first call takes the snapshot. Scans reach the warehouse through this method, and so cannot list it earlier.
     pub(crate) async fn get(&self) -> Result<(Option<&Arc<HotView>>, &Warehouse)> {
         let taken = self.taken.get_or_try_init(|| self.take()).await?;
         Ok((taken.hot.as_ref(), &taken.warehouse))
     }
 
-    /// Returns the view of other listeners' hot rows, taking the snapshot if necessary.
+    /// Returns the peers' hot rows, taking the snapshot if necessary.
     pub(crate) async fn peers(&self) -> Result<Option<&Arc<PeerView>>> {
         Ok(self.taken.get_or_try_init(|| self.take()).await?.peers.as_ref())
     }
@@ -133,22 +156,30 @@ impl Sources {
         &self.permissions
     }
 
+    /// Returns the record of the rows that the query could not read. Such a *gap* marks the result as partial, or fails
+    /// the query if it allows no partial result.
     pub(crate) fn gaps(&self) -> &Gaps {
         &self.store.gaps
     }
 
+    /// Takes the snapshot, from the local listener and the peers concurrently.
     async fn take(&self) -> Result<Taken> {
         let latest = self.latest.get().copied().unwrap_or(i64::MAX);
         let hot = OptionFuture::from(self.listener.as_ref().map(|listener| listener.take()));
         let peers = self.peers.as_ref().map(|peers| peers.snapshot(latest, Permissions::clone(&self.permissions)));
         let (hot, peers) = join(hot, OptionFuture::from(peers)).await;
         let hot = hot.transpose().map_err(HotError)?.map(|hot| Arc::new(HotView::new(hot, self.keys.get().cloned())));
+        // A *backlog* is input, such as the rest of a log file, that the listener has yet to read. The result will lack
+        // these rows.
         if let Some(backlog) = hot.as_ref().and_then(|hot| hot.snapshot.backlog()) {
             self.gaps().miss_backlog(backlog)?;
         }
         let peers = peers.transpose().map_err(HotError)?;
         let peers =
             peers.map(|peers| PeerView::new(peers, self.gaps().clone(), self.keys.get().cloned())).transpose()?;
+        // Tell the warehouse at which segment each listener's hot rows start, so that it hides the objects of that
+        // segment and of later ones. `others` changes when a listener outside the snapshot has stored rows, which makes
+        // the cached listings of earlier queries out of date.
         let own = hot.as_ref().map(|hot| (hot.snapshot.listener().to_owned(), hot.snapshot.first_segment()));
         let first_segments = peers.iter().flat_map(|peers| peers.coverage.first_segments.clone());
         let others = peers.as_ref().map_or(0, |peers| peers.coverage.others);
@@ -172,10 +203,13 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
+    /// Returns the names that lists of tables show. Besides the tables of rows, there are two status tables that only
+    /// running listeners can supply: `senders`, about the programs that send rows, and `listeners`.
     fn names(&self) -> impl Iterator<Item = &'static str> {
         let has_peers = self.sources.peers.is_some();
         let senders = (has_peers || self.sources.listener.is_some()).then_some(SENDERS);
-        // `listeners` counts the messages of all loggers, so a restricted user may not see that table.
+        // The counts in `listeners` include the messages of all loggers, so the table is hidden from a user who may see
+        // only some loggers.
         let listeners = (has_peers && !self.permissions.is_restricted()).then_some(LISTENERS);
         self.tables.iter().map(|(table, _)| *table).chain(senders).chain(listeners)
     }
@@ -187,6 +221,8 @@ impl Snapshot {
     pub(crate) fn catalogs(sources: &Arc<Sources>) -> Result<Arc<dyn CatalogProviderList>> {
         let permissions = Arc::clone(&sources.permissions);
         let seen = |table: Table| Some((table.name(), sources.table(table)?));
+        // `trace_summaries` has totals of the spans of each trace. The totals that are stored in the warehouse include
+        // spans that a restricted user may not see, so for that user they are computed from the visible spans.
         let summaries = seen(Table::Spans).map(|(_, spans)| {
             let stored = (!permissions.is_restricted()).then(|| Arc::clone(sources));
             (trace_summary::NAME, Arc::new(Summaries { spans, stored }) as Arc<dyn TableProvider>)

@@ -1,7 +1,8 @@
 //! Builds the plan for a [`SpanScan`] without the query planner. For recent spans, planning a query takes several times
 //! as long as running the query.
 //!
-//! The scan uses the same snapshot, objects and permissions as a SQL query.
+//! A `SpanScan` has some columns, a limit, and conditions in SQL. Each condition gets a scan of its own, and the
+//! results are concatenated. The scans see the same rows as an SQL query by the same user.
 use crate::scan::objects::ObjectScan;
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::Times;
@@ -40,6 +41,7 @@ pub(crate) async fn plan(scan: &SpanScan, state: &SessionState, sources: &Arc<So
     let simplifier = ExprSimplifier::new(context.build()).with_max_cycles(1);
     let parse = |sql: &String| simplifier.simplify(simplifier.coerce(state.create_logical_expr(sql, &named)?, &named)?);
     let conditions = scan.conditions.iter().map(parse).collect::<Result<Vec<_>>>()?;
+    // Other servers need not be asked for their unstored spans if these are all newer than any condition allows.
     let last_time = |condition: &Expr| {
         let times = Times::from_filters(Table::Spans.definition().time, &split_conjunction_owned(condition.clone()));
         times.range().map_or(i64::MAX, |(_, last)| last)

@@ -1,5 +1,8 @@
-//! Provides `senders` and `listeners`, two small tables that describe running listeners. Other listeners, called
-//! *peers*, are contacted only when one of the tables is scanned, not when a table's columns are looked up.
+//! Provides the status tables `listeners` and `senders`. A *listener* is a process that receives rows, and a *sender*
+//! is a program that sends rows to it.
+//!
+//! The listeners of other servers, called *peers*, are contacted only when one of the tables is scanned, not when a
+//! table's columns are looked up.
 use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::forward::forward_scan;

@@ -1,10 +1,11 @@
-//! Plans the scan of a table as the union of stored rows and *hot* rows, which listeners have not stored yet. Each row
-//! appears once.
+//! Plans the scan of a table as the union of stored rows and *hot* rows, which have been received but not stored yet.
 //!
-//! This relies on taking the hot rows first and listing the store second. Listeners store one *segment*, or file of the
-//! journal, at a time. A segment that is stored between the two steps appears in both, so that segment's objects are
-//! hidden. A segment that was stored earlier is in the listing, so it does not matter if the listener has dropped that
-//! segment's rows.
+//! Hot rows are held by the *listeners*, the processes that received them: that of this server, and those of others,
+//! called *peers*. A listener appends rows to numbered files, called *segments*, and stores one segment at a time.
+//!
+//! Each row appears once, because a query fixes its hot rows first and lists the store second. A segment that is stored
+//! between the two steps appears in both, so that segment's objects are hidden. A segment that was stored earlier is in
+//! the listing, so it does not matter if the listener has dropped that segment's rows.
 use crate::scan::forward::forward_scan;
 use crate::scan::hot;
 use crate::scan::hot::external::External;
@@ -40,9 +41,9 @@ const ORDERED_OBJECTS_MAX: usize = 64;
 
 /// Objects that end before the time range are dropped from the scan only if the range is at most this long.
 ///
-/// In a longer range such objects are a small share, and keeping them helps the cache of aggregates. That cache keeps
-/// results for groups of objects, and a group that lost an object whenever a dashboard's range slides would not be
-/// found again.
+/// In a longer range, dropping these few objects saves little, and would defeat the cache of aggregates. That cache
+/// finds a result by the exact group of objects that it was computed from. As a dashboard's range slides forward, the
+/// oldest group would lose an object at each refresh, and so would never be found in the cache.
 const SHORT_RANGE_MICROS: i64 = 30 * MINUTE;
 
 /// A table of hot and stored rows, as one query sees it.
@@ -143,6 +144,8 @@ impl FactTable {
         objects.retain(|object| !self.left_out.contains(&object.path));
         let time = self.table.definition().time;
         let times = Times::from_filters(time, filters);
+        // For some objects the warehouse has recorded the earliest and latest time. Drop those that lie outside the
+        // range.
         let times_of = |object: &Object| warehouse.contents(object)?.times;
         if let Some((first, last)) = times.range() {
             let is_short = last.min(chrono::Utc::now().timestamp_micros()).saturating_sub(first) <= SHORT_RANGE_MICROS;
@@ -179,7 +182,8 @@ impl FactTable {
             join_all(readers.iter_mut().map(|reader| reader.get_metadata(Some(&without_page_index)))).await;
         }
         let external = state.config().get_extension::<External>();
-        // There is no way to estimate the rows of an external source.
+        // A join needs an estimate of the number of rows. There is none for an *external* source, such as log files
+        // that are queried directly.
         let estimate = (reading.has_join && external.is_none()).then(|| {
             let hot_batches = hot.map_or(0, |hot| hot.snapshot.batches(self.table));
             let cold_segments = hot.map_or(0, |hot| hot.snapshot.cold());
@@ -201,6 +205,8 @@ impl FactTable {
                 hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), &predicates, limit_below, partitions);
             inputs.extend(rows.await?);
         }
+        // A search for the newest rows reads hot rows only in its first step, for which `keeps_unpartitioned` is true.
+        // A later step has a `portion` if it must fetch the older rows that the peers held back at first.
         let portion = state.config().get_extension::<PeerPortion>();
         if let Some(peers) = self.sources.peers().await?.filter(|_| pruning.keeps_unpartitioned() || portion.is_some())
         {

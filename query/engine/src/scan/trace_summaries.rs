@@ -1,10 +1,13 @@
-//! Provides the table `trace_summaries`, in which each row has the totals of some or all spans of one trace. Stored
-//! summaries are read where they exist, and all other spans are summarised during the query.
+//! Provides the table `trace_summaries`, in which each row has the totals of some or all spans of one trace.
+//!
+//! An object of spans may have a *stored summary*, a small object with these totals. Stored summaries are read where
+//! they exist, and all other spans are summarised during the query. So a trace whose spans are in three objects may
+//! have three rows, which the query must add up.
 //!
 //! **Invariant.** The table covers exactly the spans that the same query sees in `spans`. A stored summary is read only
 //! in place of the object that it summarises, and only if the query wants that whole object. The query summarises spans
 //! that are not stored yet, objects without a summary, objects that are only partly in the time range, and all spans of
-//! a restricted user.
+//! a *restricted* user, who may see only some services.
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;
@@ -86,6 +89,8 @@ impl Summaries {
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let columns = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
+        // Stored summaries are not used if the filters name traces, because the trace index finds their few spans
+        // directly.
         let Some(sources) =
             self.stored.as_ref().filter(|_| trace_index::wanted(&Predicate::of_filters(filters)).is_none())
         else {
@@ -108,6 +113,8 @@ impl Warehouse {
     /// Returns the stored summaries of the objects that lie wholly within the time range. Each summary has the `path`
     /// of the summarised object.
     async fn summaries(&self, objects: Vec<Object>, times: &Times) -> Result<Vec<Object>> {
+        // The listing of a merged object includes its summary. The summaries of unmerged objects are in directories of
+        // their own, one per day, which must be listed here.
         let originals = objects.iter().filter(|object| !object.is_merged());
         let days: BTreeSet<String> = originals.filter_map(|of| Some(of.path.partition.hour()?.date())).collect();
         let directories: Vec<String> = days.iter().map(|day| format!("{NAME}/dt={day}")).collect();
@@ -121,8 +128,8 @@ impl Warehouse {
                 false => listed.remove(&self.path(&trace_summary::key(&object.path))),
             };
             let Some(summary) = summary_of(&object, summary.as_ref(), self.gaps()) else { continue };
-            // A pending footer check takes more memory than a listed object, so create checks only for the hours at the
-            // ends of the range.
+            // If the hour is only partly in the time range, the object's footer must show whether all its rows are. A
+            // future for that check takes more memory than a listed object, so none is created for the other hours.
             match times.hold_throughout(object.path.partition) {
                 true => summaries.push(summary),
                 false => checks.push(async move { self.is_within(&object, times).await.then_some(summary) }),

@@ -4,11 +4,13 @@
 //! The *catalog* knows which objects are current. It keeps its records in the store, in files called *manifests*, and a
 //! `TableView` is one reading of these records for a table.
 //!
-//! A listing comes from the first source that has one: this query's earlier scans, a fresh listing of an earlier query,
-//! a listing that the server shares, or the store.
+//! Listing the store is slow, so listings are reused. A query tries, in this order: its own earlier listings, those of
+//! earlier queries that are still up to date, one listing of the last few hours that all queries of the server share,
+//! and the store itself.
 //!
-//! **Invariant.** A query lists each hour once, after taking its snapshot of the *hot* rows, which listeners have not
-//! stored yet. All scans of the query therefore agree, even while objects are being merged or replaced.
+//! **Invariant.** A query lists each hour once, and only after it has fixed its *hot* rows: those that the *listeners*,
+//! the processes that receive rows, have not stored yet. All scans of the query therefore agree, even while objects are
+//! being merged or replaced.
 use crate::scan::daily;
 use crate::scan::objects::reader::OpenObject;
 use crate::scan::objects::{Object, ObjectScan, Reading};
@@ -61,12 +63,13 @@ impl Warehouse {
         Warehouse { store, progress, tables: TableMap::default(), seen: Mutex::default() }
     }
 
-    /// Returns the record of what the query could not read. Such a gap fails a *strict* query, and makes any other
-    /// query's result partial.
+    /// Returns the record of what the query could not read. Such a gap marks the result as partial, or fails the query
+    /// if the query is *strict*, which means that it allows no partial result.
     pub(crate) fn gaps(&self) -> &Gaps {
         &self.store.gaps
     }
 
+    /// Returns the store, wrapped so that its requests have this query's timeouts, and their failures are recorded.
     fn bounded(&self) -> Arc<dyn ObjectStore> {
         Arc::new(Bounded::new(Arc::clone(&self.store)))
     }
@@ -92,8 +95,9 @@ impl Warehouse {
             self.resolve_or_skip(table, &missing).await?;
         }
         let seen = self.seen.lock();
-        // A table's epoch changes when rows are moved to their hours, and a reused listing may date from before that.
-        // Mixing epochs could lose or repeat rows.
+        // Rows in the unknown partition are eventually moved to the directories of their hours, which changes the
+        // table's *epoch*, a counter. A reused listing from before the move and a new one from after it could together
+        // lose or repeat rows. So if the epochs differ, the query must start again.
         let mut epochs = seen.values().filter_map(|listing| listing.epoch.filter(|epoch| epoch.table == table));
         if epochs.next().is_some_and(|first| epochs.any(|other| other != first)) {
             return Err(store_error(metlog_catalog::Error::Moved(table)).into());
@@ -307,7 +311,8 @@ impl Warehouse {
         Ok(found.objects.into_iter().map(Arc::new).collect())
     }
 
-    /// Returns what a listing of the trace index must contain to be complete. The result is cached like that listing.
+    /// Returns what a listing of the trace index, which maps trace ids to objects, must contain to be complete. The
+    /// result is cached in the same way as listings.
     pub(crate) async fn index_demands(&self) -> Result<Arc<IndexDemands>> {
         if let Some(demands) = self.known(&Of::IndexDemands).and_then(|listing| listing.index_demands.clone()) {
             return Ok(demands);

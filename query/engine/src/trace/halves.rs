@@ -45,7 +45,8 @@ pub fn join(trace: &mut Trace, is_half: impl Fn(&Span) -> bool) {
     trace.spans = whole;
 }
 
-/// Gives each untimed span the time range of its children. An untimed span has only the time at which it was received.
+/// Gives each *untimed* span the time range of its children. Such a span has no duration and is neither a client's nor
+/// a server's, and its only time is that at which it was received.
 fn cover_children(spans: &mut [Span], places: &HashMap<SpanId, (usize, usize)>) {
     let mut covered: HashMap<usize, Range<u64>> = HashMap::new();
     for child in spans.iter().filter(|span| !is_untimed(span)) {
@@ -84,6 +85,7 @@ fn times(one: &Span, other: &Span) -> Range<u64> {
     }
 }
 
+/// True if two spans with the same id can be halves of one call.
 fn fits(one: &Span, other: &Span) -> bool {
     one.parent_id == other.parent_id && (one.kind != other.kind || is_open(one))
 }

@@ -21,6 +21,7 @@ use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
 use std::sync::Arc;
 
+/// The most distinct periods. Each user has a bit for each period.
 const PERIODS_MAX: usize = 128;
 /// A *visit* is one number that says what a user did in one period: the user's hash, with two flags in the lowest bits.
 /// This flag is set if the user has a row with `is_first`.
@@ -50,6 +51,7 @@ pub(crate) fn function() -> AggregateUDF {
 /// The periods in which a user was seen, as indexes into [`Cohorts::periods`].
 #[derive(Debug, Default)]
 struct User {
+    /// The user's cohort: the earliest period with an `is_first` row.
     first: Option<u8>,
     /// One bit for each period in which the user came back. The alignment of a `u128` would make `User` much larger.
     again: [u8; PERIODS_MAX / 8],
@@ -108,8 +110,8 @@ impl Accumulator for Cohorts {
         let mut visits = Vec::with_capacity(values[0].len());
         for (row, (is_first, is_again)) in rows.zip(matches) {
             if let (Some(user), Some(period)) = row {
-                // Shifting drops the hash's highest bits to make room for the flags, so small numbers stay distinct
-                // too.
+                // Shift the hash to make room for the flags. Overwriting its lowest bits instead would merge users that
+                // are given as small numbers, such as 1, 2 and 3.
                 let user = (user as u64) << USER.trailing_zeros();
                 visits.push((self.place(period)?, visit(user, is_first == Some(true), is_again == Some(true))));
             }

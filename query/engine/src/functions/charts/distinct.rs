@@ -1,7 +1,8 @@
 //! `hashed_distinct(hash)`: counts distinct [hashes](super::hash).
 //!
-//! The aggregate's intermediate state is one row for each group, with eight bytes for each hash, which is more compact
-//! than the state of `count(distinct …)`.
+//! Charts count users with `hashed_distinct(text_hash(id))`. The partial results of an aggregate are cached between
+//! queries, and so must be small. This aggregate's partial result is one binary value for each group, with eight bytes
+//! for each hash, which is more compact than that of `count(distinct …)`.
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use datafusion::common::cast::{as_binary_array, as_int64_array};

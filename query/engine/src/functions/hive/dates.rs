@@ -12,6 +12,7 @@ use datafusion::error::Result;
 use metlog_model::time::{DAY, SECOND};
 use std::sync::Arc;
 
+/// `datediff(end, start)`: the number of days from `start` to `end`.
 pub(super) fn difference(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     let ends = days(&arguments[0])?;
     let starts = days(&arguments[1])?;

@@ -1,7 +1,8 @@
 //! A wrapper that puts a cast's target type into the column name, as in `CAST(pid AS VARCHAR)`.
 //!
-//! DataFusion names a cast after its operand alone, so two casts of one column would get the same name: see
-//! `plan::workarounds::replanning`. The wrapper is a function call that disappears when the plan is simplified.
+//! DataFusion names a cast after its operand alone, so two casts of one column would get the same name, and the query
+//! would be rejected. Such a query is planned again with its casts wrapped. The wrapper is a function call that
+//! disappears when the plan is simplified.
 use crate::error::message::sql_type;
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::utils::take_function_args;

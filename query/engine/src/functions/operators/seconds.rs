@@ -1,5 +1,5 @@
-//! Adds the missing seconds to a time, because Arrow's parser requires them: `2019-01-22 00:28+01` becomes
-//! `2019-01-22 00:28:00+01`.
+//! Adds the missing seconds to a text that is about to be parsed as a time, because Arrow's parser requires them:
+//! `2019-01-22 00:28+01` becomes `2019-01-22 00:28:00+01`.
 use crate::functions::simple;
 use arrow::array::{ArrayRef, AsArray, StringArray};
 use arrow::datatypes::DataType;

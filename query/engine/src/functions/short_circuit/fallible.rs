@@ -11,8 +11,8 @@ use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ScalarUDF};
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Literal};
 
-/// Common functions that never fail, in addition to the JSON functions. The entry `""` is the nameless function that
-/// checks the size of each operand of `||`.
+/// Common functions that never fail, and so are *total*, in addition to the JSON functions. The entry `""` is the
+/// nameless function that checks the size of each operand of `||`.
 #[rustfmt::skip]
 const TOTAL: &[&str] = &[
     "", "array_element", "array_has", "array_has_all", "array_has_any", "array_length", "array_to_string",

@@ -27,8 +27,9 @@ pub fn calendar_bucket(length: i64, at: i64, zone: Tz) -> Option<i64> {
     let round_down = |at: i64| at.checked_sub(at.checked_sub(FIRST_MONDAY)?.checked_rem_euclid(length)?);
     let ahead = offset(zone, at)?;
     let local = round_down(at.checked_add(ahead)?)?;
-    // When the clocks go back, a repeated hour is a bucket of its own. A day is one bucket even if its midnight is
-    // repeated.
+    // `local` is the bucket's start on the zone's clocks. When the clocks go back, that start may occur twice. A bucket
+    // such as an hour then exists twice, so take the start that has the same UTC offset as `at`. A bucket of whole days
+    // stays one bucket, which begins at the first occurrence.
     if length % DAY != 0 && offset(zone, local - ahead)? == ahead {
         return Some(local - ahead);
     }
@@ -64,8 +65,9 @@ impl Length {
         }
     }
 
-    /// Returns the longest step to which UTC times can be rounded down without changing their bucket, given the zone's
-    /// [`grain`]. For example, daily buckets have a step of an hour in Tokyo, and of 15 minutes in Kolkata.
+    /// Returns the longest step to which UTC times can be rounded down without changing their bucket. `grain` is a
+    /// length that divides all of the zone's UTC offsets. For example, daily buckets have a step of an hour in Tokyo
+    /// (UTC+9), and of 15 minutes in Kolkata (UTC+5:30).
     fn step(self, grain: i64) -> i64 {
         match self {
             Length::Micros(length) => common_divisor(length, grain),

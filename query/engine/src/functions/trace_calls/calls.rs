@@ -109,9 +109,9 @@ struct Part {
     spans: Pairs,
     /// The spans that have a parent and are not servers, keyed by the parent's hash.
     children: Pairs,
-    /// Server spans, keyed by the parent's hash. A server may share its span ID with a client, so `own` also holds each
-    /// server's own hash.
+    /// The server spans that have a parent, keyed by the parent's hash.
     servers: Pairs,
+    /// For each of `servers`, the hash of its own ID, which shows whether the server shares that ID with a client.
     own: Vec<u64>,
 }
 

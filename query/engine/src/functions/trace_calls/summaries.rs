@@ -44,6 +44,7 @@ struct Shape {
     ids: usize,
 }
 
+/// A row of `trace_summaries`: the trace ID, an index into the list of shapes, and the place of the span IDs.
 #[derive(Debug)]
 struct Row {
     trace: [u64; 2],
@@ -156,6 +157,7 @@ impl State for Summaries {
     fn calls(self) -> Calls {
         let mut counted = HashMap::new();
         let mut spans = Vec::new();
+        // For each shape, the number of traces that consist of a single row with that shape.
         let mut whole_traces = vec![0; self.shapes.len()];
         for mut rows in self.buckets {
             rows.sort_unstable_by_key(|row| row.trace);

@@ -3,8 +3,8 @@
 //!
 //! A cache entry is found again only if the next query forms the same chunk. So each day is cut separately, starting
 //! from its oldest object. New objects then usually change only the last chunk, and a sliding time range changes only
-//! the chunks of its first day. *Daily* objects, which each hold a whole day, are the exception: they are grouped by
-//! longer periods.
+//! the chunks of its first day. *Daily* objects, which each hold a whole day, are the exception: up to `DAILY_DAYS` of
+//! them can share a chunk.
 //!
 //! The chunks that do change are the last one, and any in which the time range begins or ends. These are cut further
 //! into [`blocks`], so that most of their work can still be reused.
@@ -39,11 +39,13 @@ pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>>
         return None;
     }
     let bytes = |part: &Part| size(part) + OPEN_BYTES;
+    // Only parts of the same period can share a chunk.
     let period = |Part { object, .. }: &Part| {
         let days = if object.is_daily() { DAILY_DAYS } else { 1 };
         object.path.partition.hour().map(|hour| (days, hour.days().div_euclid(days)))
     };
     let total: u64 = parts.iter().map(bytes).sum();
+    // Aim for about four chunks per thread.
     let share = total / (4 * threads as u64);
     // A power of two rarely changes as the scan grows, so the chunks of earlier queries stay valid.
     let bytes_max = share.next_power_of_two().clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
@@ -64,7 +66,7 @@ pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>>
     (chunks.len() <= CHUNKS_MAX).then_some(chunks)
 }
 
-/// A run of neighbouring parts that have the same overlap with the query's time range.
+/// A run of neighbouring parts that are all within the query's time range, all outside it, or all cut by it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Block {
     pub(super) parts: Range<usize>,
@@ -83,6 +85,7 @@ pub(super) fn blocks(chunk: Range<usize>, overlaps: &[Overlap], is_daily: bool) 
     for run in overlaps[chunk.clone()].chunk_by(|a, b| a == b) {
         let overlap = run[0];
         let end = start + run.len();
+        // A chunk that is wholly within the range, and is not the scan's last, will be the same in the next query.
         let is_settled = is_daily || (run.len() == chunk.len() && chunk.end < overlaps.len());
         while start < end {
             let length = match overlap == Overlap::All && !is_settled {

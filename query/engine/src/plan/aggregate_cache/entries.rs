@@ -24,8 +24,8 @@ const TIMES_MAX: usize = 28_000;
 /// Identifies a partial aggregate: what was computed, and over which rows of which objects.
 #[derive(Debug, Clone)]
 pub(super) struct Key {
-    /// What was computed: the aggregate and the operators below it, without their conditions on time. The value comes
-    /// from [`Session::intern`], so that recipes can be compared by address.
+    /// What was computed: the aggregate and the operators below it, without their conditions on time. Equal recipes
+    /// share one allocation (see [`Session::intern`]), so a lookup compares only addresses.
     pub(super) recipe: Arc<Recipe>,
     /// The time range of the rows that were aggregated.
     pub(super) window: Window,
@@ -39,6 +39,7 @@ pub(super) struct Key {
 #[derive(Debug)]
 struct Entry {
     key: Key,
+    /// The partial aggregate's output, such as a sum and a count for each group of an average.
     states: RecordBatch,
     bytes: usize,
     /// The number of the last query that used the entry.

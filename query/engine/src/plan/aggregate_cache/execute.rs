@@ -28,12 +28,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The work for one chunk, or for one block of a chunk.
+/// The work for one cache entry, which covers a chunk. A chunk that changes between queries has several entries.
 #[derive(Debug, Clone)]
 pub(super) enum Task {
     /// The cache has the partial aggregate, which covers this many objects.
     Hit { states: RecordBatch, objects: usize },
-    /// `plan` must compute the partial aggregate of these parts of the source, in a single partition.
+    /// The cache lacks the partial aggregate, which `plan` computes in a single partition. `parts` says which objects,
+    /// or stretches of large objects, of the scan `source` are covered.
     Miss { source: Arc<Source>, parts: Range<usize>, plan: Plan },
 }
 
@@ -46,7 +47,9 @@ pub(crate) struct CachedAggregateExec {
     /// yet. This plan has no more partitions than the operator.
     rest: Option<Plan>,
     tasks: Arc<[Task]>,
+    /// The index of the first task that no partition has taken.
     next_task: Arc<AtomicUsize>,
+    /// Detects a partition that is executed again after the tasks have been used up.
     started: Arc<Started>,
     session: Session,
     gaps: Gaps,

@@ -1,8 +1,10 @@
-//! Divides a scan into parts. A part is a small object, or one piece of a large object. A *piece* is a stretch of a few
-//! MiB, with the row groups that start in it.
+//! Divides a scan into *parts*, the smallest units whose partial aggregates can be cached.
+//!
+//! A part is a small object, or one piece of a large object. A *piece* is a stretch of a few MiB, with the row groups
+//! that start in it.
 //!
 //! A time range keeps a part whole, cuts through it, or leaves it out. Because large objects have several parts, a
-//! range that begins within a merged hour rereads only the piece in which the range begins.
+//! query whose range begins within a large object rereads only the piece in which the range begins.
 use crate::scan::objects::{Object, ObjectScan, count_pieces, piece_bytes};
 use crate::scan::store::cache::digest_version;
 use metlog_catalog::Side;
@@ -29,7 +31,9 @@ impl Part {
         for (place, object) in scan.objects().iter().enumerate() {
             let part = |pieces| Part { object: Arc::clone(object), place, pieces };
             let count = count_pieces(object);
-            // If the object has a search index, the rows that a piece returns do not correspond to its row groups.
+            // A part's time range is taken from the row groups that start in it. But if the object has a separate
+            // search index, a piece reads the rows of some index sections instead of these row groups. So such an
+            // object stays one part.
             if is_cut && count > WHOLE_PIECES_MAX && object.side(Side::Search).is_none() {
                 parts.extend((0..count).map(|piece| part(piece..piece + 1)));
             } else {

@@ -1,7 +1,8 @@
-//! Describes what is computed from a [chunk](super::chunk) of a scan, in a form that can be compared between queries.
+//! Describes what a partial aggregate computes, in a form that can be compared between queries. This description, the
+//! *recipe*, is part of the key under which the aggregate's result is cached.
 //!
 //! A recipe lists the steps from a partial aggregate down to its scan. Comparisons of the time column with constants
-//! are taken out, so the same query over two time ranges has the same recipe.
+//! are taken out. So `select count(*) … where timestamp >= '10:00'` has the same recipe as the same query from 10:05.
 //!
 //! Only operators and expressions on an allow-list are accepted. A computation that depends on more than the row itself
 //! (`random()`, a subquery, a dynamic filter, a limit, a reader's permissions) has no recipe and is never cached.
@@ -170,6 +171,7 @@ impl Recipe {
             for expression in expressions.iter_mut() {
                 *expression = times.take_comparisons(Arc::clone(expression), &is_time)?;
             }
+            // Find which of this step's output columns are the time column, for the step above.
             let outputs: Vec<bool> = match step {
                 Step::Scan { .. } | Step::Filter { columns: None } => continue,
                 Step::Filter { columns: Some(columns) } => {

@@ -17,6 +17,7 @@ use std::ops::Range;
 use std::slice;
 use std::sync::Arc;
 
+/// One scan, divided into parts, with the computation that is applied to its rows.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) scan: ObjectScan,

@@ -123,18 +123,21 @@ impl Unnest {
     }
 }
 
-/// A rewrite in progress. The expressions in `input`, `conditions` and `columns` refer to the original scan's output,
-/// which `schema` describes.
+/// A rewrite in progress, which takes in the operators from the scan upwards. The expressions in `input`, `conditions`
+/// and `columns` refer to the original scan's output, which `schema` describes.
 struct Rewrite {
     schema: SchemaRef,
-    /// The scan's output, in terms of its table.
+    /// The original scan's output columns, as expressions over the table's columns.
     scanned: ProjectionExprs,
     /// The output columns of the operator that was added last, as expressions over the scan's output.
     input: ProjectionExprs,
+    /// The conditions of the filters so far, which move into the scan.
     conditions: Vec<Expression>,
-    /// What the tallied scan returns.
+    /// The columns that the tallied scan returns. Column 0 is the count.
     columns: Vec<ProjectionExpr>,
+    /// Which of `columns` hold the count and the totals.
     totals: Totals,
+    /// The functions of the new aggregate.
     states: Vec<State>,
     unnest: Option<Unnest>,
 }
@@ -217,8 +220,10 @@ impl Rewrite {
         Some(())
     }
 
-    /// Adds to the scan the parts of a grouping key that need no unnested item, and returns the key in terms of the new
-    /// columns.
+    /// Adds a grouping key to the scan's columns, and returns the key in terms of the new columns.
+    ///
+    /// The scan cannot compute a key that uses an unnested item. For `logger || item`, only `logger` is added, and the
+    /// aggregate does the concatenation.
     fn key(&mut self, key: &Expression) -> Option<Expression> {
         let key = self.inline_with_item(key)?;
         if !self.has_item(&key) {

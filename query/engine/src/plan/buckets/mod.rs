@@ -1,8 +1,12 @@
 //! Runs a final aggregate with many text keys one bucket at a time. The hash of a group's keys chooses the bucket.
 //!
+//! DataFusion aggregates in two steps. Partial aggregates output *states*, such as a sum and a count for each group of
+//! an average, and the final aggregate merges the states of each group.
+//!
 //! DataFusion's final aggregate has one hash table for all groups. That table takes twice the memory of the states, and
 //! misses the CPU's caches. If the table does not fit, DataFusion sorts the keys to spill them, and compares the keys
-//! again to merge the files. A bucket's table is small, and [spilling a bucket](states) needs no sorting.
+//! again to merge the files. Here the states are first divided into buckets, and each bucket is aggregated alone. A
+//! bucket's table is small, and [spilling a bucket](states) needs no sorting.
 mod states;
 
 use crate::walk::Walk;
@@ -36,8 +40,9 @@ pub(crate) fn apply(plan: Plan) -> Result<Plan> {
     Ok(replaced?.data)
 }
 
-/// True for an unordered final aggregate with a text key and flat states. Numeric keys are already cheap to sort and
-/// look up. Lists and sketches are better merged as they arrive than held in buckets.
+/// True for an unordered final aggregate that has a text key, and no state that is nested or binary. Numeric keys gain
+/// little, being already cheap to sort and look up. Large states, such as lists and the sketches for percentiles, are
+/// better merged as they arrive than held in buckets.
 fn is_suitable(aggregate: &AggregateExec) -> bool {
     let schema = aggregate.input().schema();
     let (keys, states) = schema.fields().split_at(aggregate.group_expr().expr().len().min(schema.fields().len()));

@@ -1,5 +1,7 @@
-//! One process's share of one attempt at a distributed query: the process's memory, view of the store, and caches. A
-//! query that restarts makes a new attempt.
+//! What one process needs to take part in a query that runs on several servers: its memory, store and caches.
+//!
+//! An *attempt* is one run of the query, and a query that restarts makes a new attempt. On each server, the attempt
+//! runs in a *worker*, a child process that runs one query at a time.
 use super::{LocalPasses, Plan};
 use crate::plan::statistics::{Scanned, scanned};
 use crate::scan::objects::share::ScanParts;
@@ -16,7 +18,9 @@ use std::time::Duration;
 pub struct Terms {
     /// The query's text, which is used only to choose a worker that has already cached data for the query.
     pub(crate) sql: String,
+    /// The most rows in a batch.
     pub(crate) batch_rows: usize,
+    /// True if the attempt uses slower operators that can spill to disk, instead of those that need all data in memory.
     pub(crate) prefers_spilling: bool,
 }
 
@@ -55,8 +59,10 @@ impl Attempt {
         parts.into_plan(self.state.config_options(), Arc::clone(&self.store))
     }
 
-    /// Applies the last rewrites to a part of a plan: the use of cached aggregates, and aggregation in buckets that can
-    /// spill. These depend on this process's caches and disk, so each process applies them to its own part.
+    /// Applies the last rewrites to the part of a plan that this process runs.
+    ///
+    /// One rewrite uses cached aggregates, and the other lets large aggregates spill to disk. They depend on this
+    /// process's caches and disk, so the server that plans the query cannot apply them for the others.
     ///
     /// # Errors
     /// Only if DataFusion rejects a rebuilt node, which would be a defect.
@@ -74,8 +80,10 @@ impl Attempt {
         self.store.fetched_bytes()
     }
 
-    /// Returns false if listing the store has failed, and the query uses an earlier listing instead. That listing may
-    /// name old versions of objects, which other servers may still have cached with rows that have since been erased.
+    /// Returns false if listing the store has failed, and the query uses an earlier listing instead.
+    ///
+    /// That listing may name old versions of objects, from before some rows were erased. Other servers may still have
+    /// these versions in their caches, and would return the erased rows if they were asked to read them.
     pub fn has_current_listings(&self) -> bool {
         self.store.gaps.trusts_caches()
     }

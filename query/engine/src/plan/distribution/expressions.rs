@@ -1,4 +1,8 @@
-//! Helps to serialise the expressions and functions of a physical plan that another process cannot look up by name.
+//! Helps to send a physical plan to another server.
+//!
+//! DataFusion can serialise only its own expressions, and sends a function as a name that the receiver looks up. That
+//! is not enough for metlog's own expressions, for functions that have no SQL name, or for wrapped functions, which
+//! have the name of the function inside. This module describes these, and rebuilds them.
 use crate::functions::short_circuit::{Logic, ShortCircuit};
 use crate::functions::{self, short_circuit::sealed::SealedParts};
 use crate::plan::workarounds::groups;
@@ -19,7 +23,9 @@ pub struct OwnExpression(Kind);
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Kind {
+    /// An `AND` or `OR` that ignores an operand's failure for the rows that another operand decides.
     ShortCircuit(Logic),
+    /// The partition column `dt` (0) or `hour` (1), computed from a timestamp.
     PartOf(usize),
 }
 
@@ -45,17 +51,19 @@ impl OwnExpression {
     }
 }
 
-/// Returns the functions that operators and DataFusion's optimiser put into plans. SQL either cannot call these by
-/// name, or gets a guarded version. The order is the same in all processes of one build, so an index identifies a
-/// function.
+/// Returns the functions that a plan may contain, but that the receiver cannot find by name.
+///
+/// SQL operators and DataFusion's optimiser put these functions into plans. Looking up such a name gives either
+/// nothing, or a version of the function with added checks. So a function is sent as its index in this list, whose
+/// order is the same in all processes of one build.
 pub fn unlisted_functions() -> &'static [Arc<ScalarUDF>] {
     static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> =
         LazyLock::new(|| [functions::of_operators(), SessionStateDefaults::default_scalar_functions()].concat());
     &FUNCTIONS
 }
 
-/// True if two functions are equal, apart from the bodies of sealed expressions. A sealed expression is one that is
-/// disguised as a function: see [`SealedParts`].
+/// True if two functions are equal. A *sealed* function is an expression that is disguised as a call, to hide it from
+/// the optimiser (see [`SealedParts`]). For two such functions, the hidden expressions are not compared.
 pub fn is_same_function(one: &ScalarUDF, other: &ScalarUDF) -> bool {
     match (SealedParts::from_function(one), SealedParts::from_function(other)) {
         (Some(one), Some(other)) => one.outline == other.outline && one.columns == other.columns,

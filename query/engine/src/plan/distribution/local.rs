@@ -1,4 +1,5 @@
-//! The last passes over a physical plan: the aggregate cache, and aggregation in buckets.
+//! The last rewrites, or *passes*, of a physical plan. One reuses the partial aggregates that earlier queries have
+//! cached. The other divides large aggregates into buckets, which can spill to disk.
 //!
 //! These passes depend on the caches and the disk of the process that runs the plan. In a distributed query, each
 //! server therefore applies them to its own part.
@@ -9,9 +10,10 @@ use crate::scan::store::Gaps;
 use datafusion::error::Result;
 use std::sync::Arc;
 
-/// The state of one attempt at a query that the last passes need.
+/// What the passes need to know about one run of a query.
 pub(crate) struct LocalPasses {
     pub(crate) aggregates: Arc<AggregateCache>,
+    /// What the query could not read from the store. Aggregates that lack rows are not cached.
     pub(crate) gaps: Gaps,
     pub(crate) threads: usize,
     pub(crate) uses_buckets: bool,

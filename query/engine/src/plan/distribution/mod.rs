@@ -65,11 +65,13 @@ pub trait Coordinator: Send + Sync {
     fn has_failed(&self) -> bool;
     /// Fails the attempt if another server lags so far behind that this server would do better alone.
     ///
-    /// A server lags if this server has finished its own share of a stage of the plan and still waits for that server's
-    /// share, and the stage has already taken `patience` longer than this server would have needed for all shares.
+    /// Each server computes a share of a stage of the plan. Say this server has finished its share, and still waits for
+    /// another's. From its own speed, it can estimate how long it would have needed for all shares. The other server
+    /// lags once the stage has taken `patience` longer than that.
     ///
-    /// Finishing a small or cached share early proves nothing. So a server is excused if it has read at least as many
-    /// bytes as this one has fetched from the store. With zero `patience`, no server is excused.
+    /// The estimate is too low if this server's share was small or cached. So the other server does not count as
+    /// lagging if it has read at least as many bytes as this one has fetched from the store. With zero `patience`, that
+    /// exception does not apply.
     fn fail_if_lagging(&self, patience: Duration);
     /// Returns what the distributed parts of the plans have read so far, on all servers.
     fn scanned(&self) -> Scanned;

@@ -87,8 +87,9 @@ pub(crate) fn separate_later_sorts(query: &mut Query) {
     }
 }
 
-/// Returns the aliases that `HAVING` or `QUALIFY` mentions in a place where an input column of the same name takes
-/// precedence. An example is the `n` of `sum(n) AS n … HAVING sum(n) > 1`.
+/// Returns the aliases whose name must mean the input column somewhere in `HAVING` or `QUALIFY`.
+///
+/// In `sum(n) AS n … HAVING sum(n) > 1`, the last `n` is the input column, but DataFusion may take it for the alias.
 pub(crate) fn hiding_inputs(select: &Select, state: &SessionState) -> Vec<String> {
     let clauses: Vec<Expr> = select.having.iter().chain(&select.qualify).map(without_subqueries).collect();
     let keys = match &select.group_by {
@@ -100,12 +101,15 @@ pub(crate) fn hiding_inputs(select: &Select, state: &SessionState) -> Vec<String
         let SelectItem::ExprWithAlias { expr: value, alias } = column else { return None };
         let names = [normalized(alias)];
         let is_name = |part: &Expr| matches!(part, Expr::Identifier(_)) && is_named_like(part, &names);
+        // True for a part of the clause in which names mean input columns. In a grouped query, that is an aggregate or
+        // an expression that is itself a grouping key or selected.
         let reads_inputs = |part: &Expr| match is_grouped {
             true => {
                 is_aggregate(part, state)
                     || keys.iter().chain(leading_columns(&select.projection)).any(|key| has_key(key, part))
             }
-            // The purpose of `QUALIFY` is to test a window function, so a window function's alias keeps its meaning.
+            // Without groups, the clause is `QUALIFY`, whose purpose is to test a window function. So the alias of a
+            // window function means the input only inside another window function.
             false => is_window(part) || find(value, is_window).is_none(),
         };
         let place = find(&clauses, |part| find(part, is_name).is_some() && reads_inputs(part));

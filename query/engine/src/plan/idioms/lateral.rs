@@ -74,6 +74,7 @@ fn view_as_join(view: &mut LateralView) -> Option<Join> {
     Some(Join { relation, global: false, join_operator })
 }
 
+/// Puts parentheses around each join with an `unnest` of columns, together with all tables before that join.
 fn enclose_joins(mut table: TableWithJoins) -> TableWithJoins {
     for join in take(&mut table.joins) {
         let is_enclosed = is_per_row(&join);
@@ -114,6 +115,7 @@ fn reads_columns(table: &TableFactor) -> bool {
     first_input == ControlFlow::Break(true)
 }
 
+/// Plans a parenthesised join that ends with an `unnest` of columns.
 #[derive(Debug)]
 pub(crate) struct UnnestPerRow;
 

@@ -62,6 +62,8 @@ fn subscripts(access: &mut AccessExpr) -> Vec<&mut Expr> {
     }
 }
 
+/// Removes the marks, and casts the unsigned operands to signed integers. Also casts a whole decimal that is added to
+/// or subtracted from a date.
 #[derive(Debug)]
 pub(crate) struct SignedOperands;
 

@@ -96,8 +96,8 @@ struct Keys {
 }
 
 impl Keys {
-    /// Collects the keys of a `SELECT`. Returns `None` if there are none, or if an outer join may make the first
-    /// table's copy of a key null.
+    /// Collects the keys of a `SELECT`. Returns `None` if there are none, or if a `RIGHT` or `FULL` join merges a key.
+    /// The first table's key may then be null, and so cannot stand for the merged key.
     fn from_select(select: &Select) -> Option<Keys> {
         let mut keys = Keys::default();
         let mut is_all_natural = select.from.len() == 1;

@@ -43,7 +43,8 @@ const KEEPING_TEXT: [&str; 6] = ["coalesce", "nvl", "nullif", "btrim", TO_KEY, F
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Origin {
-    /// Whether the value is a count or a sum, or is computed from one.
+    /// Whether the value is a count or a sum (`adds_up`), is computed from one (`grows`), or covers the query's whole
+    /// time range (`is_total`).
     pub(super) measure: Measure,
     /// True if the value depends on no column.
     is_constant: bool,
@@ -285,6 +286,7 @@ impl Lineage<'_> {
         origin.source.is_number_extreme &= !is_cast_to_text(expr);
         origin.source.is_number_extreme |=
             matches!(expr, Expr::ScalarFunction(call) if [TO_KEY, FROM_KEY].contains(&call.name()));
+        // Keep track of the field whose text this is, if the operation passes that text on or takes it out of a map.
         origin.text_of = match expr {
             Expr::ScalarFunction(call) if matches!(call.name(), "greatest" | "least") => {
                 self.in_text_order.extend(origin.ordered_as_text());
@@ -329,8 +331,8 @@ impl Lineage<'_> {
         let of_arguments = Origin::of_all(&arguments).measure;
         let adds_up = ADDING.contains(&name);
         let counts_rows = adds_up || COLLECTING.contains(&name);
-        // An aggregate such as `max` of a total for the whole time range is still that total. A sum or count of it is
-        // not.
+        // A *total* covers the query's whole time range rather than one time bucket, as `sum(n) over ()` does. An
+        // aggregate such as `max` of a total is still that total. A sum or count of it is not.
         let is_total = of_arguments.is_total && !counts_rows;
         let first = arguments.first().cloned().unwrap_or_default();
         let measure = Measure { grows: counts_rows || of_arguments.grows, adds_up, is_total };

@@ -26,7 +26,8 @@ pub(crate) struct Source {
     pub(crate) is_number_extreme: bool,
     /// True if the value is computed from the column `severity`.
     has_severity: bool,
-    /// True if the value counts or adds up rows, or reads a column other than the severity, a map or a list.
+    /// True if the value is known to be something other than a severity: it counts or adds up rows, or reads another
+    /// plain column such as `pid`. Maps and lists do not count, because their entries may hold severities.
     has_other: bool,
 }
 
@@ -84,9 +85,9 @@ impl Source {
         self.has_day && self.has_only_days
     }
 
-    /// True if a name such as `'error'` may stand for a severity's number when it is compared with this integer. False
-    /// for an integer that is known to be something else, such as `pid`. Numbers that the query itself supplies may be
-    /// severities.
+    /// True if this integer may be a severity, so that a name such as `'error'` in a comparison with it stands for that
+    /// severity's number. False for an integer that is known to be something else, such as `pid`. Numbers that the
+    /// query itself supplies may be severities.
     pub(crate) fn may_be_severity(self) -> bool {
         self.has_severity || !self.has_other
     }

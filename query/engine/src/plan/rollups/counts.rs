@@ -70,7 +70,7 @@ struct Count {
     /// All filters but the time range.
     filters: Vec<Expr>,
     groups: Vec<Expr>,
-    /// For each `count`, the condition of its `FILTER` clause, if any.
+    /// For each of the aggregate's `count` calls, the condition of its `FILTER` clause, if any.
     conditions: Vec<Option<Expr>>,
 }
 
@@ -86,6 +86,8 @@ impl Count {
         let groups = input.inline_all(&aggregate.group_expr)?;
         let is_range = |filter: &Expr| time_range::range(TIME, &Predicate::from_expr(filter)).is_some();
         let (ranges, filters): (Vec<Expr>, Vec<Expr>) = input.filters.iter().cloned().partition(is_range);
+        // The candidates are the catalog's row counts (`None`), and then each grouping of the tallies. The grouping
+        // `Tokens` counts a message once for each of its tokens, so it fits exactly the queries that unnest `tokens`.
         let is_enough = |grouping: &Option<Grouping>| {
             // The catalog's plain row counts include all loggers, so they are of no use to a user who may see only
             // some.
@@ -101,6 +103,8 @@ impl Count {
         Some(Count { original: aggregate.clone(), wanted, filters, groups, conditions })
     }
 
+    /// Builds the replacement for the aggregate. `counted` has two tables: the stored `counts`, and the `rest` of the
+    /// rows, which no stored count covers.
     fn rewrite(&self, counted: Counted, state: &SessionState, sources: &Sources) -> Option<LogicalPlan> {
         let permissions = Arc::new(sources.permissions().clone());
         let visible = |rows: Arc<dyn TableProvider>| {

@@ -86,7 +86,8 @@ fn stored(argument: &Expr, combine: Combine) -> Option<Expr> {
     {
         let key = key.as_literal()?.try_as_str()??;
         // A rollup combines each entry of `percentiles` in one fixed way, such as `upper_90` by its maximum, so only
-        // that aggregate can use the entry. Keys with `sent::PREFIX` are not percentiles.
+        // that aggregate can use the entry. The map also has entries that are not percentiles, with keys that start
+        // with `otlp.`. These are not read from a rollup.
         return (!key.starts_with(sent::PREFIX) && Combine::of_percentile(key) == combine).then(|| argument.clone());
     }
     let source = column_name(argument)?;

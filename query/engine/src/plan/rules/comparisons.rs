@@ -29,6 +29,8 @@ const EXACT_MAX: f64 = 9e19;
 
 /// Rewrites the outermost operation of an expression before type coercion. Returns true if anything changed.
 pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result<bool> {
+    // A comparison with a subquery's rows is handled here. For any other operation, find the operator by which a
+    // severity's name would be compared.
     let operator = match node {
         Expr::InSubquery(InSubquery { expr: value, subquery, .. })
         | Expr::SetComparison(SetComparison { expr: value, subquery, .. }) => {
@@ -74,8 +76,8 @@ pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
     Ok(has_changed)
 }
 
-/// True for an integer, or a decimal with few digits, such as `rank() + 1`. DataFusion would cast a text that is
-/// compared with such a value to the same type, which cannot hold every fraction.
+/// True for an integer, or a decimal with few digits, such as `rank() + 1`. Such a type is *coarse*: DataFusion would
+/// cast a text that is compared with the value to this type, which cannot hold every fraction.
 fn is_coarse(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|kind| kind.is_integer() || matches!(kind, DataType::Decimal128(..=21, ..=17)))
 }

@@ -1,5 +1,5 @@
-//! Makes `min` and `max` of a stored or computed text respect numbers, and keeps that [order] wherever the result is
-//! sorted or compared.
+//! Makes `min` and `max` of a text that may hold numbers use their [numeric order][order]. The same order is kept
+//! wherever the result is sorted or compared.
 //!
 //! So the `max` of `'9'` and `'10'` is `'10'`, and the group with that maximum comes first in `ORDER BY max(x) DESC`.
 //! Such a `min` or `max` is called an *extreme* here. The rewrites replace a text with its *key*, a form that sorts in

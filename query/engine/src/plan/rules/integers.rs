@@ -41,8 +41,8 @@ pub(super) fn check_overflow(expr: Expr, schema: &DFSchema) -> Result<Transforme
 
 /// Adds up 64-bit integers as decimals, and casts the sums back, which fails on overflow.
 ///
-/// This rewrite must run after those in `plan::workarounds`. They hide certain casts inside opaque function calls, and
-/// would hide the added cast from the optimiser too.
+/// This rewrite must run after those in `plan::workarounds`. They wrap some numeric casts in function calls that the
+/// optimiser cannot see through. If they ran later, they would wrap the cast that is added here too.
 pub(crate) fn widen_sums(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     replace_calls(node, widened, |mut sums| sums.remove(0))
 }

@@ -41,7 +41,9 @@ impl ExprPlanner for Arithmetic {
             Minus => integers::signed_difference(&raw.left, &raw.right, schema),
             _ => None,
         };
-        // Finding the type of a long sum for each of its terms would be slow, so the right operand decides.
+        // A date plus an interval must keep its hours. In a long sum, the left operand has all earlier terms, and
+        // finding its type at each `+` would be slow. So first check that the right operand is a date, a time or an
+        // interval.
         if matches!(raw.op, Plus | Minus) && raw.right.get_type(schema).is_ok_and(|kind| kind.is_temporal()) {
             times::keep_hours(&mut raw.left, &raw.right, schema);
             times::keep_hours(&mut raw.right, &raw.left, schema);

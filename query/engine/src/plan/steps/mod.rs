@@ -16,7 +16,8 @@
 //!
 //! Sharing can make a query fail. Say one use reads `sum(cast(v as int))` for the group `a`, and another reads only
 //! `count(*)` for the group `b`. The shared step computes both aggregates for both groups, so a bad `v` in `b` fails
-//! the cast although no use reads that sum. The query is then tried again with [`Sharing::UnlessAggregated`].
+//! the cast although no use reads that sum. The query is then tried again with [`Sharing::UnlessAggregated`], which
+//! gives each use its own copy of such a step.
 mod rows;
 mod table;
 

@@ -1,5 +1,6 @@
-//! Runs the plan of a shared `WITH` step once, and keeps the rows for all readers. Rows stay in the query's memory
-//! while there is room, and the rest go to a spill file.
+//! Runs a `WITH` query, or *step*, once, and keeps its rows for all the places that use it, the *readers*.
+//!
+//! Rows stay in the query's memory while there is room, and the rest go to a spill file.
 //!
 //! The plan runs only as far as the fastest reader has asked, so a limit still ends an endless step.
 use crate::output::batch_bytes;
@@ -57,9 +58,11 @@ type NextPart = Shared<BoxFuture<'static, Result<Option<Part>, Arc<DataFusionErr
 pub(super) struct Rows {
     plan: Plan,
     metrics: ExecutionPlanMetricsSet,
-    /// A part is added only once the previous one is complete, so only one future at a time uses `producer`.
+    /// The parts so far, in order. A part is added only once the previous one is complete, so only one future at a time
+    /// uses `producer`.
     parts: Mutex<Vec<NextPart>>,
     producer: Arc<tokio::sync::Mutex<Option<Producer>>>,
+    /// Set by the first [`StepExec`] that is created for these rows.
     has_reader: AtomicBool,
 }
 
@@ -159,7 +162,7 @@ pub(crate) struct StepExec {
 
 impl StepExec {
     /// Creates a reader with the columns in `schema`. A column that the step's plan lacks is filled with each row's
-    /// position.
+    /// position, by which a reader can sort to keep the step's order.
     pub(super) fn new(name: &str, rows: Arc<Rows>, schema: SchemaRef) -> StepExec {
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(schema),

@@ -56,7 +56,10 @@ pub(super) fn hide_from(plan: LogicalPlan, is_chosen: fn(&LogicalPlan) -> bool) 
     Ok(plan.rewrite_up_with_subqueries(hide_inputs)?.data)
 }
 
-/// True if a plan that was made with dependencies has not relied on any that may be false.
+/// True if a plan that was made without hiding the dependencies has not relied on any that may be false.
+///
+/// Aggregates and windows rely on them. They may be false for a grouping key that is a cast or a grouping set, and once
+/// they have passed through another aggregate or an `unnest`.
 pub(super) fn are_sound(plan: &LogicalPlan) -> bool {
     let distorts =
         |node: &LogicalPlan| matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Unnest(_)) && sees_any(node);

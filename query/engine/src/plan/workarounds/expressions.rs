@@ -42,8 +42,9 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         Expr::SimilarTo(like) => similar::to_regex_match(like, schema)?,
         // `x ^ x` would become 0, even if `x` is null.
         Expr::BinaryExpr(BinaryExpr { op: Operator::BitwiseXor, .. }) => seal(Seal::Operation, expr)?,
-        // DataFusion rewrites some literal patterns wrongly, and `regex::kept` protects the literals in the SQL from
-        // that. A constant expression becomes a literal only later, so it needs a seal instead.
+        // DataFusion rewrites some literal patterns wrongly. Patterns that are written as literals are protected
+        // elsewhere, by `regex::kept`. But a pattern such as `'a' || 'b'` becomes a literal only during simplification,
+        // so the match needs a seal instead.
         Expr::BinaryExpr(ref binary) if is_regex(binary.op) && is_computed_constant(&binary.right) => {
             seal(Seal::Operation, expr)?
         }
@@ -82,7 +83,8 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
             unify_zeros(call.params.partition_by.iter_mut().chain(order), schema)?;
             if let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun {
                 groups::correct(function, &call.params.args, call.params.distinct, schema);
-                // Even a frame that only grows may be computed backwards, and then has rows removed too.
+                // DataFusion loses precision when it removes rows from a sliding frame. A frame that only grows needs
+                // the correction too, because DataFusion may compute it backwards, as a frame that shrinks.
                 let frame = &call.params.window_frame;
                 let is_whole = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
                 if !call.params.distinct && !is_whole {

@@ -20,8 +20,8 @@ use datafusion_functions_aggregate_common::aggregate::groups_accumulator::prim_o
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Wraps `function` if its fast path is faulty. A window function needs this too, since the plan that spills may
-/// compute a window as groups.
+/// Wraps `function` if its fast path is faulty. A window function needs this too: if a query runs out of memory, it is
+/// planned again, and the window may then be computed with `GROUP BY`.
 pub(super) fn correct(function: &mut Arc<AggregateUDF>, arguments: &[Expr], is_distinct: bool, schema: &DFSchema) {
     let is_faulty = match function.name() {
         "corr" => true,
@@ -34,7 +34,8 @@ pub(super) fn correct(function: &mut Arc<AggregateUDF>, arguments: &[Expr], is_d
     }
 }
 
-/// Wraps the function of a sliding window without `DISTINCT`, if a [`Frame`] can compute the result.
+/// Wraps the function of a sliding window without `DISTINCT`, so that a [`Frame`] computes the result if it can.
+/// DataFusion's own code subtracts the rows that leave the frame, which loses precision.
 pub(super) fn correct_sliding(function: &mut Arc<AggregateUDF>, arguments: &[Expr], schema: &DFSchema) {
     let is_double = |argument: &Expr| matches!(argument.get_type(schema), Ok(DataType::Float64));
     if Frame::from_function(function.name()).is_some() && arguments.iter().all(is_double) {

@@ -15,7 +15,8 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn correct(plan: LogicalPlan, props: &ExecutionProps) -> Result<LogicalPlan> {
     let corrected = plan.rewrite_up_with_subqueries(|node| match node {
-        // A computed key is looked up by name, and the name would change when the key's columns are qualified later.
+        // DataFusion looks up a computed join key by its name, such as `pid + 1`. If the key's columns were qualified
+        // later, the name would become `a.pid + 1`, and the lookup would fail. So qualify them now.
         LogicalPlan::Join(mut join) => {
             for (left, right) in &mut join.on {
                 qualify(left, &join.left);
@@ -52,9 +53,9 @@ fn qualify(key: &mut Expr, input: &LogicalPlan) {
 /// Seals a sort key such as `length(payload) > 5`, and returns true if the key was sealed. [Sealing](Seal) disguises
 /// the key as one function call, whose parts DataFusion cannot see.
 ///
-/// DataFusion computes the value range of each part of a key. The range of a call, a `CASE`, a `TRY_CAST` or most
-/// operators has no type, so comparing such a range fails. DataFusion then denies that the rows it has just sorted are
-/// in order.
+/// To check that rows are sorted by a key, DataFusion computes the range of values of each part of the key. The range
+/// of a call, a `CASE`, a `TRY_CAST` or most operators has no type, so a comparison such as `> 5` fails on it.
+/// DataFusion then concludes that the rows it has just sorted are not in order, and rejects the plan.
 fn seal_sort_key(key: &mut Expr, schema: &DFSchema, props: &ExecutionProps) -> bool {
     use Operator::{And, Gt, GtEq, Lt, LtEq, Minus, Or, Plus};
     let has_range = |part: &Expr| match part {

@@ -92,7 +92,8 @@ fn cannot_sort(node: &LogicalPlan) -> bool {
 }
 
 /// True for a sort by an aliased column whose input has the name of another selected column. The user may have meant
-/// that other column.
+/// that other column. For example, DataFusion plans `SELECT x::date AS day, max(x) AS x … ORDER BY x` as a sort by
+/// `day`.
 fn may_mistake_alias(node: &LogicalPlan) -> bool {
     let LogicalPlan::Sort(sort) = node else { return false };
     let selected = match sort.input.as_ref() {

@@ -1,8 +1,9 @@
-//! Answers counting queries for busy hours without reading the hours' objects. The counts come from the catalog's row
-//! totals or from stored [tallies](tally).
+//! Answers counting queries for busy hours from stored counts, without reading the hours' objects.
 //!
-//! An hour is *busy* if it has many objects. A *tally* is a stored object with the counts of an hour's or a day's
-//! messages, grouped by columns such as the logger. An hour is *sealed* once the catalog names all its objects.
+//! An hour is *busy* if it has many objects. The *catalog*, which is the warehouse's record of its objects, has the
+//! number of rows of such an hour. For counts by columns such as the logger, there are [*tallies*](tally): stored
+//! objects with the grouped counts of an hour's or a day's messages. An hour is *sealed* once the catalog names all its
+//! objects.
 //!
 //! For example, a count from 10:30 to 13:00 takes the stored counts of hours 11 and 12, and reads only the objects of
 //! hour 10 for which no stored count fits.
@@ -47,8 +48,8 @@ pub(crate) struct Wanted {
     pub(crate) table: Table,
     pub(crate) pruning: Pruning,
     pub(crate) times: Times,
-    /// The tally grouping that has every column that the query groups or filters by. `None` if the query only
-    /// distinguishes hours.
+    /// Which tally to use: a tally is grouped by a fixed set of columns, and this set has every column that the query
+    /// groups or filters by. `None` if the query only distinguishes hours.
     pub(crate) grouping: Option<Grouping>,
 }
 
@@ -67,6 +68,8 @@ impl Wanted {
         }
     }
 
+    /// Takes counts from tallies. A tally is used only if all its hours lie wholly within the time range, no tally
+    /// chosen before covers any of them, and the query has not found the tally unreadable.
     fn find_in_tallies(&self, sources: &Arc<Sources>, busy: &BusyHours, grouping: Grouping) -> Option<Counted> {
         let mut counted = BTreeSet::new();
         let mut objects = Vec::new();

@@ -1,5 +1,8 @@
-//! Finds the keys of `fields` that a query reads, so that listeners need not send the other entries. For example,
-//! `select fields['app'] from messages` reads only the key `app`, whereas `select fields from messages` needs all keys.
+//! Finds the keys that a query reads from the map column `fields`.
+//!
+//! Rows that are not stored yet are fetched from the processes that received them, which can then leave out all other
+//! entries of the map. For example, `select fields['app'] from messages` reads only the key `app`, whereas `select
+//! fields from messages` needs all keys.
 use crate::scan::predicate::Subject;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -17,6 +20,7 @@ pub(crate) fn of_plan(plan: &LogicalPlan) -> Option<BTreeSet<String>> {
 /// Adds the keys that `node` and the nodes below read to `keys`. Returns whether the node's output has the `fields`
 /// column under that name, or `None` if the whole map may be needed.
 fn passes_on_maps(node: &LogicalPlan, keys: &mut BTreeSet<String>) -> Option<bool> {
+    // `is_known` stays true while every use of `fields` names a key, or only passes the column on to the node above.
     let mut is_known = true;
     node.walk_subqueries(|subquery| {
         is_known &= passes_on_maps(subquery, keys) == Some(false);
@@ -43,7 +47,8 @@ fn passes_on_maps(node: &LogicalPlan, keys: &mut BTreeSet<String>) -> Option<boo
         LogicalPlan::Projection(_) => Some(is_projected),
         LogicalPlan::Aggregate(_) => Some(false),
         LogicalPlan::Filter(_) | LogicalPlan::Sort(_) | LogicalPlan::Limit(_) => Some(true),
-        // An alias renames the second of two columns with one name.
+        // If two columns have the same name, an alias renames the second. Uses of a renamed map would not be
+        // recognised, so all keys are needed unless the output still has a column `fields`.
         LogicalPlan::SubqueryAlias(_) => node.schema().has_column_with_unqualified_name(FIELDS).then_some(true),
         _ => None,
     }

@@ -1,7 +1,10 @@
 //! Gives plans access to *hot* rows, which are not stored in the warehouse yet.
 //!
-//! A plan reads through a [`HotSnapshot`], which hides whether the rows are in this process or are fetched from the
-//! server. The listener keeps hot rows in its journal, whose files are called *segments*, and usually in memory too.
+//! Hot rows are held by the *listener*, the process that received them. The listener keeps them on disk in its journal,
+//! whose numbered files are called *segments*, and usually in memory too.
+//!
+//! A plan reads through a [`HotSnapshot`], which hides whether the listener is in this process, or the query runs in a
+//! separate worker process and must fetch the rows from the server that started the worker.
 pub(crate) mod external;
 pub(crate) mod keys;
 pub(crate) mod plan;
@@ -33,11 +36,11 @@ pub(crate) trait Source: Send + Sync {
 pub(crate) trait HotSnapshot: Send + Sync {
     /// The listener that these rows belong to.
     fn listener(&self) -> &str;
-    /// The snapshot has all of the listener's rows from this segment on. A query must skip the listener's objects from
-    /// this segment on, to avoid reading rows twice.
+    /// The number of the oldest segment in the snapshot. The snapshot has all of the listener's rows from this segment
+    /// on, so a query must skip any stored objects of these segments, or it would read their rows twice.
     fn first_segment(&self) -> u64;
-    /// Describes the input that the listener has yet to read, if any. This is the value of [`Hot::backlog`] just before
-    /// the snapshot was taken.
+    /// Describes the input that the listener had yet to read just before the snapshot was taken, such as the rest of a
+    /// log file. If there is any, the query's result is partial.
     fn backlog(&self) -> Option<&str>;
     /// The number of batches that a table has in memory.
     fn batches(&self, table: Table) -> usize;
@@ -46,7 +49,8 @@ pub(crate) trait HotSnapshot: Send + Sync {
     fn cold(&self) -> usize;
     /// Returns the next in-memory rows that match `request`.
     fn rows(&self, request: Request) -> BoxFuture<'_, Result<HotReply, ArrowError>>;
-    /// Decodes all rows of a cold segment. The batches may be in the compact form, in which rows share common fields.
+    /// Decodes all rows of the cold segment with index `cold`. The batches may be in the *compact* form, which stores
+    /// the fields that many rows share only once.
     fn decode(&self, cold: usize) -> BoxFuture<'_, Result<TableRows, ArrowError>>;
 }
 

@@ -1,8 +1,12 @@
-//! Plans and runs the scan of *hot* rows, which this listener has not stored in the warehouse yet.
+//! Plans and runs the scan of *hot* rows, which the listener, the process that receives rows, has not stored in the
+//! warehouse yet.
 //!
-//! Rows in memory are filtered by the process that holds them, and arrive in several replies. A *cold segment* is a
-//! file of the journal whose rows are no longer in memory, and is decoded on demand. If memory allows, all tables and
-//! scans of the query share the decoded rows.
+//! The listener writes hot rows to disk, in files called *segments*, and usually keeps them in memory too. Rows in
+//! memory are filtered by the listener, and arrive in several replies. A segment whose rows are no longer in memory is
+//! *cold*, and is decoded on demand.
+//!
+//! A segment has the rows of all tables, and is decoded whole. So if memory allows, the first scan that decodes a
+//! segment keeps the rows for the query's other scans.
 use crate::error::HotError;
 use crate::memory::batches::measured;
 use crate::scan::hot::{HotReply, HotSnapshot, Place, Request};
@@ -32,7 +36,8 @@ pub(crate) struct HotView {
     pub(crate) snapshot: Arc<dyn HotSnapshot>,
     /// The keys of `fields` that the query reads, or `None` if the query may need all keys.
     keys: Option<BTreeSet<String>>,
-    /// How many scans of a table have been planned.
+    /// How many scans of each table have been planned. A cold segment's decoded rows are dropped once that many scans
+    /// have read them.
     planned: Mutex<HashMap<Table, usize>>,
     /// One entry for each cold segment. The lock is held while the segment is decoded, so that scans do not decode it
     /// concurrently.
@@ -181,8 +186,8 @@ fn split(first: Option<Place>, end: usize, cold: usize, parts_max: usize) -> Vec
     (0..parts).map(part).collect()
 }
 
-/// Maps the columns that a scan outputs to the columns that must be read. The partition columns are derived from the
-/// time.
+/// Maps the columns that a scan outputs to the columns that must be read. The *partition columns*, `dt` and `hour`, are
+/// not in the hot rows, and are derived from the time.
 #[derive(Debug)]
 pub(crate) struct Columns {
     table: Table,

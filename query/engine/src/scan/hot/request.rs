@@ -1,8 +1,8 @@
-//! A worker's request for *hot* rows, which the listener has not stored yet, and the code with which the server
-//! answers.
+//! A request for *hot* rows, which have been received but not stored yet, and the code that answers it.
 //!
-//! The server copies only the wanted columns of the matching rows. A reply is limited in size and time, and says where
-//! the next request continues.
+//! A query usually runs in a worker process, while the hot rows are in the memory of the server that started the
+//! worker. The server copies only the wanted columns of the matching rows. A reply is limited in size and time, and
+//! says where the next request continues.
 use super::missing;
 use crate::output::batch_bytes;
 use arrow::array::{BooleanArray, RecordBatch};
@@ -37,6 +37,7 @@ pub(crate) struct Request {
     pub(crate) table: String,
     /// Indices into the table's columns.
     pub(crate) columns: Vec<usize>,
+    /// The conditions that the rows must meet, and the keys of `fields` that are wanted.
     #[serde(rename = "narrowing")]
     pub(crate) pushdown: Pushdown,
     pub(crate) from: Place,
@@ -78,6 +79,7 @@ impl Request {
                 let rows =
                     filter_record_batch(&slice.project(&self.columns)?, &BooleanArray::new(matches.clone(), None))?;
                 let rows = Request::first_rows(&rows.slice(0, count.min(rows_left)), &compiled)?;
+                // If not all matches fit in the reply, the next request continues at the first match that was left out.
                 searched = matches.set_indices().nth(rows.num_rows()).unwrap_or(searched);
                 rows_left -= rows.num_rows();
                 bytes_left = bytes_left.saturating_sub(batch_bytes(&rows));

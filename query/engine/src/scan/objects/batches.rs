@@ -72,6 +72,7 @@ fn last_time(scan: &ObjectScan, object: &Object, time: &str) -> Option<i64> {
 pub(super) struct Queue {
     pieces: Mutex<Box<dyn Iterator<Item = Piece> + Send>>,
     count: AtomicUsize,
+    /// Detects a partition that is executed again after the queue has been used up.
     pub(super) started: Started,
 }
 
@@ -85,7 +86,8 @@ impl Queue {
         let before_last: usize = scan.objects()[..last].iter().map(count_pieces).sum();
         let mut order = Vec::from_iter(0..scan.objects().len());
         if let Some(time) = scan.reading.newest_first_by {
-            // An object with an unknown latest time is usually small, and so among the newest of the hour.
+            // Sort by hour, and then by latest time. An object whose latest time is unknown is usually small, which
+            // suggests that it is too new to have been merged. So such objects count as the newest of their hour.
             let place =
                 |object: &Object| (object.path.partition.hour(), last_time(&scan, object, time).unwrap_or(i64::MAX));
             order.sort_by_cached_key(|at| place(&scan.objects()[*at]));
@@ -209,6 +211,8 @@ impl ObjectBatches {
     fn open(&self, piece: Piece) -> OpenPiece {
         let object = Arc::clone(&piece.object);
         let size = piece.object.meta.size;
+        // Estimate the memory that the piece holds while it waits. Normally that is the end of the object, which is
+        // fetched to get the footer. A search that keeps columns in memory may hold as much as the whole piece.
         let holds_columns = self.search.as_ref().is_some_and(|search| search.holds_columns());
         let bytes = if holds_columns { size } else { piece.open.tail_bytes() }.min(PIECE_BYTES);
         let rows = match (&self.partition.scan.reading.series, &self.search) {

@@ -13,7 +13,10 @@ use std::sync::Arc;
 
 /// Counts the bytes that were read from objects and search indexes.
 pub(crate) const BYTES_SCANNED: &str = "bytes_scanned";
-/// Counts the row groups that a search skipped whole. A section of a search index counts as a row group.
+/// Counts the row groups that a search skipped whole.
+///
+/// A *search* tests conditions on an object's search index and pages before rows are decoded. The index has a *section*
+/// for each range of rows, and a section counts as a row group.
 pub(crate) const GROUPS_PRUNED: &str = "row_groups_pruned_search";
 /// Counts the row groups, or sections of an index, that a search answered without DataFusion's reader.
 pub(crate) const GROUPS_SEARCHED: &str = "row_groups_matched_search";
@@ -26,7 +29,7 @@ pub(super) const ROWS_PRUNED_VALUES: &str = "rows_pruned_search_values";
 /// Counts the rows that tallies produced. A *tally* has one row, with a count, for each group of stored rows that the
 /// query cannot tell apart.
 pub(super) const TALLIED_GROUPS: &str = "tallied_groups";
-/// Counts the row groups that were answered from stored tallies.
+/// Counts the row groups that were answered from tallies that are stored in the search index.
 pub(super) const STORED_TALLIES: &str = "stored_tallies";
 
 /// The metrics of finished objects are summed by name once there are more than this many.

@@ -66,9 +66,11 @@ const NAMED_MAX: usize = 1_000;
 /// A stored object, shared between the listing and the scans.
 pub(crate) type Object = Arc<metlog_catalog::Object>;
 
-/// Returns an object's summary or rollup as an `Object` with the same partition and name. Both are small objects that
-/// some queries can read in place of the object itself. Returns `None` if there is no `summary`, or if the query has
-/// found the summary unreadable.
+/// Returns the stored file `summary` as an `Object` with the partition and name of the `object` that it summarises.
+///
+/// A summary is a small object that some queries can read in place of the object itself, such as a list of its series,
+/// or a *rollup* with its totals by minute. Returns `None` if there is no `summary`, or if the query has found the
+/// summary unreadable.
 pub(crate) fn summary_of(object: &Object, summary: Option<&ObjectMeta>, gaps: &Gaps) -> Option<Object> {
     let meta = summary.filter(|meta| gaps.sides.allows(&meta.location))?.clone();
     Some(Arc::new(metlog_catalog::Object { path: object.path.clone(), meta, sides: Vec::new(), is_summary: true }))
@@ -109,9 +111,10 @@ pub(crate) struct Reading {
     pub(crate) latest_times: Arc<BTreeMap<ObjectPath, i64>>,
     /// True if the query has a join, whose keys may narrow the scan.
     pub(crate) has_join: bool,
-    /// Set if one output row may stand for several stored rows; see [`search::tally`].
+    /// Set if one output row may stand for several stored rows. Says which output columns then hold the count and the
+    /// other totals of these rows; see [`search::tally`].
     pub(crate) totals: Option<Totals>,
-    /// The filter of a series scan, which runs outside any SQL query.
+    /// Set if the scan reads chosen time series for a chart, without an SQL query. Says which series and times.
     pub(crate) series: Option<Arc<series::SeriesFilter>>,
 }
 
@@ -121,11 +124,14 @@ pub(crate) struct ObjectScan {
     /// The columns, filter and limit. The configuration's list of files is empty, because the objects are in `listed`.
     config: FileScanConfig,
     /// Filters that the scan applies itself, expressed on the table's columns. These are filters on maps, which
-    /// DataFusion's reader does not accept, and filters that can fail. A join's dynamic filter is replaced when the
-    /// scan starts; see [`join_keys`].
+    /// DataFusion's reader does not accept, and filters that can fail.
+    ///
+    /// There may also be *dynamic filters*, which a join or a sort fills in while the query runs. When the scan starts,
+    /// a join's filter is replaced by a list of the keys that the join has found; see [`join_keys`].
     conditions: Vec<Arc<dyn PhysicalExpr>>,
     reading: Reading,
     store: Arc<QueryStore>,
+    /// The objects of the scan as it was planned. Scans that are split off for some of the objects keep the whole list.
     listed: Arc<[Object]>,
     /// The range of `listed` that this scan reads.
     share: Range<usize>,

@@ -32,16 +32,17 @@ use tokio::sync::OnceCell;
 /// The state that all pieces in one partition of a scan share.
 pub(super) struct Partition {
     pub(super) scan: ObjectScan,
-    /// DataFusion requires a store, although all reads go through [`ReaderFactory`].
+    /// Unused: DataFusion requires a store, although all reads go through [`ReaderFactory`].
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) batch_rows: usize,
-    /// `None` in a scan that is not part of an SQL query.
+    /// Lowers `batch_rows` for objects with large rows. `None` in a scan that is not part of an SQL query.
     pub(super) batch_size: Option<Arc<BatchSize>>,
     /// Limits the bytes that the partition has fetched but not yet decoded.
     pub(super) allowance: Allowance,
 }
 
-/// The row groups, or sections of the search index, that start in a byte range of an object.
+/// The row groups that start in a byte range of an object. If the object has a separate search index, a search reads
+/// the index's *sections*, or ranges of rows, that are assigned to the byte range instead.
 pub(super) struct Piece {
     pub(super) object: Object,
     pub(super) open: Arc<OpenObject>,

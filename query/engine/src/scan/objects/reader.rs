@@ -56,8 +56,9 @@ pub(crate) struct OpenObject {
     tail: OnceCell<Bytes>,
     /// Set when the tail is fetched, or when the footer is found in the cache.
     checksums: OnceLock<Arc<Checksums>>,
-    /// The footer that one of the readers has loaded. The other readers reuse that footer even if the query bypasses
-    /// the footer cache, as it does after falling back on an old listing. The mutex is held during the load.
+    /// The footer that one of the readers has loaded, for the other readers to reuse. The footer cache alone is not
+    /// enough, because a query bypasses that cache after the store has failed and the query has fallen back on an old
+    /// listing. The mutex is held during the load.
     loaded: Mutex<Weak<ParquetMetaData>>,
 }
 
@@ -91,8 +92,9 @@ impl OpenObject {
     /// objects that it replaces would be. Otherwise a search would make a request for each column of each row group.
     pub(super) fn for_scan(store: Arc<QueryStore>, object: &Object) -> Arc<OpenObject> {
         let size = object.meta.size;
-        // Check the directory in the object's path instead of the object's table. A daily object of summaries has the
-        // same table, but a separate directory, and is not to be fetched whole.
+        // Only daily objects with the rows of messages or spans are fetched whole, not those with summaries of such
+        // rows. Both kinds name the same table, but they are in different directories, so check the directory in the
+        // path.
         let is_of =
             |table: Table| object.meta.location.parts().rev().nth(2).is_some_and(|it| it.as_ref() == table.name());
         let is_by_time = is_of(Table::Messages) || is_of(Table::Spans);

@@ -1,7 +1,8 @@
 //! Takes a scan apart so that a *share*, the same scan over only some of the objects, can be sent to another server,
 //! and rebuilds the scan on that server.
 //!
-//! The receiver does not list the store, but reads exactly the object versions that are in the sender's snapshot.
+//! The receiver does not list the store, but reads exactly the object versions that the sender has listed. So all
+//! servers of a query agree on the rows, even while objects are being merged.
 use super::join_keys::is_dynamic;
 use super::{OPEN_BYTES, Object, ObjectScan, Reading, TimeBounds, count_pieces};
 use crate::scan::predicate::terms::Clause;
@@ -51,7 +52,8 @@ pub struct ScanParts {
     pub conditions: Vec<Expression>,
 }
 
-/// A scan's objects, and how they are read. Only a process of the same build understands the serialised form.
+/// A scan's objects, and how they are read: the fields from `limit` on are those of [`Reading`]. Only a process of the
+/// same build understands the serialised form.
 #[derive(Serialize, Deserialize)]
 pub struct ScanOutline {
     objects: Vec<SentObject>,
@@ -65,6 +67,7 @@ pub struct ScanOutline {
     newest_rows: usize,
 }
 
+/// An object in serialisable form. The first four fields are its [`ObjectPath`].
 #[derive(Serialize, Deserialize)]
 struct SentObject {
     table: String,
@@ -72,6 +75,7 @@ struct SentObject {
     listener: String,
     segment: u64,
     version: Version,
+    /// The objects that are stored beside this one, such as its search index, each with the name of its kind.
     sides: Vec<(String, Version)>,
     is_summary: bool,
     latest_time: Option<i64>,

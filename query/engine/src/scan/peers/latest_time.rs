@@ -1,5 +1,8 @@
-//! Finds the latest time that a query asks for, so that a *peer* (another listener) need not be contacted if its
-//! unstored rows are all newer.
+//! Finds the latest time that a query asks for.
+//!
+//! A query fetches the rows that are not stored yet from *peers*, the other servers that receive rows. A peer whose
+//! unstored rows are all newer than this time need not be contacted. For example, a query about yesterday usually
+//! contacts none.
 use crate::scan::partition::{Hours, Pruning};
 use crate::scan::time_range::Times;
 use crate::walk::WalkPlan;
@@ -30,7 +33,8 @@ fn latest_of_scan(scan: &TableScan, state: &dyn Session) -> Result<i64> {
     let schema = scan.source.schema();
     let name = scan.table_name.table();
     if schema.column_with_name(TIME).is_none() {
-        // Without this time column, a table that peers supply needs all peers, and any other table needs none.
+        // No filter can bound the time of a table without this column. If peers have rows of the table, all peers are
+        // needed (`i64::MAX`). Otherwise none is (`i64::MIN`).
         return Ok(if name == super::SENDERS || Table::from_name(name).is_some() { i64::MAX } else { i64::MIN });
     }
     let filters = unnormalize_cols(scan.filters.iter().cloned());

@@ -1,9 +1,11 @@
-//! Reads the unstored rows of other listeners, called *peers*.
+//! Reads the rows that other servers, called *peers*, have received but not stored yet.
 //!
-//! **Invariant.** A query takes every peer's snapshot before listing the store. For each peer that responded, the query
-//! hides exactly those objects of the peer whose rows the snapshot has. These are the objects of the snapshot's first
-//! segment (a file of the peer's journal) and of later segments. Nothing is hidden for a peer without a snapshot, so
-//! all of that peer's stored rows are read.
+//! A peer appends rows to numbered files, called *segments*, and later stores each segment as objects. A peer's
+//! *snapshot* fixes the rows that a query gets from that peer: all rows from some segment on.
+//!
+//! **Invariant.** A query takes every peer's snapshot before listing the store. If a snapshot starts at segment 7, the
+//! query hides that peer's objects of segment 7 and later, so that no row is read twice. Nothing is hidden for a peer
+//! without a snapshot, so all of that peer's stored rows are read.
 mod latest_time;
 pub(crate) mod newest;
 pub(crate) mod plan;

@@ -1,5 +1,5 @@
-//! Asks *peers*, the other listeners, only for their newest rows, and asks for the rest only if the newest turn out to
-//! be too few.
+//! Asks *peers*, the other servers that hold rows which are not stored yet, only for their newest rows. The rest is
+//! requested only if the newest turn out to be too few.
 //!
 //! Suppose that a query wants the `n` newest rows, so each peer sends its `n` newest. A peer applies only some of the
 //! query's conditions, so the query may discard some of these rows, and then need rows that a peer has held back.
@@ -57,7 +57,9 @@ impl PeerPortion {
     pub(crate) fn rest(&self, kept: &[i64]) -> Option<PeerPortion> {
         let Portion::Newest(limit) = self.portion else { return None };
         let received = self.received.lock();
+        // If fewer rows than the limit have arrived in all, no peer has held any back.
         let Reverse(newest_held_back) = *received.peek().filter(|_| received.len() == limit.rows)?;
+        // Once the sort has enough rows, only rows newer than its oldest can change the result.
         let since = kept.iter().copied().min().filter(|_| kept.len() >= limit.rows).unwrap_or(i64::MIN);
         let rest = PeerPortion { portion: Portion::Rest(limit), since, ..PeerPortion::new(self.time_column, limit) };
         (since < newest_held_back).then_some(rest)

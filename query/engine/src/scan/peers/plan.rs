@@ -1,5 +1,7 @@
-//! Plans and runs the scan of the rows that *peers*, the other listeners, have not stored yet. A peer that fails during
-//! the scan is recorded as a *gap*, which fails a *strict* query and makes any other query's result partial.
+//! Plans and runs the scan of the rows that other servers, called *peers*, have received but not stored yet.
+//!
+//! A peer that fails during the scan is recorded as a *gap*. A gap marks the result as partial, or fails the query if
+//! the query is *strict*, which means that it allows no partial result.
 use super::newest::PeerPortion;
 use super::{Coverage, PeerRows, PeerSnapshot, Piece, Portion, Selection};
 use crate::error::HotError;
@@ -25,6 +27,7 @@ use std::sync::Arc;
 
 /// One query's view of the peers' rows.
 pub(crate) struct PeerView {
+    /// Which peers have responded, and which tables they have rows of.
     pub(crate) coverage: Coverage,
     rows: Arc<dyn PeerRows>,
     gaps: Gaps,
@@ -63,7 +66,9 @@ impl PeerView {
             return Ok(None);
         }
         let columns = Arc::new(Columns::new(table, schema, projection)?);
-        // A range of times is sent as `times`, and need not be repeated as a filter.
+        // The predicates are sent in two forms: as `filters` in the filter language, which every release understands,
+        // and as a *pushdown*, a more precise form for newer releases. A range of times is sent as `times`, and need
+        // not be repeated in `filters`.
         let others = predicates.iter().filter(|it| time_range::range(table.definition().time, it).is_none());
         let (first, last) = times.range().unwrap_or((i64::MIN, i64::MAX));
         let first = portion.as_ref().map_or(first, |portion| first.max(portion.since));

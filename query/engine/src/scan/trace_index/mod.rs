@@ -1,9 +1,10 @@
 //! Finds the objects of `spans` that contain a trace, by looking in the trace index. This avoids listing the table and
 //! reading unrelated objects.
 //!
-//! The index consists of Parquet objects whose rows are sorted by trace id. Each row names an hour and a *segment*, the
-//! file of a listener's journal that the spans came from, and the catalog knows which object holds these spans now. If
-//! the index is unusable, the query scans all spans instead.
+//! The index consists of Parquet objects whose rows are sorted by trace id. A *listener*, a process that receives
+//! spans, stores them in numbered batches called *segments*. Each index row says in which hour and segment a trace has
+//! spans. The objects of segments are later merged, so the *catalog*, the warehouse's record of its objects, is then
+//! asked which object holds these spans now. If the index is unusable, the query scans all spans instead.
 //!
 //! Each listener writes index objects of its own. These may later be merged into *shards*, each of which has the
 //! entries of many listeners for a part of the trace ids. Merging goes on during lookups, so a lookup checks its
@@ -106,6 +107,7 @@ impl Warehouse {
         let mut previous = None;
         let mut attempts = 0;
         loop {
+            // `demands` says which index objects should exist according to the catalog.
             let demands = self.index_demands().await;
             let mut listed = self.indexes().await?;
             if listed.is_empty() && !demands.as_ref().is_ok_and(|demands| demands.segments.has_shards()) {
@@ -157,8 +159,9 @@ impl Warehouse {
     /// Finds the objects that now hold the rows of `originals`. `originals` are the objects as the listeners wrote
     /// them.
     ///
-    /// The catalog's *epoch* changes when rows are moved from the unknown partition to their hours. `epoch` is the one
-    /// in which the index was listed, and the call fails if the wanted rows may have been moved since.
+    /// Imported rows may at first be stored in the *unknown partition*, whose objects mix many hours, and be moved to
+    /// the directories of their hours later. Each such move changes a counter in the catalog, the *epoch*. `epoch` is
+    /// the one in which the index was listed, and the call fails if the wanted rows may have been moved since.
     async fn locate_within(&self, epoch: u64, originals: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
         let may_move = originals.iter().any(|path| path.partition == Partition::Unknown);
         let objects = self.locate(originals).await?;

@@ -1,7 +1,8 @@
 //! Caches recent counts of the calls between services.
 //!
-//! Counting calls needs whole traces, so the counts of single objects cannot be cached and added up. But a page that
-//! reloads usually asks about the same spans again, and a cheap query can detect that.
+//! A call's two spans may be stored in different objects, so counts cannot be cached per object and added up. Only
+//! whole results are cached. A page that reloads asks for a slightly later time range, but often about the same spans.
+//! So the key is not the range, but a fingerprint of the spans in it, which a cheap query computes.
 use super::services::Dependency;
 use crate::permissions::Permissions;
 use metlog_catalog::Lru;

@@ -2,8 +2,11 @@
 //!
 //! A large trace does not fit into the result of one query. Its spans are read in *pages*, each of which is a range of
 //! start times. The rows are collected in a [`Found`], which reserves memory for them and for the response that is
-//! built from them. A load that needs several reads first waits for its *turn* (`take_turn`): only one such load runs
-//! at a time, since two could each take half of the memory and then wait for the other's half.
+//! built from them.
+//!
+//! Two loads that reserve page by page could each take half of the server's memory for results, and then wait for the
+//! other's half. So a load that needs several reads first takes a lock, with `take_turn`, and only one such load runs
+//! at a time.
 use super::{Columns, SPANS_A_PAGE, SPANS_MAX, SpanScan, Traces, sql, text};
 use crate::error::{Error, ErrorKind};
 use crate::memory::results::ResultMemory;

@@ -1,8 +1,8 @@
 //! Reads traces from the `spans` table: lookup by id, search, and aggregates.
 //!
-//! All queries run in the pool of query worker processes, with the caller's permissions. Spans are read in pages of
-//! [`SPANS_A_PAGE`], up to [`SPANS_MAX`] spans in total. The memory for building a response from the spans is reserved
-//! in the server's budget for as long as the caller keeps the [`Found`].
+//! All queries run in the server's pool of worker processes, with the caller's permissions. Spans are read in pages of
+//! [`SPANS_A_PAGE`], up to [`SPANS_MAX`] spans in total. The loaded spans are returned in a [`Found`]. Until the caller
+//! drops that value, it keeps enough of the server's memory reserved to build a response from the spans.
 //!
 //! A read is *partial* if it may lack rows because part of the store could not be read.
 mod known_calls;
@@ -95,8 +95,8 @@ type Reporter = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Reads the traces that one user may see.
 ///
-/// Every read passes through `Traces::accept`. A partial read is an error, unless a reporter has been set with
-/// [`Traces::reporting`].
+/// A partial read is an error, unless the caller has chosen to accept such reads, for example with
+/// [`Traces::reporting`]. Every read passes through `Traces::accept`, which enforces that.
 #[derive(Clone)]
 pub struct Traces {
     rows: Arc<dyn SpanSource>,

@@ -70,6 +70,7 @@ impl Outline {
     /// Applies `adjustments`, such as the correction of clock skew, to the trace. Two spans count as duplicates if all
     /// the fields that an outline has are equal.
     pub fn adjust(&mut self, adjustments: Adjustments) {
+        // Remove duplicates first, and record the remaining spans' ids before another adjustment can change them.
         self.shorten(|trace| Adjustments { duplicates: adjustments.duplicates, ..Adjustments::NONE }.apply(trace));
         Adjustments { duplicates: false, ..adjustments }.apply(&mut self.trace);
     }

@@ -13,17 +13,19 @@ use crate::trace::TraceId;
 use metlog_runtime::boxed;
 use std::collections::BTreeMap;
 
-/// Slightly below 0.95, so that rounding errors in the sums cannot decide a rank that falls exactly between two bins.
+/// The percentile is in the first bin at which the summed weights reach this share of the total. The share is slightly
+/// below 0.95, so that a sum of exactly 95 % is not missed because of a rounding error.
 const P95: f64 = 0.95 - 1e-10;
 
 /// The matches in one bucket of time.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Bucket {
-    /// The number of stored matches, not weighted by sampling.
+    /// The number of stored matches, without any correction for sampling.
     pub count: u64,
     /// How many of the matches have an error.
     pub errors: u64,
-    /// The 95th percentile of the durations in nanoseconds, accurate to about 10 %. Spans are weighted by sampling.
+    /// The 95th percentile of the durations in nanoseconds, accurate to about 10 %. A span that was sampled with a
+    /// probability of 0.1 counts ten times.
     pub p95: Option<f64>,
 }
 
@@ -99,8 +101,12 @@ fn spans_sql(search: &Search, bucket: &str) -> String {
     )
 }
 
-/// Returns the SQL for one pass. The query yields a row for each [`Bin`] of the matching traces, and a row with a null
-/// time for each top-ranked trace up to the end of the requested page.
+/// Returns the SQL for one pass of a search that limits the duration of traces. `summaries` is the query for the
+/// traces' times and counts, and `of_pass` is the condition that selects the pass's traces.
+///
+/// The query yields two kinds of rows, so that the traces are read only once. For the chart, there is a row for each
+/// [`Bin`] of the matching traces. For the list of results, there is a row with a null `at` for each of the first
+/// traces in sort order, up to the end of the requested page.
 fn traces_sql(search: &Search, bucket: &str, summaries: &str, of_pass: &str) -> String {
     let traces = format!(
         "select trace_id, {} as rank, min(first_match) as timestamp, {DURATION} as nanos, \

@@ -97,6 +97,8 @@ impl RedQuery {
             ),
             None => ("0", "cast(null as double)".to_owned()),
         };
+        // In the SQL, `bucket` numbers the intervals, and `timed` is the weight of the spans that have a duration.
+        // `up_to` sums that weight up to each bin, in order of duration.
         let sampled = span_weight(true);
         let keys = "service, operation, bucket";
         let bins = format!(

@@ -230,14 +230,16 @@ impl Search {
         format!("select {ranked} order by 2, 1 limit {}", self.end())
     }
 
-    /// Splits the time range into windows to search in turn. A trace found in one window ranks before every trace that
-    /// only later windows find, so the search can stop once the page is full.
+    /// Splits the time range into windows to search in turn, newest first. Only a search for the newest traces gets
+    /// more than one. A trace found in one window ranks before every trace that only later windows find, so the search
+    /// can stop once the page is full.
     fn windows(&self) -> Vec<(u64, u64)> {
         let mut windows = Vec::new();
         let mut until = self.until;
         if self.order == Order::Newest && !self.has_trace_duration() {
             for nanos in WINDOW_NANOS {
-                // Long windows begin at whole hours, so that no object is read twice.
+                // Spans are stored by the hour. Long windows begin at whole hours, so that no object is read for two
+                // windows.
                 let from = until.saturating_sub(nanos);
                 let from = if nanos > HOUR_NANOS { from - from % HOUR_NANOS } else { from };
                 if from > self.from.saturating_add(nanos) {
@@ -284,6 +286,8 @@ impl Traces {
         let mut partial = None;
         for (from, until) in search.windows() {
             let window = Search { from, until, ..search.clone() };
+            // Try the three methods of the module's comment in order. Each gives rows with a trace id, and a `column`
+            // that becomes the rank when multiplied by `sign`.
             let (found, column, sign) = match self.few_matches(&window).await? {
                 Some(spans) => (spans, "start_unix_nanos", if search.order == Order::Newest { -1 } else { 1 }),
                 None => {

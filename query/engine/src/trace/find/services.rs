@@ -132,10 +132,11 @@ impl Traces {
 
     /// Counts the calls among the spans that `spans` describes.
     ///
-    /// The result is cached under the fingerprint `spans`, but a span may have arrived since that was computed. If the
-    /// new span lies outside the fingerprint's first and last time, it is not read, so the result is still right. If
-    /// the span lies between them, it is counted. But it also changes the fingerprint of every later query that covers
-    /// these times, so the cached result is never used.
+    /// The caller caches the result under the fingerprint `spans`, although another span may have arrived since the
+    /// fingerprint was computed. That is harmless. A span outside the fingerprint's first and last time is not read
+    /// here, so the result still fits the fingerprint. A span between these times is counted, so the result does not
+    /// fit. But that span also changes the fingerprint of every later query that covers these times, so the unfitting
+    /// result is never found in the cache.
     async fn count_calls(&self, spans: &SpanSet) -> Result<(Vec<Dependency>, Option<String>), Error> {
         let [from, until] = [spans.first, spans.last].map(|micros| micros.unsigned_abs().saturating_mul(1_000));
         let within = sql::near(from, until);

@@ -6,9 +6,9 @@ use crate::trace::TraceId;
 use metlog_runtime::boxed;
 use std::collections::HashMap;
 
-/// Up to this many traces are summed in this process, which saves planning a query.
+/// For up to this many traces, the spans are fetched and added up in this process, which saves planning a query.
 const FEW_TRACES_MAX: usize = 100;
-/// If the traces have more spans than this in total, a SQL query sums them after all.
+/// If the traces have more spans than this in total, a SQL query adds them up instead.
 const FEW_SPANS_MAX: usize = 10_000;
 
 /// A service's span counts within a trace.
@@ -60,6 +60,8 @@ struct Share {
     end: u64,
     /// The start and the name of the earliest root among these spans.
     root: Option<(i64, String)>,
+    /// True if some of these spans are *halves*, which a call's client and server report under one id. The two clocks
+    /// may differ, so `start` and `end` must then be corrected.
     has_halves: bool,
 }
 
@@ -112,6 +114,7 @@ impl Traces {
         Ok(found)
     }
 
+    /// Adds the summaries of the traces `ids` to `to`, each with the start time of the root that it names.
     async fn summarize(&self, ids: &[TraceId], to: &mut HashMap<TraceId, (Summary, i64)>) -> Result<(), Error> {
         let shares = match self.shares_by_span(ids).await? {
             Some(shares) => shares,

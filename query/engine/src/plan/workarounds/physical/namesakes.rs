@@ -1,7 +1,8 @@
 //! Keeps filters from moving to a *namesake*: another column of the same name, such as `b.pid` for `a.pid`.
 //!
-//! When DataFusion pushes a filter down, it finds the filter's columns in a node's input by name (datafusion#25259).
-//! The dynamic filter of a sort or a join would then drop rows of the wrong table.
+//! When DataFusion pushes a filter down, it finds the filter's columns in a node's input by name (datafusion#25259). A
+//! sort or a join pushes such filters down by itself, to let scans skip rows that cannot be in the result. If that
+//! filter is on `a.pid` and ends up on `b.pid`, it drops rows of the wrong table.
 use super::fence::Fence;
 use super::{Plan, repeats_a_name};
 use crate::walk::Walk;
@@ -16,7 +17,8 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use std::sync::Arc;
 
-/// Runs a rule that pushes filters down, with a temporary fence above each node that has namesakes.
+/// Runs a rule that pushes filters down. Each node that has namesakes temporarily gets a *fence* above it, a node
+/// through which no filter passes.
 #[derive(Debug)]
 pub(crate) struct StopAtNamesakes(pub(crate) Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 

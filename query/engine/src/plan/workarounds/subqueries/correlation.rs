@@ -1,9 +1,9 @@
 //! Corrects the subqueries that compare a computed value with the outer query, as in
 //! `where s.fields['user'] = outer.name`.
 //!
-//! DataFusion turns an aggregating subquery into a join only if the compared value is a column. In other subqueries,
-//! DataFusion loses track of the join's result when it pushes `fields['user']` down. So the value is first computed as
-//! a column.
+//! DataFusion can run such a subquery only by turning it into a join. If the subquery aggregates, that works only if
+//! the compared value is a plain column. If it does not, DataFusion makes the join, but loses track of the join's
+//! result when it pushes `fields['user']` down. Both problems are avoided by first computing the value as a column.
 use crate::plan::operands::is_comparison;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;

@@ -1,5 +1,9 @@
-//! Corrects or refuses the `LATERAL` subqueries that DataFusion turns into the wrong joins. More cases go wrong than
-//! with `EXISTS`, because every row of a lateral subquery appears in the result.
+//! Corrects or refuses the `LATERAL` subqueries that DataFusion turns into the wrong joins.
+//!
+//! A lateral subquery is meant to run once for each row of the tables to its left, the *outer rows*. DataFusion runs it
+//! once for all of them, and moves the conditions that refer to the outer row into a join. Groups and aggregates in the
+//! subquery may then cover the wrong rows. More cases go wrong than with `EXISTS`, because every row of a lateral
+//! subquery appears in the result.
 use super::scalar::{always_has_a_row, is_other_correlation};
 use super::{has_total, is_correlated, is_ungrouped, reads_only_keys, refuse_over_correlation};
 use crate::plan::workarounds::{any_node, refused};
@@ -63,7 +67,8 @@ fn having_as_condition(join: &Join, lateral: &Subquery, table: Option<&TableRefe
         .map(Some)
 }
 
-/// True if DataFusion would treat the outer rows that fail this `HAVING` like the rows that match nothing.
+/// True if DataFusion would get this `HAVING` wrong. In its join, an outer row whose aggregate fails the `HAVING` has
+/// no partner, and neither has one for which the subquery finds no rows. DataFusion treats the two alike.
 fn mistakes_having(join: &Join, condition: &Expr) -> bool {
     join.join_type == JoinType::Inner || condition.contains_outer()
 }

@@ -1,4 +1,8 @@
 //! Corrects scalar subqueries, which give one value for each outer row, or null if the subquery has no row.
+//!
+//! A subquery is *correlated* if it refers to the outer query, as in `where s.host = outer.host`. DataFusion runs such
+//! a subquery as a join with the outer rows, which works only for some forms of subquery. Other forms are rewritten
+//! here, or refused.
 use super::reads_only_keys;
 use crate::plan::workarounds::{any_expression, map_expressions, refused};
 use crate::walk::Walk;
@@ -75,9 +79,9 @@ pub(in crate::plan::workarounds) fn is_correlated(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarSubquery(subquery) if !subquery.outer_ref_columns.is_empty())
 }
 
-/// Rewrites a correlated subquery with `HAVING` but no `GROUP BY` in the form
-/// `CASE WHEN (SELECT count(*) …) < 3 THEN (SELECT max(x) …) END`. DataFusion would confuse the outer rows that fail
-/// the `HAVING` with the rows that match nothing.
+/// Rewrites a correlated subquery with `HAVING` but no `GROUP BY` in the form `CASE WHEN (SELECT count(*) …) < 3 THEN
+/// (SELECT max(x) …) END`. In DataFusion's join, an outer row whose aggregate fails the `HAVING` has no partner, and
+/// neither has one for which the subquery finds no rows. DataFusion would treat the two alike.
 pub(in crate::plan::workarounds) fn without_having(subquery: &Subquery) -> Result<Option<Expr>> {
     let plan = match subquery.subquery.as_ref() {
         LogicalPlan::Distinct(Distinct::All(input)) => input.as_ref(),

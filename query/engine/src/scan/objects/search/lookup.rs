@@ -3,10 +3,10 @@
 //! A *term* is a map entry, list item or substring that a row must contain, and a *clause* is a list of alternative
 //! terms. An index *key* is a hash, for which the index names the blocks of rows that may contain the term.
 //!
-//! Some terms ask for a value under any key of a map, as in `array_has(map_values(fields), 'x')`. The index hashes a
-//! map's key and value together, so the value is looked up once for each key that the map has. For a value that looks
-//! like an ID, the index lists the map keys that hold IDs. Otherwise the keys come from the object's Parquet
-//! dictionaries.
+//! Some terms ask for a value under any name in a map, as in `array_has(map_values(fields), 'x')`. The index hashes an
+//! entry's name and value together, so the value is looked up once for each name that the map has: `app=x`, `user=x`
+//! and so on. These names come from the object's Parquet dictionaries. For a value that looks like an ID, the index has
+//! a shorter list, of only the names that hold IDs.
 use super::index::KeySets;
 use super::pages;
 use super::rows::{Reader, RowRange};
@@ -19,8 +19,8 @@ use metlog_catalog::search::fields::{is_exception_key, is_id};
 use metlog_catalog::search::keys::Keys;
 use std::collections::BTreeSet;
 
-/// The most map keys that are tried for one term. Each lookup may give false positives, so more lookups would rule out
-/// few blocks.
+/// The most entry names that are tried for one term. Each lookup may give false positives, so more lookups would rule
+/// out few blocks.
 const LOOKUPS_MAX: usize = 256;
 
 impl Reader {
@@ -47,7 +47,8 @@ impl Reader {
         Ok(clauses)
     }
 
-    /// Returns the index keys for one term, or `None` if any block may contain the term.
+    /// Returns alternative sets of index keys for one term: a block that contains the term has all keys of some set. No
+    /// sets mean that no block contains the term, and `None` means that any block may.
     async fn key_sets_of(&self, term: &Term, row_range: &RowRange) -> Result<Option<KeySets>> {
         let summary = row_range.section().and_then(|section| section.map(&term.column));
         let all_rows = || Selection { first: row_range.rows.start, bits: BooleanBuffer::new_set(row_range.rows.len()) };

@@ -22,7 +22,8 @@ use std::sync::Arc;
 enum Source {
     /// A decoded column, identified by its index in the table.
     Decoded(usize),
-    /// A field or a derived part, which the search has already loaded.
+    /// An input that the search has already loaded: a map entry, or an expression that was computed on the dictionary
+    /// of another input.
     Field(Input),
 }
 
@@ -89,8 +90,8 @@ impl Output {
         self.sources.iter().filter_map(|source| if let Source::Decoded(at) = source { Some(*at) } else { None })
     }
 
-    /// Returns the projection that yields the input of [`Output::of_numbered`]: the decoded columns, and the row number
-    /// if loaded inputs must be looked up.
+    /// Returns the columns that DataFusion's reader must decode for [`Output::of_numbered`]. If any inputs are loaded,
+    /// the row number is added, by which each row's codes are found.
     pub(super) fn to_decode(&self) -> ProjectionExprs {
         let decoded = self.decoded().map(|at| (self.table.field(at).name().as_str(), at));
         let row_number = (!self.columns.is_empty()).then(|| (ROW_NUMBER, self.table.fields().len()));
@@ -107,9 +108,9 @@ impl Output {
 
     /// Builds the output for the next `count` selected rows, given the [`Output::decoded`] columns of these rows.
     ///
-    /// `selected` has a bit for each row that has not been passed yet, and at first covers all rows of the loaded
-    /// inputs. Its next `count` set bits say which codes to look up. If any input has codes, this call drops the bits
-    /// up to the last row used, so that the next call continues from there.
+    /// `selected` is a cursor over the rows of the loaded inputs. It has a bit for each row that earlier calls have not
+    /// consumed, set if the row is selected. This call looks up the codes of the next `count` set bits. If any input
+    /// has codes, it then drops the bits up to the last row used, so that the next call continues from there.
     pub(super) fn of_next(
         &self,
         decoded: &[ArrayRef],

@@ -102,6 +102,7 @@ impl Reader {
     /// Returns the object's Parquet footer. `wanted` names the rows that are about to be read, if any. Parquet's page
     /// index, which says where each page is, is loaded only if pages can be skipped.
     pub(super) async fn footer(&self, wanted: Option<(&RowRange, &Selection)>) -> Result<Arc<ParquetMetaData>> {
+        // `directory` is the table of contents of a separate index, if the rows were chosen by one.
         let beside = wanted.and_then(|(row_range, _)| row_range.section.as_ref().filter(|_| row_range.place.is_none()));
         let directory = beside.map(|section| &section.directory);
         let skips_pages = wanted.is_some_and(|(row_range, selection)| selection.has_gaps_in(&row_range.rows))
@@ -165,10 +166,12 @@ impl Reader {
 
     /// Returns true if it is worthwhile to load inputs straight from the Parquet pages.
     ///
-    /// That is not so if a condition that is left to DataFusion may let it skip most pages by their minimum and maximum
-    /// values, since the search would read all of those pages. Fixed conditions on the time and on the list column
-    /// `tokens` do not count. A condition on `tokens` rarely skips pages, because tokens have no such bounds and rows
-    /// are not sorted by tokens.
+    /// Loading an input reads every page that has a selected row. That is wasteful if DataFusion could skip most of
+    /// these pages, by comparing a remaining condition with each page's minimum and maximum. So the answer is false if
+    /// any condition is left for DataFusion's reader.
+    ///
+    /// The exceptions are conditions that rarely skip pages: those that read only the time or the list column `tokens`,
+    /// and are not dynamic filters. Tokens have no minimum and maximum, and rows are not sorted by tokens.
     pub(super) fn may_read_pages(&self, is_chosen_by_time: bool) -> bool {
         let time = self.partition.scan.reading.times.map(|times| times.column);
         let left = self.search.conditions.iter().filter(|it| !(is_chosen_by_time && it.is_settled_by_time));
@@ -238,6 +241,8 @@ impl Reader {
         if let Some(tallied) = self.stored_tally(&row_range).await? {
             return Ok(tallied);
         }
+        // Narrow the selection by the index, and then by each row's time if the range is only partly in the time
+        // window.
         let mut selection = self.candidates(&row_range).await?;
         row_range.is_chosen_by_time = overlap == Overlap::Whole;
         if overlap == Overlap::Part

@@ -51,13 +51,14 @@ impl Wanted {
 fn find<'t>(tally: &'t Tally, key: &Key) -> Option<&'t TallyColumn> {
     let map_key = if let Input::Field { key, .. } = &key.input { Some(key) } else { None };
     let mut columns = tally.columns.iter().filter(|it| it.name == key.input.column() && it.key.as_ref() == map_key);
-    // A tally may have a column twice, the second time in more detail. Only one column can be loaded for each label or
-    // field, so all keys on it must agree on the choice. Always take the last, which is the most detailed.
+    // A tally may have a column twice, the second time in more detail. The query may have several keys on one label or
+    // field, but only one column can be loaded for it. So always take the last column, which is the most detailed.
     let column = columns.next_back()?;
     [Detail::Whole, key.detail].contains(&column.detail).then_some(column)
 }
 
-/// Converts a column of a tally with `groups` groups to the type that expressions expect. Unknown values become nulls.
+/// Converts a column of a tally with `groups` groups to the type that expressions expect. Values that the tally did not
+/// record (`Value::Unknown`) become nulls.
 fn decode(column: &TallyColumn, groups: usize, table: &Schema) -> Option<Column> {
     let texts = column.values.iter().map(|value| if let Value::Text(text) = value { Some(text) } else { None });
     let data_type = match column.key {

@@ -38,8 +38,8 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    /// Returns true if a scan with `columns` and `conditions` has keys to group by, and the columns at these indices
-    /// are the time and the duration.
+    /// Returns true if a scan with the output `columns` and these `conditions` can be tallied. `earliest` and `latest`
+    /// must point to the time column, `duration` must point to a span's duration, and there must be a key to group by.
     pub(crate) fn can_describe(self, columns: &[Expression], conditions: &[Expression], table: &Schema) -> bool {
         self.earliest.iter().chain(&self.latest).all(|at| is_time(&columns[*at]))
             && self.duration.is_none_or(|at| is_duration(&columns[at]))
@@ -56,7 +56,8 @@ impl Totals {
         let totals = [Some(self.count), self.earliest, self.latest, self.duration];
         let others = columns.iter().enumerate().filter(|(at, _)| !totals.contains(&Some(*at)));
         let mut keys = Keys::from_exprs(others.map(|(_, column)| column).chain(conditions), table)?;
-        // An average must not count rows without a duration. Grouping by duration bucket keeps such rows separate.
+        // An average duration divides the sum by the count, which must not include rows without a duration. Grouping by
+        // the duration's histogram bucket puts such rows into groups of their own.
         if self.duration.is_some() {
             keys.add_key(Key::of_duration());
         }
@@ -187,7 +188,8 @@ impl Reader {
         let Some(keys) = keys else { return Ok(None) };
         let inputs = keys.values.iter().map(|key| &key.input);
         let labels = Vec::from_iter(inputs.filter(|input| matches!(input, Input::Label { .. })));
-        // Other keys, such as duration buckets, have no dictionary codes, and so can only come from a stored tally.
+        // Keys on columns outside `LABELS`, such as the duration's histogram bucket, have no dictionary codes, and so
+        // can only come from a stored tally.
         if !labels.iter().all(|label| LABELS.contains(&label.column())) {
             return Ok(None);
         }

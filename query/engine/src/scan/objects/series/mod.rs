@@ -1,8 +1,9 @@
 //! Decodes the rows of chosen time series from an object, without copying a text for each row.
 //!
-//! The bounds of row groups rule out most rows, and the object's *directory*, which says at which rows each series
-//! begins and ends, rules out the rows of other series. Without a directory, page bounds and the dictionaries of the
-//! sort columns are used instead.
+//! Rows are sorted by series. The minimum and maximum values of each row group therefore rule out most groups. Within a
+//! group, the object's [`directory`], which says at which rows each series begins and ends, rules out the rows of other
+//! series. Without a directory, pages are ruled out by their minimum and maximum, and the conditions are tested on the
+//! dictionaries of the sort columns.
 mod directory;
 
 use super::metrics::Rows;
@@ -147,10 +148,11 @@ impl SeriesFilter {
             if groups.is_empty() {
                 return Ok::<Rows, DataFusionError>(stream::empty().boxed());
             }
-            // A directory is built from runs of equal texts, which only merged objects have. A *summary*, the small
-            // list of an object's series, has one row per series. An object as the listener wrote it has a few, which
-            // are not stored as runs. `naming` is the output column that names the series, whose texts the directory
-            // supplies.
+            // A directory is built from long runs of rows of the same series, so it is tried only for objects that were
+            // merged from many small ones. An unmerged object has only a few rows per series, and a *summary*, which
+            // lists an object's series, has one.
+            //
+            // `naming` is the output column that names the series. The directory supplies that column's texts.
             let naming = output.fields().iter().find(|field| matches!(field.data_type(), DataType::Dictionary(..)));
             let mut directory = None;
             if let Some(field) = naming.filter(|_| piece.object.is_merged() && !piece.object.is_summary) {
