@@ -124,7 +124,7 @@ impl Sources {
         Ok(())
     }
 
-    /// Leaves the peers whose hot rows are all newer than `latest`, in µs, out of the snapshot that is yet to be taken.
+    /// Makes the snapshot skip the peers whose hot rows are all newer than `latest`, in µs.
     pub(crate) fn end_at(&self, latest: i64) {
         let _ = self.latest.set(latest);
     }
