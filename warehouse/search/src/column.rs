@@ -1,5 +1,5 @@
-//! A column of texts as a dictionary and a code for each row, so that a condition is tested once for each distinct
-//! value.
+//! A column of the search index: a dictionary of texts, and for each row a *code*, its index in the dictionary, so that
+//! a condition is tested once for each distinct value.
 //!
 //! ```text
 //! rows     "GET", null, "PUT", "GET"
@@ -8,7 +8,8 @@
 //! ```
 //!
 //! A stored column is its decompressed size followed by a zstd frame. The frame has the number of values, their
-//! lengths, their bytes, and the codes, with the low bytes of all codes first.
+//! lengths, their bytes, and the codes, which are split into *planes*: first the lowest byte of every code, then the
+//! next byte of every code, and so on.
 use arrow::array::{ArrayRef, StringArray};
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! The columns and fields by which the [tally](crate::tally) of each table counts rows. The lists have everything that
-//! the web UI's pages group and filter by.
+//! The columns and fields by which the [tally](crate::tally) of each table counts rows. A tally has precomputed counts
+//! for each *group* of rows that agree in all these *dimensions*. The lists have everything that the web UI's pages
+//! group and filter by.
 //!
 //! Each tally names its own dimensions, so the lists may change between releases. A page that needs another dimension
 //! reads the rows instead.

@@ -23,7 +23,8 @@ pub const KEY: &str = "metlog.index";
 /// The rows in a *block*, the unit that a search can skip. A page of messages has as many rows, so a search skips whole
 /// pages.
 pub const BLOCK_ROWS: usize = 2_048;
-/// The column of spans whose values are indexed whole, like the items of a list.
+/// The column of spans in which each value gets one hash in the index, so that a search for exactly that ID can skip
+/// blocks.
 pub const TRACE_ID: &str = "trace_id";
 /// The last bytes of a section, which name its format. A change to the hash functions of `keys`, or to the rules of
 /// `shape` or `fields`, needs a new name.
@@ -46,8 +47,8 @@ impl Place {
         Some(Place { section: start..end, directory: start + directory.start..end })
     }
 
-    /// Decodes the directory of the row group with these rows. The ranges that the result gives are offsets in the
-    /// object.
+    /// Decodes a section's directory. `rows` are the positions of the row group's rows in the object. The ranges that
+    /// the result gives are offsets in the object.
     pub fn decode(&self, directory: &[u8], rows: Range<usize>) -> Option<Directory> {
         let (part, _length) = directory.strip_suffix(MAGIC)?.split_last_chunk::<4>()?;
         let mut directory = Directory::decode(part, self.directory.start - self.section.start)?;

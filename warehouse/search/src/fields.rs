@@ -1,7 +1,7 @@
 //! The fields that a search finds without being told their keys: fields that describe an exception, and fields that
 //! hold an ID.
 //!
-//! Indexes store what these rules select, so changing a rule requires a new format of the index.
+//! The search index stores what these rules select, so changing a rule requires a new format of the index.
 use arrow::array::{Array, AsArray, MapArray, StringArray, StringBuilder};
 use std::ops::Range;
 

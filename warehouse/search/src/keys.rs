@@ -13,13 +13,14 @@
 //! a substring can therefore skip every block that lacks one of the substring's keys.
 //!
 //! An index that is embedded in its Parquet object has only the minimizers within *IDs*: runs of at least 16 ASCII
-//! letters, digits, `-` and `_` that have a digit. An ID in a substring is part of an ID in the whole text, so the same
-//! guarantee holds.
+//! letters, digits, `-` and `_` that have a digit. An ID in a substring is part of an ID in the whole text, so a text
+//! still has all the keys of each of its substrings.
 use crate::shape::Scanner;
 use twox_hash::XxHash64;
 
 /// The size of a window. A shorter text has no keys.
 pub const TEXT_BYTES_MIN: usize = 16;
+/// The size of a *gram*, one of the substrings among which the minimizer is chosen.
 const GRAM_BYTES: usize = 8;
 const WINDOW_GRAMS: usize = TEXT_BYTES_MIN - GRAM_BYTES + 1;
 
@@ -27,6 +28,7 @@ const WINDOW_GRAMS: usize = TEXT_BYTES_MIN - GRAM_BYTES + 1;
 #[derive(Debug)]
 pub struct Keys {
     seed: u64,
+    /// The current text in lower case. This buffer and the next are reused for each text.
     folded: Vec<u8>,
     hashes: Vec<u64>,
     scanner: Scanner,

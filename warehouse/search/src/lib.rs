@@ -12,8 +12,9 @@
 //! ending      the directory's length, 4 bytes; the name of the format, 4 bytes
 //! ```
 //!
-//! An object contains one index for each row group. Earlier releases wrote a single index for all rows, in a separate
-//! file beside the object. [`hybrid`] is the encoding of Parquet's pages that the writer and searches share.
+//! An object contains one index for each row group, which is called *embedded*. Earlier releases wrote a single index
+//! for all rows, in a separate file beside the object. [`hybrid`] is the encoding of Parquet's pages that the writer
+//! and searches share.
 //!
 //! This crate does no I/O. Callers ask which byte range to read, and pass the bytes back for decoding, which returns
 //! `None` if the bytes are damaged.
@@ -83,7 +84,8 @@ pub struct Section {
     pub rows: Range<usize>,
     /// To save space, each 64-bit key is reduced to a *fingerprint*, a number below this one.
     fingerprints: u64,
-    /// Where each bucket of fingerprints starts, and where the last one ends.
+    /// The fingerprints are stored in *buckets*, each for one range of numbers, so that a lookup reads only one bucket.
+    /// This list has the offset at which each bucket starts, and then the end of the last.
     buckets: Vec<u64>,
     /// The columns of texts.
     columns: Vec<StoredColumn>,
@@ -116,8 +118,8 @@ pub struct MapSummary {
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredColumn {
     name: String,
-    /// The key in the map whose values the column has. `None` for the shapes of a text, and for the exception texts of
-    /// a map.
+    /// If `name` is a column of maps, the map key whose values are stored here, such as `pod`. `None` if this column
+    /// holds the shapes of a text column, or a map's exception texts.
     key: Option<String>,
     bytes: Range<u64>,
     /// The least and the greatest value, if all values are numbers.

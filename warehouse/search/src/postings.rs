@@ -13,7 +13,8 @@
 //! ```
 use std::num::NonZeroU64;
 
-/// The size of the range of fingerprints for each key. One in this many lookups of an absent key finds a false match.
+/// There are this many possible fingerprints for each stored key. So about one in this many lookups of an absent key
+/// finds a false match.
 const FINGERPRINTS_PER_KEY: u64 = 32;
 /// How many low bits the Rice code has for the number of fingerprints that are skipped. A Rice code stores the low bits
 /// of a number as they are, and the rest in unary (see [`BitWriter`]).
@@ -24,6 +25,7 @@ const BUCKET_FINGERPRINTS: u64 = 32 * 1_024;
 const COUNT_BITS: u32 = 10;
 /// A *posting* is a key and a block in one `u64`. These bits hold the block, and the others are the key's high bits.
 const BLOCK_MASK: u64 = 0xffff;
+/// The number of slots in [`Postings::recent`].
 const RECENT_POSTINGS: usize = 16 * 1_024;
 /// The bits that a pass of the radix sort takes.
 const RADIX_BITS: u32 = 11;
@@ -43,7 +45,7 @@ impl Default for Postings {
 }
 
 impl Postings {
-    /// Notes that a block has a key. A section has fewer than 65,536 blocks.
+    /// Notes that a block has a key. `block` must be below 65,536.
     #[inline]
     pub fn add(&mut self, key: u64, block: usize) {
         let posting = posting(key, block);
@@ -53,7 +55,7 @@ impl Postings {
         self.all.truncate(self.all.len() - usize::from(last.is_some_and(|last| last.get() == posting)));
     }
 
-    /// Encodes the postings of a section with this many blocks. Passes each bucket to `write`, and returns the size of
+    /// Encodes the postings of an index with this many blocks. Passes each bucket to `write`, and returns the size of
     /// the range of fingerprints.
     pub(super) fn encode(mut self, blocks: usize, write: impl FnMut(&[u8])) -> u64 {
         encode(&mut self.all, blocks, write)

@@ -28,8 +28,10 @@ const FRAGMENT_BYTES_MIN: usize = 3;
 /// For each class, a bit for each of 64 bytes.
 type Masks = [u64; 4];
 
-/// The classes of each byte as bits that lie 16 apart, so that shifting and adding collects the classes of 16 bytes in
-/// one number.
+/// For each byte, one bit for each class: bit 0 for `DIGIT`, bit 16 for `HEX`, and so on.
+///
+/// Shifting each of 16 bytes' entries by the byte's position, and adding them up, gives a 16-bit mask for each of the
+/// four classes in one number.
 static CLASSES: [u64; 256] = {
     let mut classes = [0; 256];
     let mut at = 0;
@@ -76,6 +78,8 @@ impl Scanner {
     pub(crate) fn scan(&mut self, text: &[u8], shape: &mut Vec<u8>, mut on_id: impl FnMut(&[u8])) {
         self.classify(text);
         shape.clear();
+        // The text before `copied` is in the shape. `word_end` and `id_end` are the ends of the last word and of the
+        // last possible ID that were examined, so that one with several numbers is examined only once.
         let mut copied = 0;
         let mut word_end = 0;
         let mut id_end = 0;

@@ -1,4 +1,5 @@
-//! The tally of a row group: the rows counted by minute, labels and well-known fields.
+//! The *tally* of a row group, which is part of the search index: the rows counted by minute, labels and well-known
+//! fields.
 //!
 //! Say 100,000 messages of one minute come from 40 services. A chart by service and minute then reads the tally's 40
 //! groups, and none of the messages. A tally names its own columns, so later writers may choose others.

@@ -1,13 +1,14 @@
 //! Notes of what a listener has stored, so that the loss of an object is noticed even before a compactor has listed it.
 //!
-//! A note is an empty object whose name lists the objects of one segment. Hours are counted from 1970:
+//! A note is an empty object whose name lists the objects of one *segment*, a numbered batch of the listener's rows.
+//! Hours are counted from 1970:
 //!
 //! ```text
 //! _owners/.stored/web-7-messages@490000-metrics@490000    segment 7 of `web` has objects in two tables
 //! ```
 //!
-//! The listener writes the note after the objects. A compactor deletes the note once the catalog expects all the
-//! objects.
+//! The listener writes the note after the objects. A compactor deletes the note once the catalog has a record of all
+//! these objects.
 use metlog_model::object_path::{ObjectPath, Partition, is_listener_name};
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, TIMESTAMP_END};

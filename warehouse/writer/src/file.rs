@@ -1,5 +1,5 @@
 //! Writes one object: cuts rows into row groups, copies the row groups of other objects, and records where each group's
-//! index is.
+//! *section*, its part of the search index, is.
 use crate::encode::Compressor;
 use crate::group::{self, Arrangement};
 use crate::order::{Run, by_time, split};
@@ -23,8 +23,11 @@ use parquet::file::page_index::column_index::ColumnIndexMetaData;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 
-/// The size limit of a time column's dictionary. Sorting messages by shape (their text without its numbers) puts times
-/// out of order, which makes their differences large, so a dictionary is smaller as long as times repeat.
+/// The size limit of a time column's dictionary.
+///
+/// Times are normally stored as differences from the previous row. But messages are sorted by *shape*, their text
+/// without its numbers, which puts the times out of order and makes the differences large. A dictionary is then
+/// smaller, as long as times repeat.
 const TIME_DICTIONARY_BYTES: usize = 64 << 10;
 
 /// Writes one Parquet object in memory. After an error, the writer must be dropped.
@@ -65,10 +68,12 @@ impl Writer {
         Ok(Writer { file, factory, schema, compressor, arrangement, is_detailed: false, sections: Vec::new() })
     }
 
-    /// Makes the writer record as much about sorted strings as the `parquet` crate does.
+    /// Makes the writer record more about columns of sorted strings, as the `parquet` crate's own writer does.
     ///
-    /// Repeated strings are stored as runs, from which PromQL finds each series' rows. A column with bounds also
-    /// records whether the bounds ascend, and each page's unpacked size, by which readers size their batches.
+    /// - A string that repeats in consecutive rows is stored once with a count, from which PromQL finds each series'
+    ///   rows.
+    /// - A column with a minimum and a maximum for each page also records whether these ascend, and each page's
+    ///   unpacked size, by which readers size their batches.
     #[must_use]
     pub fn with_details(self) -> Writer {
         Writer { is_detailed: true, ..self }
@@ -154,8 +159,8 @@ impl Writer {
         copy.close()?;
         let place = embedded::places(footer).swap_remove(group);
         let section = place.and_then(|place| object.get(place.section.start as usize..place.section.end as usize));
-        // Check the section, because another program may have rewritten the object and kept the key-value with the old
-        // offsets.
+        // Check the section before copying it. Another program may have rewritten the object, and kept the footer's
+        // entry with the sections' old offsets, which then point to other bytes.
         self.add_section(section.filter(|section| embedded::is_intact(section, source.num_rows() as usize)))
     }
 

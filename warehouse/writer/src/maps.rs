@@ -159,8 +159,8 @@ impl<'a> Numbering<'a> {
         }
         let field = self.fields.len() as u32;
         self.fields.push(Field { value, key, count: 0 });
-        // A key's first field stays out of the table. Where keys are IDs, nearly all keys have one value, and so
-        // allocate none.
+        // A key's first field stays out of the hash table, and is compared separately above. Where a sender uses IDs as
+        // keys, nearly every key has only one value, and then needs no table at all.
         if !of_key.is_empty() {
             by_value.insert_unique(widened(hash), HashedField { field, hash }, |it| widened(it.hash));
         }

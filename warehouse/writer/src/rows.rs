@@ -1,7 +1,13 @@
 //! Numbers the rows of a row group in the order in which they lie in memory.
 //!
 //! The writer reads rows in the order of these numbers, which suits the CPU's cache, and keeps the order in which the
-//! rows are written as a separate list of numbers.
+//! rows are written as a separate list of numbers. For example:
+//!
+//! ```text
+//! number    0                 1                 2
+//! place     batch 0, row 0    batch 0, row 1    batch 1, row 0
+//! order     2, 0, 1           the row of batch 1 is written first
+//! ```
 use crate::order::Run;
 
 /// The rows of one row group: where each lies in memory, and the order in which they are written.

@@ -58,7 +58,8 @@ impl Definition {
         }
         let report = Report::from_document(name, text, &document);
         let problems = document.take_problems();
-        // A mistake that only spoils the report's page, such as a missing title, must not silence the alert.
+        // If a report could be built, its problems only spoil its page, as a missing title does. They are dropped,
+        // since such a mistake must not silence the alert.
         let Some(report) = report else { return Err(problems) };
         let definition = Definition::from_report(&report, &mut document.root());
         let problems = document.take_problems();
@@ -160,7 +161,8 @@ fn default_values(report: &Report, root: &Section<'_>) -> (Named<Literal>, Named
     let mut lists = Vec::new();
     for parameter in &report.parameters {
         let name = parameter.name.clone();
-        // Choices that come from a query differ by reader and time range, so a rule cannot default to them.
+        // A page can default to a choice that a query has returned. But such choices differ by reader and time range,
+        // so a rule needs a default that is written in the report.
         if parameter.query.is_some() && parameter.alert_values.is_empty() {
             root.problem(
                 "parameters",

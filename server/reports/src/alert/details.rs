@@ -42,8 +42,9 @@ pub struct Details {
     pub(super) keep_firing_for: Micros,
     /// True if the rule has `prometheus = true`.
     pub(super) is_from_prometheus: bool,
-    /// True if the rule's query is generated from a chart. The columns are then the chart's groups, whose names the
-    /// author did not choose as labels. False for a chart of incidents, which has no groups.
+    /// True if the rule's query is generated from a chart. The result's columns are then named after what the chart is
+    /// grouped by, so a column `severity` is not meant to set the alert's severity, and is renamed. False for a chart
+    /// of incidents, which has no groups.
     pub(super) is_chart: bool,
 }
 
@@ -141,7 +142,8 @@ impl<'t> Text<'t> {
         }
     }
 
-    /// Returns the name and the text for one alert. A failing template never holds an alert back.
+    /// Returns the name and the text for one alert. If the template fails, the result is a fallback text, so that the
+    /// alert is still sent.
     fn fill(&mut self, labels: &Labels, value: f64) -> (String, String) {
         let mut text = match self.template.as_ref().map(|template| template.run(labels, value)) {
             Some(Ok(text)) => text,

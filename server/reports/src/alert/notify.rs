@@ -116,13 +116,15 @@ impl Alerts {
         join_all(rounds).await.into_iter().all(|it| it)
     }
 
-    /// Drops the resolved alerts whose receiver is not configured.
+    /// Drops the resolved alerts whose receiver is not configured, since their resolution can never be sent.
     pub(super) fn forget_unsendable(&self) {
         self.state.lock().forget_resolved(|name| self.receiver(name).is_none());
     }
 
-    /// Like [`Alerts::tell`], for one receiver. If `pacing` has begun a round, which is a short time slice for sending,
-    /// sending stops at the end of that round.
+    /// Like [`Alerts::tell`], for one receiver.
+    ///
+    /// The background task sends in *rounds* of about a second, so that a new urgent alert need not wait behind many
+    /// others. If `pacing` has begun such a round, sending stops at the end of that round.
     pub(super) async fn tell_one(&self, receiver: &Receiver, pacing: &mut Pacing, mut now: Micros) -> bool {
         let repeat = receiver.repeat_interval();
         let expires = receiver.is_alertmanager();
@@ -220,8 +222,8 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
                 }
             }
         }
-        // After a failure the whole rule will back off, so the rule's other alerts are sent now even if the round is
-        // over.
+        // Stop when the round's time is up, unless a request has failed. After a failure, all of the rule's alerts must
+        // wait for a retry, so its other alerts are sent now.
         if failure.is_none() && pacing.is_round_over() {
             break;
         }

@@ -29,15 +29,15 @@ const RATE_WINDOW: Duration = Duration::from_mins(1);
 /// that a new urgent alert need not wait for earlier warnings.
 const ROUND_TIME: Duration = Duration::from_secs(1);
 
-/// The state that a receiver's task keeps between rounds of sending.
+/// What the background task that sends to one receiver remembers from one round of sending to the next.
 #[derive(Default)]
 pub(super) struct Pacing {
     /// When the current round ends. `None` if the round runs until everything due is sent.
     round_end: Option<Instant>,
     /// The times of the latest requests. Only recorded for a receiver with a rate limit.
     requests: VecDeque<Instant>,
-    /// Until this time, only the most urgent alerts ([`Urgency::Page`]) are sent. The other alerts have used up their
-    /// share of the receiver's rate limit.
+    /// Until this time, only the most urgent alerts ([`Urgency::Page`]) are sent. The rest of the receiver's rate limit
+    /// is reserved for them.
     busy_until: Option<Instant>,
     /// Set while the receiver cannot be reached, or wants fewer requests.
     of_receiver: Option<Failure>,

@@ -6,7 +6,10 @@ use crate::report::{Problem, ReportFile, files_in, is_from_rule_file, is_rule_fi
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Maximum number of rules. Rule files may have as many again, so that adding a file never displaces a saved rule.
+/// The most rules that may come from reports, whether in the folder or saved by users.
+///
+/// Prometheus's *rule files* may have as many again. They are counted separately, so that adding such a file never
+/// displaces a saved rule.
 pub const RULES_MAX: usize = 200;
 
 /// Counts the rules that do not come from rule files.
@@ -25,7 +28,7 @@ pub struct Rules {
     pub receivers: BTreeMap<String, Vec<String>>,
     /// The description, runbook and labels of each rule, by the rule's name.
     pub details: BTreeMap<String, Details>,
-    /// The recording rules in rule files, each as `NAME in FILE`.
+    /// The recording rules in Prometheus's rule files, which metlog does not run, each as `NAME in FILE`.
     pub skipped: Vec<String>,
 }
 

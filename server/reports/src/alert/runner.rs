@@ -82,8 +82,8 @@ pub struct Alerts {
     pub(super) schedule: Schedule,
     /// False if `run_query` gets only the text of a query, and so cannot run the query as of an earlier moment.
     pub(super) can_rewind: bool,
-    /// The current content of the state file. The lock is held during a write, since both evaluating and notifying
-    /// write.
+    /// The state as it was last written to the state file. The lock is held during a write, since the tasks that
+    /// evaluate and the tasks that notify both write the file.
     saved: Mutex<State>,
     pub(super) receivers: watch::Sender<Receivers>,
     /// The names of the receivers that have a task.
@@ -275,7 +275,10 @@ impl Alerts {
     }
 }
 
-/// Runs a query on the rows that are available. An empty batch is appended, and is marked if the result is partial.
+/// Runs a query on the rows that are available, even if some cannot be read.
+///
+/// The result is only a list of batches, so an empty batch is appended to carry the schema. If rows were missing, that
+/// batch is marked with the reason.
 async fn rows_at_hand(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Result<Vec<RecordBatch>, String> {
     let round = query.round.clone().unwrap_or_default();
     let query = query.query(Query::batches, &user).map_err(|error| error.to_string())?;
@@ -284,8 +287,8 @@ async fn rows_at_hand(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Re
     Ok(found.batches)
 }
 
-/// Returns how many rules may run at a time. That is one fewer than the pool has room for, which leaves a place for
-/// users' queries, but at least one.
+/// Returns how many rules may run at a time. That is one fewer than the number of queries that the pool can run, which
+/// leaves a place for users' queries, but at least one.
 fn rules_at_once(PoolConfig { query, budget, .. }: &PoolConfig) -> usize {
     // Queries get half of the memory budget. `count` queries fit if each still gets its full memory limit.
     let fit = |count: &usize| memory_within(budget.bytes_max() / 2 / *count as u64) >= query.memory_bytes;

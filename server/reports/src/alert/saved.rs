@@ -1,8 +1,9 @@
 //! Loads the rules among saved reports, and decides whose permissions each rule runs with and who may see its alerts.
 //!
-//! A saved report is one that a user stored in the warehouse's [`Library`]. Its rule may read only the loggers that its
-//! author may read now, and that the report's creator could read. If ann, who reads only `web`, creates a rule, the
-//! rule stays limited to `web` even after an administrator edits it.
+//! A saved report is one that a user stored in the warehouse's [`Library`]. The report's *creator* saved it first, and
+//! its *author* saved it last. Its rule may read only the loggers that the author may read now, and that the creator
+//! could read. If ann, who reads only `web`, creates a rule, the rule stays limited to `web` even after an
+//! administrator edits it.
 use super::definition::Definition;
 use super::rule::{Rule, RuleError};
 use super::rules::{RULES_MAX, Rules, count_of_reports};
@@ -17,8 +18,8 @@ use std::time::{Duration, Instant};
 /// How long a listing of a remote store is reused, since each listing is a paid request. Another server's change goes
 /// unnoticed in the meantime.
 pub(super) const REMOTE_INTERVAL: Duration = Duration::from_secs(30);
-/// Takes the place of [`REMOTE_INTERVAL`] while no saved report is a rule. The server that saves the first rule
-/// evaluates that rule at once.
+/// Takes the place of [`REMOTE_INTERVAL`] while no saved report is a rule. The longer wait delays only other servers:
+/// the server that saves the first rule evaluates that rule at once.
 const REMOTE_INTERVAL_WITHOUT_RULES: Duration = Duration::from_secs(5 * 60);
 
 /// A function that returns a user's current permissions, or `None` if the user no longer has access.
@@ -116,8 +117,8 @@ impl SavedRules {
         };
         grants.clear();
         let of_rule_files = rules.valid.len() - count_of_reports(&rules.valid);
-        // An unreadable rule raises an alert. A damaged report's text cannot show whether it is a rule, so skip the
-        // report unless it is known to have been one.
+        // A rule that cannot be read raises an alert about that. But a damaged report's text cannot show whether the
+        // report is a rule, so skip the report unless it is known to have been one.
         let items = items.iter().filter(|item| item.text.is_ok() || known.contains(&item.name));
         for item in items.filter(|item| !files.contains(&item.name)) {
             let Some(read) = self.read(item, rules.valid.len() - of_rule_files).transpose() else { continue };

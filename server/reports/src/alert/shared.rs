@@ -41,7 +41,8 @@ const DIRECTORY: &str = "alerts";
 const LEASE_MARGIN: Micros = 15 * SECOND;
 /// How long a notification is remembered. Firing alerts are repeated sooner.
 const MEMORY: Micros = 24 * HOUR;
-/// The number of versions that are kept. A few must stay, since a stalled server could create a deleted version again.
+/// The number of versions that are kept. A few must stay. If version 5 were deleted as soon as 6 exists, a stalled
+/// server that had read version 4 could create 5 again, and would believe that it holds the lease.
 const VERSIONS_KEPT: u64 = 8;
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a timeout, notifications are sent without consulting the store for this long.
@@ -61,6 +62,7 @@ pub struct NotificationLog {
     handover: tokio::sync::Mutex<handover::Progress>,
 }
 
+/// What this server knows about its own use of the records.
 #[derive(Debug, Default)]
 struct Local {
     /// For each rule, when this server last sent a notification without recording it. Older entries in the rule's
@@ -73,6 +75,7 @@ struct Local {
     error: Option<String>,
 }
 
+/// One version of the shared record for one rule and one receiver.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Record {
@@ -203,7 +206,8 @@ impl NotificationLog {
         if is_another && (due.now..=due.now + 2 * (due.every + LEASE_MARGIN)).contains(until) {
             return Ok(None);
         }
-        // Until a response arrives, the receiver may know either the old or the new phase, so drop the entry.
+        // These alerts have changed their phase, for example from firing to resolved. Until the receiver's response
+        // arrives, it may know either phase, so the record must claim neither.
         for (key, _) in group.alerts.iter().filter(|(_, tracked)| tracked.alert.told.is_none()) {
             record.told.remove(&digest(key));
         }
@@ -261,12 +265,14 @@ fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<G
     for (key, tracked) in group.alerts {
         let alert = &tracked.alert;
         let Some((phase, at)) = record.told.get(&digest(&key)).copied() else { continue };
-        // This server found a past breach late, and another server has already resolved it. Do not fire it again.
+        // This server has found only now that the threshold was crossed in the past, but another server has already
+        // reported and resolved that alert. Do not fire it again.
         if phase == Phase::Resolved && tracked.is_old_news(at) {
             state.rules.get_mut(due.rule)?.alerts.remove(&key);
             continue;
         }
-        // Ignore an entry from before an incident got worse, and the resolution of an earlier breach.
+        // An entry may be about earlier news of the same alert, and must then be ignored. That is so if a firing alert
+        // has got worse since the entry, or if the entry resolved the alert before it crossed its threshold again.
         let is_of_this_breach = if phase == Phase::Firing { tracked.outdated() < Some(at) } else { at >= alert.since };
         if phase == alert.phase && is_of_this_breach && alert.told.is_none_or(|(_, own)| own < at) {
             let one = Group { rule: group.rule.clone(), alerts: [(key, tracked)].into(), ..Group::default() };

@@ -98,7 +98,7 @@ pub enum SilenceError {
 #[derive(Default)]
 pub(super) struct LoadedSilences {
     all: Vec<SavedSilence>,
-    /// When the silences were last listed, and the library's count of changes at that time.
+    /// When the silences were last listed, and how many changes this server had made to saved items by then.
     listed: Option<(Instant, u64)>,
     /// The error of the last listing, if that listing failed.
     error: Option<String>,

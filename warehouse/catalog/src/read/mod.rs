@@ -372,6 +372,8 @@ impl TableView {
         let stored = self.open(versions, day).await?;
         let outline = &stored.outline;
         let manifest = &outline.head;
+        // Check that the day's copies exist if an object was missing a moment ago, or if the check is cheap, as it
+        // usually is in a local directory. Otherwise `existing` is `None`, and every copy is assumed to exist.
         let is_cheap =
             || self.storage.directory.is_some() && !(hours.len() == 24 && self.has_daily_objects(manifest, day));
         let is_checked = (self.is_distrustful || is_cheap()) && outline.has_merged();

@@ -23,8 +23,8 @@ const LABEL_VALUES_MAX: u64 = 16 * 1024;
 /// Rows per page in the *unknown partition*, the directory for rows that have no hour's directory yet. An object there
 /// spans many hours, and small pages let readers skip most of it by time.
 const STRAY_PAGE_ROWS: usize = 1_024;
-/// Rows per page in a table with a *key column*, by which single rows are looked up, such as a trace ID. Pages are
-/// small because the rows of one key are scattered, and a lookup decodes a page of every column for each row.
+/// Rows per page in a table with a *key column*, by which a few rows are looked up at a time, such as a trace ID. Pages
+/// are small because the rows of one key are scattered, and a lookup decodes a page of every column for each row.
 const KEYED_PAGE_ROWS: usize = 4 * 1_024;
 /// The dictionary of a key column has room for all keys that a listener stores at a time, so that a lookup decompresses
 /// each key once, not once per row.

@@ -114,8 +114,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
         self.pages.len()
     }
 
-    /// Adds a string to the bounds and the Bloom filter. Must be called at least once for each distinct string of the
-    /// page being filled.
+    /// Adds a string to the page's minimum and maximum, and to the Bloom filter. Must be called at least once for each
+    /// distinct string of the page being filled.
     #[inline(always)]
     pub fn observe(&mut self, value: &'a [u8]) {
         if let Some(BloomFilter { filter, .. }) = &mut self.bloom_filter {
@@ -134,7 +134,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
         let mut encoded = std::mem::take(&mut self.encoded);
         encoded.clear();
         // A page of lists or maps begins with Parquet's *levels*, which say where each row starts and which rows are
-        // empty. `levels` is the number of values that the page's header states.
+        // empty. An item has the highest definition level. An empty list has the level below that, or two below if
+        // items may be null. `levels` is the number of values that the page's header states.
         let present = self.column.max_def_level() as u8;
         let levels = match self.column.max_rep_level() {
             0 => page.rows,

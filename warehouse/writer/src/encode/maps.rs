@@ -60,6 +60,7 @@ fn leaf(
     let mut dictionary = Dictionary::default();
     let mut index_of = |it: &Text<'_>| dictionary.index(it.text.as_bytes(), 0).index;
     let frequent = |it: &Text<'_>| (is_indexed && it.count >= FREQUENT_COUNT).then(|| index_of(it));
+    // The dictionary index of each text. The frequent texts get theirs now, and the others when they first occur.
     let mut indices: Vec<Option<u32>> = texts.iter().map(frequent).collect();
     let mut chunk = Chunk::new(column, properties, compressor)?;
     let mut page = DataPage::new(is_indexed);

@@ -56,8 +56,8 @@ pub fn is_supported(column: &ColumnDescPtr, batches: &[Leaf<'_>], properties: &W
     }
 }
 
-/// Encodes one leaf column of strings. `runs` say which rows of `batches` are written, and in what order. `is_detailed`
-/// is explained by [`crate::Writer::with_details`].
+/// Encodes one leaf column of strings. Each of `runs` is a range of rows in one of `batches`, and the rows are written
+/// in the order of the runs. `is_detailed` is explained by [`crate::Writer::with_details`].
 ///
 /// # Errors
 /// If the codec or Parquet refuses a page, which would be a bug.

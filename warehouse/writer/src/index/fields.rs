@@ -1,8 +1,13 @@
-//! Indexes a column of maps.
+//! Builds the part of a row group's search index that is about one column of maps.
 //!
-//! Every *field*, a pair of a key and a value, gets postings, which say in which blocks the field occurs. A key also
-//! gets a column in the index if it has few distinct values, only numbers, or the names of users. The rows' exception
-//! texts get one more column.
+//! Every *field*, a pair of a key and a value, gets *postings*, which say in which blocks of rows the field occurs. A
+//! key also gets a *column*, a copy of its values that is quick to test, if it has few distinct values, only numbers,
+//! or the names of users. The rows' *exception texts*, the joined values of fields such as `error.message`, get one
+//! more column.
+//!
+//! A column has a dictionary of the distinct values, and a *code* for each row: 0 for null, or one more than the
+//! value's index. A *stream* is a set of rows that share some fields, such as a pod's labels. If a key occurs only
+//! among such shared fields, its column has one code for each stream instead.
 use super::streams::InferredStreams;
 use super::texts::Coded;
 use crate::maps::Maps;
@@ -22,16 +27,19 @@ const ROWS_PER_VALUE_MAX: usize = 128;
 const DISTINCT_MAX: usize = 4_096;
 /// The limit on the dictionary's bytes for each occurrence of the key, so that a column does not duplicate the object.
 const DICTIONARY_BYTES_PER_VALUE: usize = 4;
-/// Charts count users over all rows, so these keys get a column however many values they have. Doing the same for every
-/// key would store each request's ID twice. Logs whose rows mostly belong to streams, as those of pods do, get no such
-/// column: their users are rarely counted, and the column would take 8 % of their bytes.
+/// The keys that name a user. Charts count distinct users over all rows, so these keys get a column however many values
+/// they have. Doing the same for every key would store each request's ID twice.
+///
+/// The exception is a row group whose rows mostly belong to streams, as the logs of pods do. Users are rarely counted
+/// in such logs, and the column would take 8 % of their bytes.
 const USER_KEYS: [&str; 4] = ["user", "user_id", "user.id", "enduser.id"];
 /// The limit on the dictionary's bytes for each occurrence of a user key. Longer values are documents, not names.
 const USER_BYTES_PER_VALUE: usize = 256;
-/// Every search for a word reads the distinct exception texts of a section, so the texts get a column only up to this
+/// Every search for a word reads all distinct exception texts of a row group, so the texts get a column only up to this
 /// size.
 const EXCEPTION_BYTES_MAX: usize = 4 << 20;
-/// The most keys with IDs that a section lists. A search for an ID costs one lookup for each such key.
+/// The index lists the keys whose values look like IDs, unless there are more than this many. A search for an ID that
+/// names no key costs one lookup for each listed key.
 const ID_KEYS_MAX: usize = 64;
 
 /// A key that gets a column.
@@ -90,10 +98,13 @@ fn add_postings(name: &str, maps: &Maps<'_>, postings: &mut Postings) {
     }
 }
 
+/// Chooses the keys that get a column, with the keys of users first and the others by frequency.
 fn choose(maps: &Maps<'_>, streams: &InferredStreams) -> Vec<Chosen> {
     let mut stream_rows = vec![0; streams.shared.len()];
     streams.of_rows.iter().for_each(|stream| stream_rows[*stream as usize] += 1);
+    // Stream 0 has the rows that belong to no real stream.
     let counts_users = stream_rows[0] * 2 >= maps.rows.len();
+    // For each key, in how many rows it occurs as a field of the row's stream.
     let mut shared_counts = vec![0; maps.keys.len()];
     for (fields, rows) in streams.shared.iter().zip(stream_rows) {
         fields.iter().for_each(|field| shared_counts[maps.fields[*field as usize].key as usize] += rows);

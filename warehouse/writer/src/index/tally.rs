@@ -105,8 +105,10 @@ impl Groups {
     }
 }
 
-/// Returns the value to store for a cell. Reducing that value to `detail` must give the same cell again, so the host
-/// `db:80` is stored as the URL `//db:80`.
+/// Returns the value to store for a cell.
+///
+/// A query treats the stored value like a row's real value, and reduces it to `detail` again, which must give the same
+/// cell. So the host `db:80` is stored as the URL `//db:80`.
 fn stand_in(cell: Cell<'_>, detail: Detail) -> Value {
     match cell {
         Cell::Null => Value::Null,

@@ -1,7 +1,8 @@
 //! Runs one rule's query for all the windows that the rule has not seen yet. A window is the time range that one run of
 //! the query reads, and a breach is a value that crosses the rule's threshold.
 //!
-//! There are three kinds of window:
+//! Rows may still be on their way from the hosts that forward them. A window whose result may lack rows is *partial*,
+//! and the reason is called its *gap*. There are three kinds of window:
 //!
 //! | kind | ends | purpose |
 //! |---|---|---|
@@ -38,9 +39,11 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(30);
 const PROMQL_STEPS_MAX: i64 = 60;
 /// The most early windows in one evaluation.
 const EARLY_WINDOWS_MAX: i64 = 4;
+/// Decides when the rows after a past window are hidden from the query.
+///
 /// A query such as `t > now() - interval '5 minutes'` has no upper time bound, so for a past window it also sees later
-/// rows. Hiding these rows makes the query slower, so they are hidden only if the window ended more than its length
-/// divided by this number ago.
+/// rows. Hiding these rows makes the query slower. So they are hidden only if the time since the window's end exceeds
+/// the window's length divided by this number: 3 seconds for 5 minutes.
 const OVERSHOOT_FRACTION: i64 = 100;
 
 /// What the rules that are due together share: the time, and a [`Round`], through which their queries reuse one listing
@@ -96,6 +99,7 @@ impl Examination<'_> {
         };
         // If the clock was set back, the rule forgets its progress and starts again from the present.
         let before = before.filter(|before| before.partly <= now && can_look_back);
+        // The present window ends where the stored rows end, but never before a window that was read earlier.
         let end = if can_look_back { stored_until } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
         // Nothing was received while this process was down, so just after a restart every service would seem to have
@@ -107,13 +111,15 @@ impl Examination<'_> {
         let examined = Examined { wholly: if gap.is_none() { end } else { before.wholly }, partly: end };
         let (mut findings, skipped) = match present.certainty {
             Certainty::Complete => self.catch_up(before.wholly, end).await,
-            // Rows are missing, so catch up only on the windows that were never read. `examined.wholly` stays behind,
-            // so the partial windows are read again once the rows are there.
+            // The result can prove breaches, but rows are missing. So catch up only on the windows after
+            // `before.partly`, which were never read. `examined.wholly`, the end of the last complete window, stays
+            // behind, so the partial windows are read again once the rows are there.
             Certainty::Breaches => (self.catch_up(before.partly, end).await.0, 0),
             Certainty::Nothing => (Vec::new(), 0),
         };
-        // A rule with `for` fires only after an unbroken series of breaches. An early window may show no breach merely
-        // because its rows have not arrived, which would break the series. Such a rule skips the early windows.
+        // A rule with `for` (here `hold`) fires only after an unbroken series of breaches. An early window may show no
+        // breach merely because its rows have not arrived, which would break the series. Such a rule skips the early
+        // windows.
         let looks_ahead = rule.hold == 0 && present.withstands_gaps && !reads_incidents(rule);
         findings.push(present);
         let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| now.saturating_sub(window.saturating_mul(back)));
@@ -170,8 +176,9 @@ impl Examination<'_> {
         let rows = rule.rows(end, run).await?;
         let incidents = std::mem::take(&mut *incidents.lock());
         let gap: Option<String> = gap.get().cloned();
-        // A gap other than recent, unstored rows may hide an exception's earlier occurrences. An old exception would
-        // then seem new, so the result cannot prove a breach.
+        // A rule about new exceptions must know which exceptions have occurred before. If older rows are missing, and
+        // not just recent ones that are not stored yet, an old exception can seem new. The result then cannot prove a
+        // breach.
         let lacks_history = reads_exceptions(rule) && gap.as_ref().is_some_and(|why| !why.starts_with("unstored rows"));
         let withstands_gaps = !lacks_history && withstands_gaps(rule, &rows);
         let certainty = match (is_settled && gap.is_none(), withstands_gaps) {
@@ -226,8 +233,8 @@ impl Examination<'_> {
         exceptions::news(&run, self.alerts.library(), &range, self.backlogs_since()).await.unwrap_or_default()
     }
 
-    /// Runs a query after filling in its `:new_exceptions` and `:incidents` tables. Stores the incidents in
-    /// `incidents`.
+    /// Runs a query. A query may use the parameters `:new_exceptions` and `:incidents` as tables, whose rows are
+    /// computed first, with further queries. The incidents are also stored in `incidents`.
     async fn rows_with_tables(
         &self,
         query: Prepared,

@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// A rule whose result was partial is evaluated at least this often, to notice the end of the outage.
+/// A rule whose last result lacked rows is evaluated at least this often, to notice when the rows are back.
 const RETRY_INTERVAL: Micros = MINUTE;
 
 /// A rule that is due, with everything needed to evaluate the rule and route its alerts.
@@ -67,12 +67,14 @@ impl Alerts {
             let message = format!("{} cannot be listed: {error}", self.config.rules.display());
             let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
             // Give each known rule from a file an error, so that its alerts do not resolve as if the rule were deleted.
-            // Saved rules are not affected. Just after a restart they are not loaded yet, so the state is asked too.
+            // Saved rules get no such error. Just after a restart the saved rules are not loaded yet, so they are also
+            // recognised by the mark in their state.
             let was_saved = |name: &str| self.state.lock().rules.get(name).is_some_and(|it| it.is_of_saved_rule);
             let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
             Rules { errors: files.map(unreadable).collect(), ..Rules::default() }
         });
         self.saved_rules.add_incident_rule(&mut found);
+        // A file or the built-in rule overrides a saved rule with the same name, and takes over that rule's state.
         for name in found.names() {
             if let Some(overridden) = self.state.lock().rules.get_mut(name) {
                 overridden.is_of_saved_rule = false;
@@ -115,7 +117,8 @@ impl Alerts {
         for rule in &found.valid {
             let Some(user) = self.saved_rules.permissions(&rule.name) else { continue };
             let previous = before.iter().find(|previous| previous.name == rule.name);
-            // An edited rule must not catch up on windows from before the edit.
+            // A rule normally also evaluates the time since its last evaluation. An edited rule forgets that time, so
+            // that it is not applied to rows from before the edit.
             if let Some(own) = state.rules.get_mut(&rule.name).filter(|_| previous.is_some_and(|it| it != rule)) {
                 own.examined = None;
             }
@@ -154,7 +157,8 @@ impl Alerts {
     pub(super) async fn evaluate(&self, jobs: Vec<Job>, now: Micros, stored_until: Option<Micros>) {
         let stored_until = stored_until.map_or(now, |until| until.min(now));
         let occasion = Occasion { now, began: Instant::now(), stored_until, round: Arc::default() };
-        // The first rule lists the store for the whole round, so the schedule gives that rule more time.
+        // `served` is how many rules will use an evaluation's listing of the store. The first rule lists the store for
+        // the whole round, so the schedule waits longer for it before starting the next rule.
         let served = std::iter::once(jobs.len()).chain(std::iter::repeat(1));
         let evaluations: Vec<_> =
             jobs.iter().zip(served).map(|(job, served)| self.evaluate_one(job, &occasion, served)).collect();

@@ -21,6 +21,7 @@ static NOW: LazyLock<Regex> = LazyLock::new(|| {
 static STATUS: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\b(?:from|join)\s+(?:senders|listeners)\b").expect("a constant pattern is valid"));
 
+/// The time range that a rule's query reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     /// The query reads exactly the window from `:from` to `:to`.
@@ -51,9 +52,9 @@ impl Reach {
         Reach::Since(match lengths[..] {
             [] => rule.window,
             [only] => only,
-            // The shortest interval may be only an allowance for late rows, like the 5 s in
-            // `t >= :from and t < now() - interval '5s'`. So take the time between evaluations instead, kept between
-            // the shortest and the longest interval.
+            // With several intervals, it is unclear which is the window. The shortest may be only an allowance for late
+            // rows, like the 5 s in `t >= :from and t < now() - interval '5s'`. So take the time between evaluations
+            // instead, kept between the shortest and the longest interval.
             [shortest, .., longest] => rule.every.clamp(shortest, longest),
         })
     }

@@ -1,8 +1,10 @@
 //! Looks for incidents in the background whenever no page or rule has done so for a while. Each such search is called a
 //! round, and notifies nobody.
 //!
-//! An incident's baseline, which says what is usual, comes from the healthy hours before the incident. Without these
-//! rounds, a long incident might first be seen when the healthy hours are no longer read, and would then look usual.
+//! An *incident* is a period in which a service behaves much worse than its *baseline*, which is what was usual in the
+//! hours before. A search reads only a limited history, and saves the baseline when it first finds an incident. Without
+//! these rounds, a long incident might first be seen when the healthy hours have left that history, and would then look
+//! usual.
 use crate::alert::runner::Alerts;
 use crate::incidents::{Baselines, Reader};
 use crate::range::{Micros, Range};

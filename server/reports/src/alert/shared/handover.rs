@@ -1,9 +1,13 @@
 //! Keeps a list of each server's unresolved alerts in the warehouse, so that a successor can resolve the alerts without
 //! the old server's disk.
 //!
-//! A starting server takes over the listed alerts of the rules that it has. The alerts of other rules may belong to a
-//! server that is still running. Such alerts are taken over, and thereby resolved, only from a list that nobody renews
-//! any more.
+//! A receiver such as PagerDuty keeps an alert open until it is told that the alert has resolved. If a server is
+//! replaced while an alert fires, as when a container restarts with an empty disk, nobody would tell the receiver.
+//!
+//! So a starting server *takes over* the listed alerts of the rules that it has, and resolves them when the rule no
+//! longer fires. The alerts of other rules may belong to a server that is still running, and each running server
+//! rewrites its list every minute. Such alerts are taken over, and thereby resolved, only from a list that nobody
+//! renews any more.
 use super::{DIRECTORY, MEMORY, NotificationLog, PAUSE, bounded, digest};
 use crate::alert::runner::Alerts;
 use crate::alert::state::{Inherited, OUTAGE};
