@@ -107,10 +107,12 @@ impl Matrix {
         let newest = measured.iter().map(|pair| pair.last).max().unwrap_or_default().min(end);
         let is_recent = |last: i64| newest - last < SILENT_INTERVALS * interval.max(1);
         // Finds the time of the last probe for each source, or for each target. Probes within a zone or rack count only
-        // if that is the map's only measurement.
+        // if that group probes no other.
+        let is_within = |pair: &Measured| pair.source == pair.target;
+        let outgoing = BTreeSet::from_iter(measured.iter().filter(|pair| !is_within(pair)).map(|pair| &pair.source));
         let last_of = |of: fn(&Measured) -> &str| {
             let mut last: BTreeMap<&str, i64> = BTreeMap::new();
-            for pair in measured.iter().filter(|pair| pair.source != pair.target || measured.len() == 1) {
+            for pair in measured.iter().filter(|pair| !is_within(pair) || !outgoing.contains(&pair.source)) {
                 let known = last.entry(of(pair)).or_insert(i64::MIN);
                 *known = pair.last.max(*known);
             }
@@ -165,6 +167,12 @@ pub(super) mod tests {
         assert_eq!(matrix.cells[3], [Cell::NoData, Cell::NoData, Cell::NoData, Cell::NoData, Cell::NoData]);
         assert_eq!(matrix.cells[4][2], v(1.0));
         assert_eq!(Matrix::new(&[], 0), Matrix::default());
+    }
+
+    #[test]
+    fn zones_that_probe_only_within_themselves_show_their_values() {
+        let matrix = Matrix::new(&[measured("a", "a", 0.5, 1_000), measured("b", "b", 2.0, 995)], 2_000);
+        assert_eq!(matrix.cells, [[Cell::Value(0.5), Cell::NotProbed], [Cell::NotProbed, Cell::Value(2.0)]]);
     }
 
     #[test]
