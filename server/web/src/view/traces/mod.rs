@@ -72,7 +72,7 @@ fn searched(request: &RequestContext) -> [String; 2] {
     let among = service.into_iter().chain(request.get("operation").map(|name| term("name", "=", name)));
     let selected = [
         request.get("filter").map(str::to_owned),
-        request.get("errors").map(|_| "status=error or attributes.error=true".to_owned()),
+        (request.get("errors") == Some("1")).then(|| "status=error or attributes.error=true".to_owned()),
     ];
     let selected = selected.into_iter().flatten().chain(duration_terms(request));
     [request.get("base").map_or_else(|| all_of(among), str::to_owned), all_of(selected)]
