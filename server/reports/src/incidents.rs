@@ -1,6 +1,6 @@
 //! Connects the incident analysis, which finds failing or slow services and their causes, to reports and alerts.
 //!
-//! - [`Reader`] runs the analysis with one user's permissions. One such run is called a judgement.
+//! - [`Reader`] runs the analysis with one user's permissions. One such run is called a *judgement*.
 //! - [`Baselines`] keeps the baselines of open incidents in a file. A baseline says what was usual before the incident.
 //! - The parameter `:incidents` offers the incidents to SQL as a table.
 //! - [`RULE_SQL`] is the query of the built-in alert rule.
@@ -49,7 +49,7 @@ pub struct Baselines {
 struct Latest {
     /// The baselines that the last judgement passes on to the next.
     memory: Arc<Memory>,
-    /// The time at which `memory` was judged.
+    /// The end of the time that this judgement has covered.
     judged: Micros,
 }
 
@@ -81,7 +81,7 @@ impl Baselines {
         }
     }
 
-    /// Returns when the present was last judged.
+    /// Returns the end of the time that the latest judgement of the present has covered.
     pub(crate) fn judged(&self) -> Micros {
         self.latest.lock().judged
     }
@@ -208,7 +208,8 @@ impl Reader<'_> {
     #[boxed]
     pub async fn incidents(&self, range: &Range) -> Result<Vec<Incident>, Error> {
         let now = chrono::Utc::now().timestamp_micros();
-        // Treat a range that ended a moment ago as the present, since the queries about the present are cached.
+        // An alert rule's range ends a moment before this code runs. Treat that end as the present, because only the
+        // queries about the present can use the cache.
         let now = if (now - MINUTE..now).contains(&range.end) { range.end } else { now };
         let report = self.report(range, now).await;
         let incidents = report.and_then(|report| {

@@ -75,7 +75,8 @@ impl Value {
             Value::Text(text) if is_in_string => {
                 let escape = |(at, c): (usize, char)| match c {
                     '\\' => "\\\\".to_owned(),
-                    // A `$` that could begin a parameter is escaped, since a later pass fills in other parameters.
+                    // A `$` that could begin a parameter is escaped. The result is searched for parameters again, to
+                    // fill in the time range, and a `$to` in the value must not be replaced then.
                     '$' if reference_length(&text.as_bytes()[at + 1..]) == 0 => c.to_string(),
                     '$' | '"' | '\'' | '\n' => format!("\\x{:02x}", u32::from(c)),
                     _ => c.to_string(),
@@ -205,8 +206,8 @@ pub(crate) fn fill_promql(text: &str, values: &[(String, Value)]) -> Filled {
 
 fn of_grafana(name: &str, values: &[(String, Value)]) -> Option<Value> {
     let seconds = match (name, ["bucket", "from", "to"].map(|name| value_of(values, name))) {
-        // Windows overlap by one sample, so that no increase falls between two steps. Each window also spans several
-        // samples.
+        // The window of a rate is one sample longer than the step, so that no increase falls between two windows. It
+        // also spans at least four samples, since a rate needs several.
         (RATE_INTERVAL, [Some(Value::Seconds(step)), ..]) => (step + SAMPLE_SECONDS).max(4 * SAMPLE_SECONDS),
         (INTERVAL, [Some(Value::Seconds(step)), ..]) => *step,
         (RANGE, [_, Some(Value::Time(from)), Some(Value::Time(to))]) => ((to - from) / 1_000_000).max(1),

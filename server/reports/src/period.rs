@@ -24,7 +24,8 @@ impl Distance {
     /// Returns the distance of the fewest whole buckets of `seconds` that cover a `length` in µs.
     fn from_buckets(seconds: i64, length: Micros) -> Distance {
         let bucket = seconds * SECOND;
-        // A day of 25 hours is still one day, and 31 days are one month.
+        // The slack keeps a slightly longer unit from being rounded up to two: a day of 25 hours is still one day, and
+        // 31 days are one month.
         let slack = if seconds == MONTH_SECONDS { 60 * HOUR } else { (bucket / 20).min(HOUR) };
         let count = ((length - slack + bucket - 1) / bucket).max(1);
         match seconds {

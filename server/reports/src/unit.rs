@@ -15,7 +15,7 @@ const FAMILIES: [&[(&str, f64)]; 4] = [
 /// Returns the unit that the end of a name implies, as in `took_ms` or `sent_bytes_total`, or the empty string.
 pub fn of_name(name: &str) -> &'static str {
     match name.rsplit(['_', '.']).find(|word| !["total", "sum", "bucket", "max"].contains(word)) {
-        // `signups.us` is a country's, and `k8s.ns` a namespace.
+        // After a dot, these two words are usually no units: `signups.us` names a country, and `k8s.ns` a namespace.
         Some("ns" | "us") if name.ends_with(".ns") || name.ends_with(".us") => "",
         Some("ns" | "nanos" | "nanoseconds") => "ns",
         Some("us" | "micros" | "microseconds") => "us",
@@ -54,7 +54,7 @@ fn sizes(typed: &str, wanted: &str) -> Option<(f64, f64)> {
         return Some((amounts.0 * times.1, amounts.1 * times.0));
     }
     let size = |family: &[(&str, f64)], unit: &str| {
-        // Only the case tells `m` from `M`.
+        // Case is ignored, except in a unit of one letter, because `m` and `M` differ.
         let is_meant = |name: &str| name == unit || (name.len() > 1 && name.eq_ignore_ascii_case(unit));
         Some(family.iter().find(|(name, _)| is_meant(name))?.1)
     };

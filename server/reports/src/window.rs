@@ -32,8 +32,8 @@ fn overlaps(start: &str, end: &str) -> String {
     format!("(timestamp > {start} or window_seconds = 0) and ({has_begun})")
 }
 
-/// Returns the condition for the windows that [`over`] counts for a range from `:from` to `:to`. `period` is 0 for the
-/// current range, and higher for an earlier range that is compared with it.
+/// Returns the condition that selects the same windows as [`over`], but with the parameters `:from` and `:to` in place
+/// of fixed times. `period` is 0 for the current range, and higher for an earlier range that is compared with it.
 pub fn of_parameters(period: usize) -> String {
     let end = if period == 0 { format!("< :to + interval '{}'", LATE.0) } else { "<= :to".to_owned() };
     format!("timestamp >= :from and timestamp {end}\n  and {}", overlaps(":from", ":to"))
@@ -82,7 +82,8 @@ impl Windows {
     /// last window is missing.
     pub(crate) fn seconds_covered(&self, bucket: Option<[&str; 2]>) -> String {
         let epoch = |time: &str| format!("extract(epoch from {time})");
-        // Windows end at multiples of their length.
+        // Windows end at multiples of their length. So the selected windows cover the range with its ends rounded
+        // outwards to such multiples.
         let rounded = |function: &str, time: &str| {
             format!("coalesce({function}({0} / nullif(window_seconds, 0)) * window_seconds, {0})", epoch(time))
         };
@@ -110,8 +111,9 @@ pub fn overlapping(range: &Range, now: Micros) -> String {
 /// Returns the union of a query over the parts of each range, with the range's index as the column `period`. `select`
 /// writes the query, given the condition on time.
 ///
-/// The whole hours within a range form a separate part, which rollups can serve. A window that overlaps both the first
-/// range and the preceding one counts only for the first range.
+/// The whole hours within a range form a separate part. That part needs no test for overlap, so the engine can read it
+/// from *rollups*, the stored aggregates of many rows. A window that overlaps both the first range and the preceding
+/// one counts only for the first range.
 pub fn over(ranges: &[Range], select: impl Fn(&str) -> String) -> String {
     let mut queries = Vec::new();
     for (period, range) in ranges.iter().enumerate() {

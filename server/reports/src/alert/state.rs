@@ -40,8 +40,8 @@ const HISTORY_MAX: usize = 20;
 const RESOLVED_MAX: usize = 5 * INSTANCES_MAX;
 /// The key of the alert for a rule that cannot be evaluated. No label set serialises to this text.
 const BROKEN: &str = "broken";
-/// The name that stands in for a rule's name in the alert about partial results. No file or saved rule can have this
-/// name.
+/// The name that stands in for a rule's name in the alert which says that rules cannot read all rows. No file or saved
+/// rule can have this name.
 pub const OUTAGE: &str = "metlog/outage";
 
 /// An alert's lifecycle phase.
@@ -108,7 +108,8 @@ pub struct Tracked {
     /// The end of the first window without a breach, while `keep_firing_for` keeps the alert firing.
     #[serde(skip_serializing_if = "Option::is_none")]
     absent_since: Option<Micros>,
-    /// When the alert fired, if the breach was found while catching up on the past, and was already over by then.
+    /// When the alert fired, if the breach was found only in past windows that the rule had missed, as during a
+    /// restart. `None` once the breach is seen in a present window.
     #[serde(skip_serializing_if = "Option::is_none")]
     found_late: Option<Micros>,
     /// When the alert went from pending to firing.
@@ -249,13 +250,14 @@ pub struct RuleState {
     pub alerts: BTreeMap<String, Tracked>,
     /// The latest transitions, with the newest first.
     pub history: VecDeque<Transition>,
-    /// True if this state comes entirely from a rule that a user saved in the warehouse. A rule from a file reads all
-    /// loggers, so users who may read only some loggers must not see anything that such a rule left here.
+    /// True if this state comes entirely from a *saved rule*, which a user has stored in the warehouse. Users who may
+    /// read only some loggers see a state only if this is set. A rule from a file reads all loggers, so such users must
+    /// not see anything that a file's rule with the same name has left here.
     pub is_of_saved_rule: bool,
     /// The receivers of new alerts. `alerts` has a copy of each alert for every receiver.
     #[serde(flatten)]
     pub route: Route,
-    /// The reason why the last result was partial, if it was.
+    /// The reason why the last result was *partial*, that is, lacked rows, if it was.
     pub gap: Option<String>,
     /// The engine's notes on the last result, such as that numbers were compared as text.
     pub notes: Vec<String>,
@@ -280,8 +282,9 @@ pub struct State {
     pub version: u32,
     /// The state of each rule, by the rule's name.
     pub rules: BTreeMap<String, RuleState>,
-    /// The time from which exceptions that arrive late raise alerts. A file from an earlier release gets the time of
-    /// the upgrade, so that the upgrade itself raises no alert.
+    /// A rule about new exceptions also alerts on an exception whose rows arrive late, but only if they arrive after
+    /// this time. A state file from an earlier release gets the time of the upgrade, so that the upgrade itself raises
+    /// no alert.
     pub backlogs_since: Option<Micros>,
 }
 
@@ -406,7 +409,8 @@ impl State {
             |it: &Tracked| it.receiver() == receiver && it.alert.phase != Phase::Pending && !it.is_withheld();
         for (key, tracked) in known.alerts.iter_mut().filter(|(_, tracked)| is_listed(tracked)) {
             tracked.was_posted = true;
-            // Until a response arrives, the receiver may know either the old or the new phase.
+            // Until a response arrives, the receiver may know either the old or the new phase. So forget that it has
+            // accepted the old one, which keeps the alert due even if it returns to that phase.
             let phase = tracked.alert.phase;
             tracked.alert.told.take_if(|(accepted, _)| *accepted != phase);
             alerts.insert(key.clone(), tracked.clone());
@@ -462,9 +466,9 @@ impl RuleState {
 
     /// Sets [`RuleState::is_of_saved_rule`] if that is safe. Called after a saved rule was evaluated, or failed.
     ///
-    /// `is_new` means that the rule had no state before. Otherwise a rule file with the same name may have left data
-    /// here that not all users may see. The flag is then set only once the file's alerts are gone, and the file's
-    /// history is dropped.
+    /// `is_new` means that the rule had no state before, so the flag is set at once. Otherwise a rule file with the
+    /// same name may have left data here that not all users may see. The flag is then set only once the file's alerts
+    /// are gone, and the file's history is dropped.
     pub fn claim_for_saved_rule(&mut self, is_new: bool) {
         let is_settled = self.error.is_none() && self.alerts.values().all(|it| it.alert.phase != Phase::Resolved);
         if is_new {

@@ -44,8 +44,9 @@ impl Rule {
     where
         F: Future<Output = Result<Vec<RecordBatch>, E>>,
     {
-        // Try each bucket length that the SQL names. Only the result shows whether the rows really have that length,
-        // and whether the value is a total or belongs to one bucket.
+        // Try each bucket length that the SQL names. Only the result shows whether its rows really are buckets of that
+        // length, or whether the value is a total over the whole window. If no length fits, or the value is a total,
+        // the last line of this function reads exactly the window.
         for length in self.bucket_lengths() {
             let until = |end: Micros| run(self.prepare_between(bucket::start(end - self.window, length), end));
             // With a threshold such as `< 10`, an unfinished bucket must be left out if the value is a count, but not
@@ -84,7 +85,8 @@ impl Rule {
         !matches!(self.comparison, Comparison::Above | Comparison::AtLeast | Comparison::Any)
     }
 
-    /// Returns how the compared column is measured, according to the query's plan.
+    /// Returns what the query engine says about the compared column: whether its value is a total over the whole
+    /// window, and whether the value grows with more rows, as a count does.
     pub(super) fn measure(&self, batches: &[RecordBatch]) -> Measure {
         let Some(schema) = batches.first().map(RecordBatch::schema) else { return Measure::default() };
         compared_column(self, &schema).map(|at| Measure::from_column(schema.field(at))).unwrap_or_default()
@@ -100,8 +102,10 @@ impl Rule {
         is_plain.then(|| Rule { comparison, threshold, ..self.with_promql(expression) })
     }
 
-    /// Returns a function from an alert's start to the time range for the alert's link. With that range, the report
-    /// shows the value that was found at `now`.
+    /// Returns a function that computes the time range for an alert's link from the time at which the alert began.
+    ///
+    /// A chart over time opens with a range that includes the alert's start. A total opens with exactly the window that
+    /// ends at `now`, so that the report shows the value that the rule has found.
     pub(super) fn time_in_question(&self, measure: Measure, now: Micros) -> impl Fn(Micros) -> [Micros; 2] {
         let is_by_bucket = !measure.is_total && !self.bucket_lengths().is_empty();
         let is_chart = self.statement().language == Language::Promql || is_by_bucket;

@@ -1,5 +1,5 @@
-//! Selects the rows behind a chart, by a table and a search. Also has the helpers for buckets and searches that all
-//! kinds of chart share.
+//! Selects the rows behind a chart, by a table and a search. Also has the helpers for *buckets*, the steps of a chart's
+//! time axis, and for searches that all kinds of chart share.
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::{interval, stride};
 use crate::range::Range;
@@ -19,7 +19,8 @@ pub(super) static WORD: LazyLock<Regex> =
 /// The SQL for the time that decides the bucket of a row of `metrics`. Such a row covers a short window, and its
 /// `timestamp` is the window's end, so the row at 10:00:00 belongs to the bucket before 10:00.
 pub(super) const LAST_INSTANT: &str = "timestamp - interval '1 microsecond'";
-/// In an alert, an idle group that has had rows since this time counts as 0 instead of disappearing.
+/// In an alert, a group without rows in the time range, such as a service that has fallen silent, counts as 0 if the
+/// group has had rows since this time. Otherwise the group would be missing from the result.
 pub(super) const SEEN_SINCE: &str = ":from - interval '7 days'";
 
 /// Maximum points per chart: the pixel width of a wide screen.
@@ -130,6 +131,8 @@ impl Events {
 #[derive(Debug, Clone)]
 pub(super) struct Buckets {
     pub(super) length: String,
+    /// The interval that leads from a bucket's start into the next bucket. It equals `length`, except that it is 31
+    /// days for a month.
     stride: String,
 }
 

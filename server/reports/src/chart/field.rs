@@ -139,8 +139,8 @@ impl Field {
             (Place::Entries(entries), None) => Vec::from_iter(entries.iter().map(lacks)).join(" "),
             (Place::Entries(entries), Some(value)) => {
                 // The first entry that a row has supplies the value, so a later entry counts only if the earlier ones
-                // are missing (`a!~""`). A filter may have only so many terms, and nesting needs the fewest: `a=1 or
-                // (a!~"" and (b=1 or …))`.
+                // are missing (`a!~""`). The number of terms in a filter is limited, so the terms are nested instead of
+                // repeated: `a=1 or (a!~"" and (b=1 or …))`.
                 let from_last = entries.iter().rev().map(|entry| (entry, term(entry, "=", value)));
                 from_last.fold(String::new(), |later, (entry, is_here)| match later.is_empty() {
                     true => is_here,

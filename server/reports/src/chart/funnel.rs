@@ -115,9 +115,11 @@ impl Funnel {
         self.sql_beyond(self.within)
     }
 
-    /// Returns the query for the period before `range`, when `range` is read at `now`. Users of the earlier period get
-    /// only as much time after its end as the current users have had. Otherwise every range that ends now would look
-    /// worse.
+    /// Returns the query for the period before `range`, when `range` is read at `now`.
+    ///
+    /// If a range ends now, its last users have had no time yet for the later steps. So the users of the earlier period
+    /// get only as much time after its end as the current users have had. Otherwise every range that ends now would
+    /// look worse than the period before.
     pub fn previous_sql(&self, range: &Range, now: Micros) -> String {
         self.sql_beyond(((now - range.end) / SECOND).clamp(0, self.within))
     }
@@ -151,6 +153,9 @@ impl Funnel {
 
     /// Returns the start of a `with` clause whose table `histories` has each user's events between two times. An event
     /// is one integer: the time, followed by 8 bits for the steps that the row matches.
+    ///
+    /// The SQL function `funnel_steps` takes such a history, the time limit and optionally the latest start, and
+    /// returns how many steps the user took.
     fn histories(&self, start: &str, end: &str) -> String {
         let conditions = Vec::from_iter(self.steps.iter().map(|step| format!("({})", step.to_sql())));
         let bits = conditions.iter().enumerate();

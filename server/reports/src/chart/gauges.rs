@@ -1,4 +1,9 @@
-//! Writes the SQL that adds up the series of a sent gauge, without adding a series to its successor.
+//! Writes the SQL that adds up the series of a gauge from statsd or OpenTelemetry.
+//!
+//! A *series* is the gauge of one host with one set of tags. A *line* of the chart combines several series, and a
+//! *bucket* is the time that one point covers. When a pod replaces another, both series are in one bucket, but never
+//! existed at the same time, so a plain sum would be too high. Each series therefore counts only for the time in which
+//! it exists:
 //!
 //! | series | value | exists for | adds to `sum` | adds to `last` |
 //! |---|---|---|---|---|
@@ -13,13 +18,19 @@
 const TAGS: &str = "concat(array_to_string(map_keys(tags), ','), '=', array_to_string(map_values(tags), ','))";
 const OF_LINE: &str = "partition by line_name, bucket_start";
 const OF_SERIES: &str = "partition by line_name, bucket_start, hostname, all_tags";
-/// The seconds of silence that a series outlives: two reports, or as long as in PromQL if its interval is unknown.
+/// The SQL for the seconds of silence after which a series counts as gone.
+///
+/// That is 2.5 times `step`, the series' interval between reports, or five minutes as in PromQL if the interval is
+/// unknown. The value is null for a statsd gauge, which has no tag `service.name`, and never counts as gone.
 const SILENCE_MAX: &str = "case when tags['service.name'] != '' then coalesce(2.5 * step, 300) end";
 
 /// Returns a subquery of `rows` with what each row adds to its line, as `part_of_sum` and `part_of_last`. `line` is the
 /// SQL for a line's name, and `bucket` for a bucket's start.
 pub(super) fn with_parts(rows: &str, line: &str, bucket: Option<&str>) -> String {
     let bucket = bucket.unwrap_or("0");
+    // From the innermost query outwards: find each row's line and bucket; find the first and the last time of the row's
+    // series and of its line; derive the series' `step`; compute the two parts. In `part_of_sum`, the rows of a series
+    // add up to the series' mean, which is scaled down if the series existed for only some of the line's time.
     format!(
         "(select *,
     case when line_end - line_start - (own_end - own_start) > {SILENCE_MAX} and step > 0

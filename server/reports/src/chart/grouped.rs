@@ -257,8 +257,10 @@ impl Grouped {
         all_of(self.by.iter().zip(group).map(|(field, value)| field.search(value.as_deref())))
     }
 
-    /// Returns the SQL for a row's weight in `measure`. Sampling would bias a mean or a percentile, so such measures
-    /// are always weighted.
+    /// Returns the SQL for a row's *weight* in `measure`, the number of events that the row stands for.
+    ///
+    /// A count or a sum includes the spans that sampling dropped only if the chart `is_scaled`. A mean or a percentile
+    /// always does, because it would be biased if some spans are kept more often than others.
     fn weight(&self, measure: &Measure) -> Option<&'static str> {
         self.events.weight(self.is_scaled || !measure.is_total())
     }
@@ -379,8 +381,8 @@ impl Grouped {
     /// Returns the query for the leading groups, with a column for each field followed by the values.
     ///
     /// If the chart [ranks by rows](Grouped::ranks_by_rows), the query has no values, and only counts each group's
-    /// rows. The count includes the rows that lack the measured field, which is much faster. With `needs_field`, a
-    /// chart of one measure leaves these rows out.
+    /// rows. The count includes the rows that lack the measured field, because not reading that field is much faster.
+    /// With `needs_field`, a chart of one measure leaves these rows out.
     pub fn ranking_sql(&self, limit: usize, needs_field: bool) -> String {
         if !self.ranks_by_rows() {
             return format!("{}\n{} limit {limit}", self.select(None, &self.keys()), self.order());
@@ -416,8 +418,9 @@ impl Grouped {
         self.select_from(&rows, buckets.as_ref(), &["place".to_owned()])
     }
 
-    /// Returns the query for an alert's value in each combination of `groups`. A ratio of totals has a value even if
-    /// the whole is 0. Otherwise the alert would stay quiet when the traffic stops, or when all requests fail.
+    /// Returns the query for an alert's value in each combination of `groups`. A ratio of counts or sums has a value
+    /// even if the whole is 0: 100 % if the part is above 0, and else 0. Otherwise the alert would stay quiet when the
+    /// traffic stops, or when all requests fail.
     fn alert_select(&self, groups: &[String]) -> String {
         let mut values = self.values(None);
         if self.ratio.is_some() && self.measures[0].measure.is_total() {

@@ -182,8 +182,8 @@ impl Metric {
         all.join(" and ")
     }
 
-    /// Returns a query that has a row unless the words in the filter rule out all of the chart's names. Returns `None`
-    /// if the filter says nothing about names.
+    /// Returns a query for those of the chart's metric names that match the filter's conditions on names. An empty
+    /// result means that the filter rules out the whole chart. Returns `None` if the filter says nothing about names.
     pub fn matching_names_sql(&self) -> Option<String> {
         let parts = self.filter.parts();
         let words = parts.iter().flat_map(Filter::parts).filter(labels::is_of_names).reduce(Filter::and)?;

@@ -9,8 +9,9 @@
 //! by = "service"
 //! ```
 //!
-//! The keys are parsed into a [`Kind`], whose settings are defined in the files here. The generated query is never
-//! stored, so a saved chart opens in the controls that made the chart.
+//! A *bucket* is the time that one point of a chart covers. The keys are parsed into a [`Kind`], whose settings are
+//! defined in the files here. The generated query is never stored, so a saved chart opens in the controls that made the
+//! chart.
 //!
 //! **Invariant.** Text that a user typed reaches a query only as a literal or a quoted name.
 mod events;
@@ -173,10 +174,10 @@ impl Description {
         self.metric().is_some_and(Metric::is_per_interval)
     }
 
-    /// Returns the way back from the `chosen` time range to the period that the chart compares it with.
+    /// Returns the offset from the `chosen` time range back to the earlier period that the chart compares it with.
     ///
     /// # Errors
-    /// If no bucket begins so many days before another, as with weeks and "a day earlier".
+    /// If the offset is not a whole number of the chart's buckets, as with buckets of a week and "a day earlier".
     pub fn shift(&self, chosen: &Range, calendar: Calendar, now: Micros) -> Result<Shift, InvalidChart> {
         let Ok(Some(back)) = self.keys.seconds("previous") else { return Ok(Shift::new(chosen, calendar, now)) };
         if let Some(every) = self.buckets(chosen).filter(|every| back % every != 0) {

@@ -18,7 +18,8 @@ use metlog_read::filter::Filter;
 use metlog_read::labels::{self, Condition, Matcher};
 
 pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every", "per", "show", "previous"];
-/// How long before a bucket the sample may lie from which a counter's increase is counted. An hourly scrape fits.
+/// A counter's increase in a bucket is counted from the last sample before the bucket, which may be up to this old.
+/// That is enough for a metric that is scraped once an hour.
 const LOOKBACK: &str = "65m";
 /// The window of one number and of an alert: the whole time range.
 pub(super) const WHOLE_RANGE: &str = "$__range";
@@ -38,8 +39,10 @@ fn sql(condition: &Condition) -> String {
     }
 }
 
-/// Returns the PromQL for `read` of each series that meets `condition` and the `matchers`. A selector cannot say "or",
-/// so each alternative is read apart: `read({a="1"}) or read({b="1"})`.
+/// Returns the PromQL that reads each series which meets `condition` and the `matchers`. `read` wraps a selector in a
+/// function, such as `max_over_time(…[1h])`.
+///
+/// A selector cannot say "or", so each alternative is read apart: `read({a="1"}) or read({b="1"})`.
 fn select(condition: &Condition, matchers: &str, read: &dyn Fn(&str) -> String) -> String {
     let parts = if let Condition::All(parts) = condition { parts.as_slice() } else { std::slice::from_ref(condition) };
     let mut matchers = matchers.to_owned();
@@ -193,7 +196,8 @@ impl Scraped {
         }
     }
 
-    /// Returns the PromQL for `read` of each of the chart's series in the metric `name`.
+    /// Returns the PromQL that applies `read` to the selector of the chart's series in the metric `name`. If `by` has
+    /// several labels, each series also gets the first of their values under the label `by[0]`.
     fn each(&self, name: &str, read: &dyn Fn(&str) -> String) -> String {
         let series = select(&self.condition, &format!("__name__={}", text(name)), read);
         let [first, _, ..] = &self.by[..] else { return series };
@@ -214,6 +218,9 @@ impl Scraped {
 
     /// Returns the PromQL for the statistic of the metric `name`, over all samples in `window`.
     fn measured(&self, name: &str, window: &str) -> String {
+        // A histogram consists of three metrics, whose names end in `_bucket`, `_sum` and `_count`, and `ending`
+        // chooses one. `growth` applies metlog's own `rate_within` or `increase_within`, which count from the last
+        // sample before the window.
         let family = name.strip_suffix("_bucket").filter(|_| self.kind == Type::Histogram);
         let growth = |function: &str, ending: &str| {
             let name = family.map_or(name.to_owned(), |family| format!("{family}{ending}"));

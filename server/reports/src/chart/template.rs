@@ -23,7 +23,8 @@ use std::sync::LazyLock;
 
 /// The keys whose whole value can be a variable.
 const WHOLE_KEYS: [&str; 2] = ["by", "every"];
-/// A word that holds the place of a variable while a search is parsed.
+/// A word that holds the place of a variable while a search is parsed or expanded. A condition that still has this word
+/// after the values were filled in is dropped.
 const STAND_IN: &str = "metlog_variable";
 
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {

@@ -187,9 +187,10 @@ pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> R
     let both = [Source::Messages, Source::Spans].map(|source| counting(source, &time));
     let found = read(&run(both.join(" union all ")).await?)?;
     let (mut failures, warnings): (Vec<Counted>, Vec<Counted>) = found.into_iter().partition(|it| it.is_error);
-    // An exception in a warning counts only if its request failed, which takes a join with `spans`. The engine caches
-    // the results of simple aggregations such as the query above, but not of joins. The join is therefore a second
-    // query, limited to the period in which the first query found warnings with exceptions.
+    // A message with the severity of a warning counts only if the request that logged it has failed. Finding that out
+    // takes a join with `spans`. The engine caches the results of simple aggregations such as the query above, but not
+    // of joins. The join is therefore a second query, limited to the period in which the first query found warnings
+    // with exceptions.
     let periods = warnings.iter().map(|it| it.exception.first..it.exception.last + 1);
     if let Some(period) = periods.reduce(|one, two| one.start.min(two.start)..one.end.max(two.end)) {
         let condition = format!("{} and not {IS_ERROR} and {}", within(&period), rows::failed_request(&period));
@@ -218,10 +219,12 @@ fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
     }
     for span in traced.0.values() {
         // Collect in `fuller` the groups that may report the same exception as this span, mostly with more detail.
-        // Usually their `parts` begin with the span's. JavaScript is different: loggers add an error's causes to its
-        // stack trace, and spans do not. Causes come between the type and the frames, so the span `Tab` must match the
-        // message `Txab`. Such a message is recognised by having the same name and ending in the span's frames
-        // (`calls`).
+        // Usually their `parts` begin with the span's.
+        //
+        // JavaScript is different: loggers add an error's causes to its stack trace, and spans do not. In `parts`,
+        // causes come between the type and the frames. So with the type `T`, the cause `x` and the frames `ab`, the
+        // span `Tab` must match the message `Txab`. Such a message is recognised by having the same name and ending in
+        // the span's frames (`calls`).
         let calls = span.parts.get(Group::PART_DIGITS..).unwrap_or_default();
         let namesakes = by_name.get(&(&span.service, &span.name)).into_iter().flatten().copied();
         let with_causes = namesakes.filter(|it| it.parts.ends_with(calls) && !it.parts.starts_with(&span.parts));

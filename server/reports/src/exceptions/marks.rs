@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 
 /// The most files that one request writes to copy marks from names to IDs. Each file takes a listing of the store.
 const COPIES_MAX: usize = 10;
-/// The time within which an alert on new exceptions is assumed to have announced an exception.
+/// An alert on new exceptions is assumed to have reported an exception within this time of its first occurrence.
 const ANNOUNCED_WITHIN: Micros = 15 * MINUTE;
 
 /// What an editor can decide.
@@ -133,8 +133,10 @@ fn latest_mark<'f>(
     let own = file(&exception.id);
     // Earlier releases may have split this exception into several groups, each with its own ID (`former_ids`). Suppose
     // that a user resolved group A, but made no decision about group B, which occurred later. If A's mark applied to
-    // the merged exception, B's known occurrences would look like a regression, so the mark is void. If B is too recent
-    // to have been announced, the mark stays, so that B still raises an alert.
+    // the merged exception, B's known occurrences would look like a regression, so A's mark is ignored.
+    //
+    // The exception is a B that is so new that no alert may have reported it yet. A's mark then still applies, so that
+    // B counts as a regression and raises an alert.
     let announced = chrono::Utc::now().timestamp_micros() - ANNOUNCED_WITHIN;
     let undecided = exception.former_ids.iter().filter(|(id, [first, _])| file(id).is_none() && *first < announced);
     let open_until = undecided.map(|(_, [_, last])| *last).max();
@@ -143,7 +145,8 @@ fn latest_mark<'f>(
     };
     let former = || exception.former_ids.keys().filter_map(file).filter(|file| !file.as_ref().is_ok_and(is_void));
     let found = || exception.names.iter().filter_map(file).chain(former()).chain(own);
-    // A new decision under a name replaces a damaged copy under the ID, just as a new decision under the ID would.
+    // A damaged mark is an error, which the user clears by deciding again. That new decision may be stored under a name
+    // instead of the ID, and is then recognised by not being closed yet.
     let is_replaced = own.is_some_and(Result::is_err) && found().flatten().any(|saved| saved.closed.is_none());
     if !is_replaced && let Some(Err(why)) = own.or_else(|| found().find(|file| file.is_err())) {
         return Err(MarkError::Damaged(format!("`{}`", exception.name), why.to_string()));

@@ -9,8 +9,9 @@
 //!
 //! - No update is lost. A change creates the version after the one that the author saw, and the store lets only one
 //!   writer create that version.
-//! - An alert's history never reaches someone who may not read the data. A name that was made from a title is never
-//!   used twice, and an item's set of loggers never shrinks.
+//! - An alert's history never reaches someone who may not read the data. The history is kept under the report's name,
+//!   and is shown to those who may read the report's loggers. So a name that was made from a title is never used twice,
+//!   and an item's set of loggers never shrinks.
 mod item;
 #[cfg(test)]
 mod tests;

@@ -26,8 +26,11 @@ use std::time::Duration;
 
 /// The content of a version that marks the item as deleted.
 const DELETED: &str = "# deleted\n";
-/// The number of versions that are kept of each item. A slow writer could recreate a pruned version unnoticed, but only
-/// if this many versions were written between the writer's read and write.
+/// The number of versions that are kept of each item.
+///
+/// An edit is refused if its version exists already, which no longer works once that version has been deleted. So a
+/// slow writer's edit could be lost unnoticed, but only if this many versions were written between its read and its
+/// write.
 pub(super) const VERSIONS_KEPT: usize = 10;
 /// How long the versions of a deleted item stay.
 const DELETED_KEPT: TimeDelta = TimeDelta::days(1);

@@ -52,8 +52,9 @@ pub struct Manifest {
     /// The [version](super::version_of) of the manifest's file, which changes if the file is damaged or restored.
     #[serde(skip)]
     pub stored_as: Option<u32>,
-    /// Background compactors leave the day alone until this time, in µs, because rows are being erased. That only saves
-    /// conflicts between commits, and correctness does not depend on it.
+    /// Background compactors leave the day alone until this time, in µs, because rows are being erased.
+    ///
+    /// That only saves conflicts between commits, and correctness does not depend on it.
     pub held_until: i64,
     /// A time that the store's clock had reached before the hours were listed, in µs. Earlier releases drop this field.
     #[serde(default, skip_serializing_if = "is_default")]

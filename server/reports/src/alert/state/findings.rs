@@ -1,5 +1,6 @@
 //! Applies the result of one window (the time range that one run of a rule's query reads) to the rule's alerts. A
-//! partial result changes only what it can prove:
+//! *breach* is a row of the result whose value crosses the threshold. A *partial* result, for which some rows could not
+//! be read, changes only what it can prove:
 //!
 //! | result | starts alerts | resolves alerts |
 //! |---|---|---|
@@ -18,9 +19,8 @@ use metlog_incidents::Incident;
 use metlog_model::time::MINUTE;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long an alert keeps firing if its breach (the crossing of the threshold) was found only when it was over.
-/// Without this wait, the alert would resolve before anyone is notified. It resolves sooner once the receiver accepts
-/// it.
+/// How long an alert keeps firing if its breach was found only when it was over. Without this wait, the alert would
+/// resolve before anyone is notified. The alert resolves sooner if the receiver has accepted the notification.
 const LATE_ALERT_TIME: Micros = MINUTE;
 
 /// How much a result proves, given that rows may be missing.
@@ -40,6 +40,7 @@ pub enum Certainty {
 pub struct Finding {
     /// The end of the window.
     pub end: Micros,
+    /// The breaches, and the worst value.
     pub evaluation: Evaluation,
     pub certainty: Certainty,
     /// True if the rule can fire although rows are missing.
@@ -52,6 +53,7 @@ pub struct Finding {
     pub measure: Measure,
     /// The incidents in the `:incidents` table, if the rule read that table.
     pub incidents: Vec<Incident>,
+    /// The query engine's remarks on the result, such as that numbers were compared as text.
     pub notes: Vec<String>,
 }
 
@@ -74,7 +76,9 @@ impl RuleState {
         let mut breaches = details.describe(evaluation.breaches, &mut self.notes);
         self.continue_shortened(&mut breaches);
         let copies = breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
-        // The rule for incidents keeps one alert for each fault, instead of one for each row.
+        // The rule for incidents has a row for each cause that the latest analysis names, but the cause of one fault
+        // can change between analyses. So that rule keeps one alert for each fault, instead of one for each row (see
+        // `incidents`).
         let pages = is_paging_rule(&rule.sql);
         for ((labels, &Described { value, ref annotations }), receiver) in copies {
             let mut new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
@@ -181,13 +185,15 @@ impl Tracked {
         match certainty {
             _ if self.is_newer_than(end, now) => true,
             Certainty::Complete => awaits_receiver,
-            // A pending alert is dropped, or two short breaches during an outage would count as one long breach.
+            // Rows are missing, so a firing alert must stay. But a pending alert is dropped. Otherwise two short
+            // breaches during an outage would count as one long breach.
             Certainty::Breaches => self.alert.phase != Phase::Pending,
             Certainty::Nothing => true,
         }
     }
 
-    /// Returns true if the breach was found late, and had already ended when another server resolved the same alert.
+    /// Returns true if this server found the breach only in a past window, and the breach had ended by `resolved_at`,
+    /// when another server resolved the same alert.
     pub(in crate::alert) fn is_old_news(&self, resolved_at: Micros) -> bool {
         self.found_late.is_some() && self.alert.told.is_none() && self.seen_until <= resolved_at
     }

@@ -31,7 +31,7 @@ const CALM: Micros = 15 * MINUTE;
 /// fault if they begin within this time of each other.
 const SAME_ONSET: Micros = 5 * MINUTE;
 
-/// The history of the fault behind an alert.
+/// The *course* of the fault behind an alert: when the fault began and ended, and how bad receivers were told it is.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Course {
     /// When the fault first began.
@@ -46,8 +46,10 @@ pub(super) struct Course {
     told: Harm,
     /// When the fault was last about as bad as `told`.
     as_bad_until: Micros,
-    /// When the receiver accepted the last notification from before the fault got worse. Notifications up to this time,
-    /// even those of other servers, do not count as having reported the fault's present state.
+    /// When the receiver accepted the last notification from before the fault got worse.
+    ///
+    /// Servers share a record of what they have sent, and skip an alert that another server has sent already. An entry
+    /// up to this time describes the milder fault, and so must not suppress the new notification.
     outdated: Option<Micros>,
     /// The highest severity that has been notified for the fault.
     peak: Severity,
@@ -134,8 +136,8 @@ impl Tracked {
             && self.course.as_ref().is_none_or(|it| it.successor.is_none())
     }
 
-    /// Returns true if `incident` is this alert's fault under another cause. The alert's own labels must no longer name
-    /// a harmful incident in `incidents`.
+    /// Returns true if `incident` is this alert's fault, for which the analysis now names another cause. That is never
+    /// so while the alert's own labels still name a harmful incident in `incidents`.
     fn has_become(&self, incident: &Incident, incidents: &[Incident]) -> bool {
         let is_orphan = named(incidents, &self.alert.labels).is_none_or(|own| own.harm.is_none());
         // An alert that an earlier release raised may name no environment or several, and may have no course.
@@ -169,9 +171,12 @@ impl Tracked {
 }
 
 impl RuleState {
-    /// Returns the alert that stands for `incident`. That is the open alert that the incident continues, or else `new`
-    /// with the incident's severity. If the fault has got clearly worse, the open alert is made due again, or `new`
-    /// takes over with the higher severity. Returns `None` if the incident should not page.
+    /// Returns the alert that stands for `incident`, or `None` if the incident should not page. `new` is the alert that
+    /// the incident would get if it had none.
+    ///
+    /// - If no open alert is about the incident's fault, the result is `new`, with the incident's severity.
+    /// - If the fault has got clearly worse and has reached a higher severity, `new` takes over from the open alert.
+    /// - Otherwise the result is the open alert, which is made due again if the fault has got clearly worse.
     pub(super) fn alert_for(
         &mut self,
         mut new: Tracked,
@@ -213,8 +218,8 @@ impl RuleState {
         Some(open.clone())
     }
 
-    /// Adds to `kept` the alerts whose fault has not been calm for long enough at the time `end`. Also rewrites the
-    /// summary of an ended fault in the past tense.
+    /// Adds to `kept`, the keys of the alerts that stay open, the alerts whose fault has done harm less than [`CALM`]
+    /// before the time `end`. Also rewrites the summary of an ended fault in the past tense.
     pub(super) fn await_calm(&mut self, kept: &mut BTreeSet<String>, incidents: &[Incident], end: Micros) {
         let receivers = Vec::from_iter(self.route.receivers().cloned());
         for (key, tracked) in &mut self.alerts {
@@ -222,7 +227,7 @@ impl RuleState {
             if kept.contains(key) || tracked.alert.phase != Phase::Firing || !tracked.is_leading() || !is_current {
                 continue;
             }
-            // Two alerts may turn out to be about one fault, of which only one matches the incident's row. Keep the
+            // Two alerts may turn out to be about one fault. The incident's row continues only one of them. Keep the
             // other open too, with the same summary, since the fault is not over.
             if let Some(joint) = incidents.iter().find(|it| it.harm.is_some() && tracked.has_become(it, incidents)) {
                 tracked.seen_until = tracked.seen_until.max(end);

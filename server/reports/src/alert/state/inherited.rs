@@ -1,4 +1,5 @@
-//! The form in which an unresolved alert is handed from one server's state to another's.
+//! The form in which an unresolved alert is handed from one server's state to another's. When a server is replaced, its
+//! successor must tell the receiver once the alert has resolved (see `shared::handover`).
 use super::{Phase, RuleState, State, Tracked};
 use serde::{Deserialize, Serialize};
 

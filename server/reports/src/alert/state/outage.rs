@@ -16,8 +16,8 @@ impl State {
     pub fn report_outage(&mut self, rules: &[String], has_default_receiver: bool, now: Micros) {
         let affected: Vec<&RuleState> = self.rules.values().filter(|known| known.gap.is_some()).collect();
         let Some(why) = affected.iter().max_by_key(|known| known.evaluated).and_then(|known| known.gap.clone()) else {
-            // A server that took the alert over from another server cannot tell whether the outage is over until all
-            // its rules have run.
+            // No rule reports a gap. But a server that has just started, and has taken this alert over from its
+            // predecessor, cannot tell whether the outage is over until all its rules have run.
             let is_over = rules.iter().all(|name| self.rules.get(name).is_some_and(|it| it.evaluated.is_some()));
             if let Some(outage) = self.rules.get_mut(OUTAGE).filter(|_| is_over) {
                 outage.resolve_all_but(&BTreeSet::new(), now);

@@ -1,7 +1,7 @@
 //! Runs the templates in a rule's labels and annotations, which are Go templates as in Prometheus.
 //!
-//! The crate `gotmpl` parses and runs a template. In between, this module refuses what metlog lacks, and pipes values
-//! through two functions of its own:
+//! The crate `gotmpl` parses a template and runs it. Between these two steps, this module refuses the functions and
+//! variables that metlog lacks, and pipes values through two functions of its own:
 //!
 //! ```text
 //! {{ toUpper $labels.job }}    runs as    {{ toUpper ($labels.job | checked) | checked | printed }}
@@ -175,7 +175,8 @@ impl Rewriter {
             if let [Expr::Identifier(_, function), Expr::String(_, text), ..] = &command.args[..]
                 && function == "printf"
             {
-                // A run without values finds what the format has and metlog lacks.
+                // Try the format without values, so that a feature which metlog lacks, such as `%[1]d`, is refused now
+                // and not only when an alert fires.
                 format::printf(&[Value::String(Arc::clone(text))])?;
             }
             command.args.iter_mut().try_for_each(|argument| self.expression(argument))?;

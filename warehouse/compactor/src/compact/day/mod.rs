@@ -15,9 +15,9 @@
 //! round 2    list nothing, commit that the hour is empty
 //! ```
 //!
-//! A *pass* is one run of the compactor over all tables and days. A *background* pass is one that a server runs
-//! periodically, as opposed to one that a command such as `metlog compact` runs. An *erasure* is a pass that removes
-//! the rows that match a condition.
+//! A *pass* is one run of the compactor over all tables and days. A *background* pass is one that runs periodically, as
+//! opposed to one that a command such as `metlog compact` runs. An *erasure* is a pass that removes the rows that match
+//! a condition.
 //!
 //! An *original* is an object that a listener has stored, and a *copy* is a merged object outside the table. An
 //! original that appears after an hour's first listing is left to the next pass. Listeners that store late rows would
