@@ -125,20 +125,27 @@ impl Traces {
                 }
             }
         }
-        let mut keys: Vec<&(TraceId, SpanId, i64)> = places.keys().collect();
+        let mut keys: Vec<(TraceId, SpanId)> = places.keys().map(|(trace, span, _)| (*trace, *span)).collect();
         keys.sort_unstable();
+        keys.dedup();
         let chunks = keys.chunks(IDS_AT_ONCE / 2);
         if chunks.len() > 1 {
             found.memory.take_turn().await?;
         }
         for keys in chunks {
-            let spans: Vec<String> = keys.iter().map(|(_, span, _)| format!("'{span}'")).collect();
-            let mut traces: Vec<TraceId> = keys.iter().map(|(trace, ..)| *trace).collect();
+            let spans: Vec<String> = keys.iter().map(|(_, span)| format!("'{span}'")).collect();
+            let mut traces: Vec<TraceId> = keys.iter().map(|(trace, _)| *trace).collect();
             traces.dedup();
             let within = sql::within(starts.0, starts.1);
             let traces = sql::of_traces(&traces);
-            let query =
-                format!("select * from spans where {within} and {traces} and span_id in ({})", spans.join(", "));
+            // Different traces may use the same span ids, so the two lists alone could also match another chunk's
+            // spans, which would then be loaded twice.
+            let [first, last] = [keys[0], keys[keys.len() - 1]].map(|(trace, span)| format!("'{trace}{span}'"));
+            let query = format!(
+                "select * from spans where {within} and {traces} and span_id in ({}) \
+                 and trace_id || span_id between {first} and {last}",
+                spans.join(", ")
+            );
             found.add(self.sql(query).await?).await?;
         }
         found.memory.end_turn();

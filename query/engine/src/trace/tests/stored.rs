@@ -42,6 +42,21 @@ async fn spans_are_found_in_order() {
     assert_eq!(takes, [44, 43, 42, 41, 40]);
 }
 
+/// A page of spans is loaded 500 at a time.
+#[tokio::test]
+async fn a_large_page_has_each_span_once_though_ids_repeat() {
+    for (spans_a_trace, spans_an_id) in [(7, 1), (1_200, 3)] {
+        let of = |n: u64| Span {
+            trace_id: TraceId((1 + n / spans_a_trace).into()),
+            ..at(1 + n % spans_a_trace / spans_an_id, 0, n, n + 1)
+        };
+        let traces = Traces::complete(engine(&Vec::from_iter((0..1_600).map(of))).await, Permissions::everything());
+        let search = Search { from: T, until: T + 1_000_000, limit: 1_600, ..Search::default() };
+        let found = traces.found_spans(&search).await.unwrap().plain();
+        assert!(found.iter().map(|span| span.start - T).eq((0..1_600).rev()), "{} spans", found.len());
+    }
+}
+
 #[tokio::test]
 async fn the_tree_of_a_trace_is_there_in_sql() {
     let rows = engine(&[at(1, 0, 0, 100), at(2, 1, 10, 40), at(3, 1, 50, 90), at(4, 3, 60, 70)]).await;
