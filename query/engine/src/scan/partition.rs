@@ -83,9 +83,9 @@ impl Hours {
 
 /// A session extension that restricts scans to a *window*, a range of stored hours. `None` is an open end.
 ///
-/// A search for the newest rows reads one window after another, newest first, until it has enough rows. Rows that are
-/// not stored yet, and rows in the *unknown partition*, whose objects mix many hours, belong to no stored hour. They
-/// are read with the newest window, where `before` is `None`.
+/// A search for the newest rows reads one window after another, newest first, until it has enough rows. Two kinds of
+/// rows belong to no stored hour: rows that are not stored yet, and rows in the *unknown partition*, whose objects mix
+/// many hours. Both are read with the newest window, where `before` is `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct HourWindow {
     pub(crate) from: Option<Hour>,
@@ -107,7 +107,8 @@ pub(crate) struct Pruning {
     window: Option<HourWindow>,
     /// No hour outside this range is kept.
     range: Option<Hours>,
-    /// Hours whose objects are not listed. Rows from these hours that are in the unknown partition are still read.
+    /// Hours whose objects the scan skips, whatever the filters say. Rows from these hours that are in the unknown
+    /// partition are still read.
     left_out: BTreeSet<Hour>,
 }
 
@@ -115,8 +116,8 @@ impl Pruning {
     /// `filters` refer to `schema`, which includes the partition columns. An unsupported filter prunes nothing, which
     /// is safe because DataFusion applies the filter to the rows later.
     pub(crate) fn new(state: &dyn datafusion::catalog::Session, schema: &SchemaRef, filters: &[Expr]) -> Pruning {
-        // Building and applying a `PruningPredicate` takes longer than a search among recent rows, so plain time ranges
-        // are handled without one.
+        // Building and applying a `PruningPredicate` takes longer than a whole query over recent rows, so plain time
+        // ranges are handled without one.
         let filters = filters.iter().filter(|filter| may_prune(filter));
         let filters = filters.map(|filter| with_plain_times(filter, schema).unwrap_or_else(|_| filter.clone()));
         let (ranges, others): (Vec<Expr>, Vec<Expr>) = filters.partition(|filter| is_exact(TIME, filter));
@@ -141,7 +142,7 @@ impl Pruning {
         Pruning { predicate: None, window: None, range, left_out: BTreeSet::new() }
     }
 
-    /// True for an hour whose objects are not listed.
+    /// True for an hour that [`Pruning::without`] has left out.
     pub(crate) fn leaves_out(&self, hour: Hour) -> bool {
         self.left_out.contains(&hour)
     }
@@ -151,7 +152,8 @@ impl Pruning {
         Pruning { left_out, ..self }
     }
 
-    /// Returns true if the scan is one of a series that goes through the table window by window, newest first.
+    /// Returns true if the query reads the table one [`HourWindow`] at a time, and this scan is for one of these
+    /// windows.
     pub(crate) fn has_window(&self) -> bool {
         self.window.is_some()
     }
@@ -188,8 +190,9 @@ impl Pruning {
 
 /// Returns, for each range, whether the range may hold matching rows.
 ///
-/// A predicate can fail for a bound that no row has, as a cast to a time zone does after 2261. That must not fail the
-/// query, so a range that cannot be judged is kept.
+/// The predicate is evaluated on the first and last time of each range, and can fail for a time that no row has. For
+/// example, a cast to a time zone fails after 2261. That must not fail the query, so a range that cannot be judged is
+/// kept.
 fn may_match(predicate: &PruningPredicate, ranges: &[Hours]) -> Vec<bool> {
     let prune = |ranges: Vec<Hours>| predicate.prune(&Statistics(ranges)).ok();
     // One failing bound fails the whole call, so the second try judges only the ranges that end before 2262.
@@ -207,8 +210,8 @@ fn may_prune(filter: &Expr) -> bool {
     columns.is_empty() || columns.iter().any(|column| matches!(column.name.as_str(), TIME | "dt" | "hour"))
 }
 
-/// Rewrites the comparisons of `dt::date` and of rounded times as ranges of the time column, for which [`Statistics`]
-/// has bounds.
+/// Rewrites comparisons on `dt::date`, and on rounded times such as `date_trunc('day', timestamp)`, as ranges of the
+/// time column, for which [`Statistics`] has bounds.
 fn with_plain_times(filter: &Expr, schema: &SchemaRef) -> Result<Expr> {
     if is_exact(TIME, filter) {
         return Ok(filter.clone());
@@ -228,8 +231,8 @@ fn with_plain_times(filter: &Expr, schema: &SchemaRef) -> Result<Expr> {
     as_ranges(of_times.data, &DFSchema::try_from(Arc::clone(schema))?)
 }
 
-/// True for the column `dt`, either bare or inside the call of [`seconds::NAME`] in which the planner wraps a text
-/// before casting it to a time.
+/// True for the column `dt`, alone or as the argument of [`seconds::NAME`]. The planner wraps every text in that
+/// function before casting the text to a time.
 fn is_day(text: &Expr) -> bool {
     match text {
         Expr::ScalarFunction(call) if call.name() == seconds::NAME => call.args.iter().all(is_day),

@@ -33,7 +33,7 @@ impl PassThrough {
         Arc::new(PassThrough { name, input, through, reshaped: None, rows: Precision::Absent })
     }
 
-    /// Wraps `input` in a node that only reports an estimate of `rows` rows.
+    /// Wraps `input` in a node that changes no batch, but tells the optimiser to expect about `rows` rows.
     pub(crate) fn estimating(name: &'static str, input: Arc<dyn ExecutionPlan>, rows: usize) -> Arc<dyn ExecutionPlan> {
         let through: Through = Arc::new(|rows, _| rows);
         Arc::new(PassThrough { name, input, through, reshaped: None, rows: Precision::Inexact(rows) })

@@ -1,14 +1,17 @@
-//! Filters a table for a user who may see only some loggers.
+//! Filters a table for a *restricted* user, who may see only the rows of some *loggers*, the programs or logs that rows
+//! come from.
 //!
 //! The plan node that removes the other loggers' rows is a *barrier*: the optimiser can move nothing through it.
 //! Statistics do not pass upwards, because they would reveal the number of hidden rows and the bounds of their values.
 //! Limits do not pass downwards, and neither do the user's conditions. Below the barrier, a condition would run on
 //! hidden rows, and could reveal one by taking long, or by failing as `cast(payload as int) > 0` does.
 //!
-//! The exceptions are comparisons of times, trace ids and series columns with constants. These cannot fail, and so are
-//! applied below the barrier, where they reduce what is read. The listener, which holds the rows that are not stored
-//! yet, is also told to send only the rows of visible loggers. That condition reveals nothing, because it does not come
-//! from the query.
+//! The exceptions are conditions that compare a constant with the time, a trace id, or a column that identifies a time
+//! series. These cannot fail, and so are applied below the barrier, where they reduce what is read.
+//!
+//! One more condition is applied below the barrier. The *listener*, the process that holds the rows that are not stored
+//! yet, is told to send only the rows of visible loggers. That condition reveals nothing, because it does not come from
+//! the query.
 use crate::permissions::{Permissions, columns_of};
 use crate::scan::forward::forward_scan;
 use crate::scan::pass_through::PassThrough;
@@ -35,9 +38,10 @@ use metlog_model::table::{Owner, PARTITION_COLUMNS, Table};
 use std::fmt;
 use std::sync::Arc;
 
-/// A table restricted to the rows that a reader may see.
+/// A table restricted to the rows that a user may see.
 pub(crate) struct Filtered {
     table: Table,
+    /// What decides which logger a row belongs to.
     owner: Owner,
     inner: Arc<dyn TableProvider>,
     permissions: Arc<Permissions>,
@@ -144,7 +148,8 @@ pub(crate) fn may_be_visible(table: Table, permissions: &Permissions) -> Option<
     if table != Table::Messages {
         return Some(by_owner);
     }
-    // A message also belongs to a service if a field names the service, or if a rule assigns its logger to it.
+    // A permitted name may also be that of a service. A message belongs to a service if one of its fields names the
+    // service, or if a rule assigns the message's logger to the service.
     let by_field = is_allowed(get_field(ident("fields"), service::FIELD));
     let patterns = loggers.iter().flat_map(|name| service::rules().logger_patterns(name));
     let by_rules = patterns.map(|pattern| match pattern.strip_suffix('*') {
@@ -161,8 +166,8 @@ fn is_harmless(table: Table, filter: &Expr) -> bool {
     is_of_times(table, &predicate) || trace_index::is_only_ids(&predicate) || is_of_series(table, &predicate)
 }
 
-/// Returns true for a comparison of constants with the sort columns of a table of series. Without such comparisons,
-/// each PromQL selector would read all samples.
+/// Returns true for a comparison of constants with the sort columns of a table of series. These must be allowed, or a
+/// PromQL query for one metric would read the samples of all metrics.
 fn is_of_series(table: Table, predicate: &Predicate) -> bool {
     let definition = table.definition();
     definition.series().is_some() && predicate.only_compares(&|column| definition.order.contains(&column))

@@ -1,5 +1,5 @@
-//! Presents `metrics` with the columns of a rollup. Stored rollups are read where they exist, and every other row of
-//! `metrics` is converted into a rollup of one row.
+//! Presents the table `metrics` as if all its rows were rollups. Stored rollups are read where they exist, and every
+//! other row of `metrics` is converted into a rollup of one row.
 //!
 //! A *rollup* has the totals of each series by minute or by hour. When the small objects of an hour are merged into a
 //! large one, its rollups are stored beside it. Newer rows have no rollup yet. A query that adds up this table's totals

@@ -1,5 +1,5 @@
-//! Rewrites a comparison of a rounded time as a range of the time itself, by which scans can prune. For example, the
-//! first of these conditions becomes the second:
+//! Rewrites a comparison of a rounded time as a range of the time itself, so that scans can skip the hours outside that
+//! range. For example, the first of these conditions becomes the second:
 //!
 //! ```text
 //! date_trunc('day', timestamp) = '2026-01-02'
@@ -23,10 +23,10 @@ const FIRST_MONDAY: i64 = 4 * DAY;
 /// The longest `IN` list that is rewritten. Each item nests the condition one level deeper.
 const LISTED_MAX: usize = 100;
 
-/// Rewrites each comparison of a rounded time with a constant, anywhere in a simplified condition.
+/// Rewrites each comparison of a rounded time with a constant, anywhere in a condition that DataFusion has simplified.
 ///
 /// # Errors
-/// Never: the `Result` comes from the walk.
+/// Never. The `Result` is only required by the function that walks the expression.
 pub(crate) fn as_ranges(condition: Expr, schema: &DFSchema) -> Result<Expr> {
     let rewritten = condition.rewrite_up(|part| {
         let range = match &part {
@@ -76,7 +76,9 @@ fn nanos(constant: &ScalarValue) -> Option<i128> {
 }
 
 /// Returns the column that `rounded` is computed from, and that column's earliest value for which `rounded` is at least
-/// `micros`. Returns `None` unless every operation on the way rounds down or changes only the type.
+/// `micros`. For `date_trunc('day', timestamp)` and noon on 2 January, that value is the start of 3 January.
+///
+/// Returns `None` unless every operation on the way rounds down or changes only the type.
 fn first_reaching<'e>(rounded: &'e Expr, micros: i64, schema: &DFSchema) -> Option<(&'e Expr, Expr)> {
     let kind = rounded.get_type(schema).ok().filter(is_universal)?;
     match (rounded, kind) {
@@ -109,7 +111,8 @@ fn is_universal(kind: &DataType) -> bool {
     }
 }
 
-/// Returns the first start of a unit of `date_trunc` that is not before `micros`.
+/// Rounds `micros` up to the start of a `unit` of `date_trunc`, such as a day. A time that is already such a start is
+/// unchanged.
 fn round_up(micros: i64, unit: &str) -> Option<i64> {
     let in_steps = |length: i64, origin: i64| micros.checked_add(origin.checked_sub(micros)?.rem_euclid(length));
     let in_months = |length: i32| {

@@ -1,9 +1,9 @@
 //! Gives a query its tables, and makes sure that a table has the same rows wherever the query uses it.
 //!
 //! A *listener* is a process that receives rows. It appends them to numbered files, called *segments*, and later stores
-//! each segment's rows as objects in the warehouse. Until then the rows are *hot*, and a query must get them from the
-//! listener. A query may have a *local* listener, which belongs to the server that runs the query. All other listeners
-//! are *peers*.
+//! each segment's rows as objects in the *warehouse*, a directory or bucket. Until then the rows are *hot*, and a query
+//! must get them from the listener. A query may have a *local* listener, which belongs to the server that runs the
+//! query. All other listeners are *peers*.
 //!
 //! Rows keep arriving and moving to the warehouse while a query runs. So the first scan takes a *snapshot*, which fixes
 //! the hot rows for the whole query. The warehouse is listed only afterwards. In the opposite order, a segment that is
@@ -52,12 +52,12 @@ use tokio::sync::OnceCell;
 pub(crate) const CATALOG: &str = "metlog";
 /// The schema's name in `information_schema`.
 pub(crate) const SCHEMA: &str = "public";
-/// The name of the table in which Graphite's series names are looked up.
+/// The name of the table for looking up series names, as the API that imitates the metrics server Graphite does.
 ///
 /// The table is like `metrics`, but is cheaper to read because it guarantees only one row per series and hour.
 pub const SERIES: &str = "metric_series";
-/// The tables for looking up which series exist, each with the full table that it is a cheaper version of. Queries can
-/// use these tables by name, but lists of tables do not show them.
+/// The tables for looking up which series exist. In each pair, the first table is a cheaper version of the second.
+/// Queries can use these tables by name, but lists of tables do not show them.
 const SERIES_OF: [(&str, &str); 2] = [(SERIES, "metrics"), ("sample_series", "samples")];
 
 /// Where the tables of one query get their rows: the warehouse, the local listener and the peers.
@@ -78,7 +78,7 @@ pub(crate) struct Sources {
     taken: OnceCell<Taken>,
 }
 
-/// The snapshot: the hot rows of this listener and of the peers, and the stored objects that have all other rows.
+/// The snapshot: the hot rows of the local listener and of the peers, and the stored objects that have all other rows.
 struct Taken {
     hot: Option<Arc<HotView>>,
     peers: Option<Arc<PeerView>>,

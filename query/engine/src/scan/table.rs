@@ -1,7 +1,7 @@
 //! Plans the scan of a table as the union of stored rows and *hot* rows, which have been received but not stored yet.
 //!
-//! Hot rows are held by the *listeners*, the processes that received them: that of this server, and those of others,
-//! called *peers*. A listener appends rows to numbered files, called *segments*, and stores one segment at a time.
+//! Hot rows are held by the *listeners*, the processes that received them. The listeners of other servers are called
+//! *peers*. A listener appends rows to numbered files, called *segments*, and stores one segment at a time.
 //!
 //! Each row appears once, because a query fixes its hot rows first and lists the store second. A segment that is stored
 //! between the two steps appears in both, so that segment's objects are hidden. A segment that was stored earlier is in
@@ -73,8 +73,8 @@ impl FactTable {
         }
     }
 
-    /// Returns a version of `metrics` or `samples` that only guarantees one row per series and hour. If a merged object
-    /// lies wholly in the time range, the object's summary is read instead.
+    /// Returns a version of `metrics` or `samples` that only guarantees one row per series and hour. If an object has a
+    /// summary and its whole hour is in the time range, the summary is read instead.
     pub(crate) fn of_series(table: Table, sources: Arc<Sources>) -> FactTable {
         FactTable { takes_summaries: true, ..FactTable::new(table, sources) }
     }
@@ -130,7 +130,8 @@ impl FactTable {
         let (hot, warehouse) = self.sources.get().await?;
         let pruning = Pruning::new(state, &self.schema, filters).without(self.left_out_hours.clone());
         let predicates = Predicate::of_filters(filters);
-        // Choose the objects: from the trace index if the filters name traces, and otherwise by listing the hours.
+        // Choose the objects: from the trace index, which maps trace ids to objects, if the filters name traces, and
+        // otherwise by listing the hours.
         let traces = trace_index::wanted(&predicates).filter(|_| self.table == Table::Spans);
         let indexed = match &traces {
             Some(ids) => warehouse.with_traces(state, ids).await?,
@@ -152,14 +153,15 @@ impl FactTable {
             let is_outside = |(earliest, latest): (i64, i64)| last < earliest || (is_short && latest < first);
             objects.retain(|it| times.hold_throughout(it.path.partition) || !times_of(it).is_some_and(is_outside));
         }
-        // A scan has a *window* of hours if it is one step in a search for the newest rows. Such a scan reads the
-        // newest objects first, and so needs each object's latest time.
+        // A search for the newest rows goes back in steps, and each step scans one *window* of hours. Such a scan reads
+        // the newest objects first, and so needs each object's latest time.
         let ordered = if pruning.has_window() { objects.as_slice() } else { &[] };
         let latest_times = Arc::new(ordered.iter().filter_map(|it| Some((it.path.clone(), times_of(it)?.1))).collect());
         let reading = Reading {
-            // A time filter alone is not worth applying first, because most rows of the remaining objects pass. The
-            // exception is a search for the newest messages: a filter above the scan would buffer rows, and the sort
-            // would learn too late that no older rows are needed.
+            // `filters_first` makes the reader filter before it decodes the other columns. That is not worthwhile for a
+            // time filter alone, because most rows of the remaining objects pass. The exception is a search for the
+            // newest messages. There, a separate filter node would hold rows back until it has a full batch, and the
+            // sort would learn too late that no older rows are needed.
             filters_first: !predicates.iter().all(|predicate| is_of_times(self.table, predicate))
                 || (self.table == Table::Messages && pruning.has_window()),
             is_selective: (self.table == Table::Spans || self.table.definition().series().is_some())
@@ -173,8 +175,9 @@ impl FactTable {
             ..Reading::default()
         };
         if pruning.has_window() {
-            // The names of merged objects do not say which is newest, so load the footers into the cache, from which
-            // the scan takes the times. Errors are ignored here, because the scan reports them.
+            // A large object has been merged from many small ones, and its name does not say how new its rows are. So
+            // load its Parquet footer into the cache, where the scan looks up the times. Errors are ignored here,
+            // because the scan reports them.
             let unknown = objects.iter().rev().filter(|object| !reading.latest_times.contains_key(&object.path));
             let large = unknown.filter(|object| count_pieces(object) > 1).take(ORDERED_OBJECTS_MAX);
             let mut readers = Vec::from_iter(large.map(|object| warehouse.open(object.meta.clone()).reader()));
@@ -182,8 +185,8 @@ impl FactTable {
             join_all(readers.iter_mut().map(|reader| reader.get_metadata(Some(&without_page_index)))).await;
         }
         let external = state.config().get_extension::<External>();
-        // A join needs an estimate of the number of rows. There is none for an *external* source, such as log files
-        // that are queried directly.
+        // A join needs an estimate of the number of rows. No estimate is made if the query has *external* rows, such as
+        // those of log files that are queried directly.
         let estimate = (reading.has_join && external.is_none()).then(|| {
             let hot_batches = hot.map_or(0, |hot| hot.snapshot.batches(self.table));
             let cold_segments = hot.map_or(0, |hot| hot.snapshot.cold());
@@ -191,7 +194,8 @@ impl FactTable {
             Extent { objects: &objects, hot_batches, cold_segments, is_lookup }.rows()
         });
         let columns = times.columns(&self.schema, time, projection)?;
-        // The limit counts rows that pass the time filter, so inputs below that filter get no limit.
+        // The limit counts rows that pass the time filter. An input of that filter gets no limit, because the filter
+        // may drop some of its rows.
         let limit_below = limit.filter(|_| times.is_empty());
         // First come the inputs that need the time filter: hot rows, external rows, and the objects of hours that may
         // be only partly in the time range (`others`). The objects `within` the range are added after the filter.
@@ -206,7 +210,8 @@ impl FactTable {
             inputs.extend(rows.await?);
         }
         // A search for the newest rows reads hot rows only in its first step, for which `keeps_unpartitioned` is true.
-        // A later step has a `portion` if it must fetch the older rows that the peers held back at first.
+        // In that step, each peer sends only its newest rows. A later step has a `portion` if it must fetch the peers'
+        // remaining rows.
         let portion = state.config().get_extension::<PeerPortion>();
         if let Some(peers) = self.sources.peers().await?.filter(|_| pruning.keeps_unpartitioned() || portion.is_some())
         {

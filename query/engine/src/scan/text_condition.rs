@@ -1,5 +1,5 @@
-//! Conditions on the text columns that identify a series. A condition can be tested on values, and on the bounds of
-//! pages.
+//! Conditions on the text columns that identify a time series, such as `name`. A condition can be tested on values, and
+//! on the minimum and maximum of a Parquet page.
 use crate::scan::predicate::{Op, Predicate, Subject};
 use arrow::array::{Array, AsArray, BooleanArray, BooleanBufferBuilder, StringArray};
 use arrow::datatypes::Int32Type;
@@ -105,8 +105,8 @@ impl TextCondition {
         Ok(BooleanArray::new(bits.finish(), column.logical_nulls()))
     }
 
-    /// Returns a predicate for the listeners that hold unstored rows. The predicate keeps at least the rows that this
-    /// condition keeps.
+    /// Returns the condition as a predicate, to be sent to the servers that hold rows which are not stored yet. The
+    /// predicate keeps at least the rows that this condition keeps.
     pub(crate) fn predicate(&self) -> Option<Predicate> {
         let exact = |values: &Values| match values {
             Values::Exactly(text) => Some(ScalarValue::from(text.as_str())),

@@ -3,7 +3,8 @@
 //! If an object's path shows that all rows match, the filters need not be evaluated, and the time column need not be
 //! read. With `timestamp >= '2026-03-04T10:30:00Z'`, the objects of hour 10 are filtered, and later objects are not.
 //!
-//! For all other rows the scan applies the filters itself, so the rest of the plan need not repeat a plain range.
+//! For all other rows the scan applies the filters itself. So if a filter is a plain range of times, the rest of the
+//! plan need not apply it again.
 use crate::scan::predicate::{Op, Predicate, Subject};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
@@ -23,8 +24,8 @@ use std::sync::Arc;
 /// An inclusive range of times, in µs since 1970.
 type Range = (i64, i64);
 
-/// Returns true if a scan applies this filter exactly. A placeholder counts as a constant, because a time is
-/// substituted before the scan is planned.
+/// Returns true if a scan applies this filter exactly. A placeholder such as `$1` counts as a constant, because it is
+/// replaced by a time before the scan is planned.
 pub(crate) fn is_exact(time: &str, filter: &Expr) -> bool {
     if let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter
         && let (Expr::Column(column), Expr::Placeholder(_)) = (&**left, &**right)
@@ -74,7 +75,8 @@ fn micros(constant: &ScalarValue) -> Option<i64> {
     if let ScalarValue::TimestampMicrosecond(micros, _) = constant { *micros } else { None }
 }
 
-/// True if a filter compares the time column with constants, in any of the forms that plan simplification leaves.
+/// True if a filter compares the time column with constants, or combines such comparisons with `and` and `or`. A bare
+/// constant counts too, since DataFusion may simplify a comparison to `true` or `false`.
 fn is_of_time(time: &str, filter: &Expr) -> bool {
     match filter {
         Expr::Literal(..) => true,

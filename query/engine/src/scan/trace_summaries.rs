@@ -5,9 +5,9 @@
 //! have three rows, which the query must add up.
 //!
 //! **Invariant.** The table covers exactly the spans that the same query sees in `spans`. A stored summary is read only
-//! in place of the object that it summarises, and only if the query wants that whole object. The query summarises spans
-//! that are not stored yet, objects without a summary, objects that are only partly in the time range, and all spans of
-//! a *restricted* user, who may see only some services.
+//! in place of the object that it summarises, and only if the query wants that whole object. The query itself
+//! summarises the rest: the spans that are not stored yet, and those in objects that have no summary or are only partly
+//! in the time range. For a *restricted* user, who may see only some services, it summarises all spans.
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;
@@ -89,8 +89,8 @@ impl Summaries {
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let columns = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
-        // Stored summaries are not used if the filters name traces, because the trace index finds their few spans
-        // directly.
+        // Stored summaries are not used if the filters name traces, because the trace index, which maps trace ids to
+        // objects, finds their few spans directly.
         let Some(sources) =
             self.stored.as_ref().filter(|_| trace_index::wanted(&Predicate::of_filters(filters)).is_none())
         else {
@@ -113,8 +113,9 @@ impl Warehouse {
     /// Returns the stored summaries of the objects that lie wholly within the time range. Each summary has the `path`
     /// of the summarised object.
     async fn summaries(&self, objects: Vec<Object>, times: &Times) -> Result<Vec<Object>> {
-        // The listing of a merged object includes its summary. The summaries of unmerged objects are in directories of
-        // their own, one per day, which must be listed here.
+        // An hour's small objects are later merged into large ones. A merged object is listed together with its
+        // summary. The summaries of unmerged objects are in directories of their own, one per day, which must be listed
+        // here.
         let originals = objects.iter().filter(|object| !object.is_merged());
         let days: BTreeSet<String> = originals.filter_map(|of| Some(of.path.partition.hour()?.date())).collect();
         let directories: Vec<String> = days.iter().map(|day| format!("{NAME}/dt={day}")).collect();
@@ -128,8 +129,8 @@ impl Warehouse {
                 false => listed.remove(&self.path(&trace_summary::key(&object.path))),
             };
             let Some(summary) = summary_of(&object, summary.as_ref(), self.gaps()) else { continue };
-            // If the hour is only partly in the time range, the object's footer must show whether all its rows are. A
-            // future for that check takes more memory than a listed object, so none is created for the other hours.
+            // If the hour is only partly in the time range, the object's footer must show whether all its rows are. The
+            // future for that check is large, and there may be many objects, so it is created only for such hours.
             match times.hold_throughout(object.path.partition) {
                 true => summaries.push(summary),
                 false => checks.push(async move { self.is_within(&object, times).await.then_some(summary) }),

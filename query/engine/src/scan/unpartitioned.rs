@@ -1,6 +1,6 @@
 //! Scans objects with rows from many hours (`Partition::Unknown`), whose `dt` and `hour` must be computed from
-//! `timestamp` instead of from the path. Partition filters never prune these objects, but pages are still pruned by
-//! time.
+//! `timestamp` instead of from the path. Filters on `dt` and `hour` cannot rule out such an object, but a filter on the
+//! time still skips pages within it.
 use crate::scan::partition::dates;
 use arrow::array::{Array, Int32Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Schema};

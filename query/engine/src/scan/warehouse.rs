@@ -4,9 +4,12 @@
 //! The *catalog* knows which objects are current. It keeps its records in the store, in files called *manifests*, and a
 //! `TableView` is one reading of these records for a table.
 //!
-//! Listing the store is slow, so listings are reused. A query tries, in this order: its own earlier listings, those of
-//! earlier queries that are still up to date, one listing of the last few hours that all queries of the server share,
-//! and the store itself.
+//! Listing the store is slow, so listings are reused. A query tries these in order:
+//!
+//! 1. its own earlier listings;
+//! 2. listings of earlier queries that are still up to date;
+//! 3. the *recent listing*, which covers the last few hours and is shared by all queries of the server;
+//! 4. the store itself.
 //!
 //! **Invariant.** A query lists each hour once, and only after it has fixed its *hot* rows: those that the *listeners*,
 //! the processes that receive rows, have not stored yet. All scans of the query therefore agree, even while objects are
@@ -95,9 +98,9 @@ impl Warehouse {
             self.resolve_or_skip(table, &missing).await?;
         }
         let seen = self.seen.lock();
-        // Rows in the unknown partition are eventually moved to the directories of their hours, which changes the
-        // table's *epoch*, a counter. A reused listing from before the move and a new one from after it could together
-        // lose or repeat rows. So if the epochs differ, the query must start again.
+        // Rows in the *unknown partition*, whose objects mix many hours, are eventually moved to the directories of
+        // their hours, which changes the table's *epoch*, a counter. A reused listing from before the move and a new
+        // one from after it could together lose or repeat rows. So if the epochs differ, the query must start again.
         let mut epochs = seen.values().filter_map(|listing| listing.epoch.filter(|epoch| epoch.table == table));
         if epochs.next().is_some_and(|first| epochs.any(|other| other != first)) {
             return Err(store_error(metlog_catalog::Error::Moved(table)).into());
@@ -122,15 +125,15 @@ impl Warehouse {
         Ok(Some(hours))
     }
 
-    /// Returns the precomputed counts of the *busy* hours, those with many objects, among the sorted `hours`. This
-    /// makes only requests that listing the hours would make anyway.
+    /// Returns the catalog's counts of objects and rows for those of the sorted `hours` that are *busy*, which means
+    /// that they have many objects. This makes only requests that listing the hours would make anyway.
     pub(crate) async fn busy_hours(&self, table: Table, hours: &[Hour]) -> Result<BusyHours> {
         let may_be_busy = |hour: &&Hour| {
             let listing = self.known(&Of::Partition(table, Partition::Hour(**hour)));
             listing.is_none_or(|listing| listing.objects.len() as u64 >= BUSY_OBJECTS_MIN)
         };
-        // Skip the last few hours. Their objects normally come from a listing that the server's queries share, so the
-        // query need not load a `TableView` from the store. Asking for their counts would load one.
+        // Skip the last few hours. Asking for their counts would load a `TableView` from the store. A query over only
+        // these hours normally avoids that cost, because their objects come from the recent listing.
         let older = &hours[..hours.partition_point(|hour| *hour < first_recent_hour())];
         let days: BTreeSet<Day> = older.iter().filter(may_be_busy).map(|hour| Day::from(*hour)).collect();
         let listings = stream::iter(days).map(|day| self.busy_day(table, day)).buffered(DAYS_AT_ONCE);
@@ -164,7 +167,8 @@ impl Warehouse {
         Ok(self.keep(of, made, Listing { busy, epoch, ..Listing::default() }))
     }
 
-    /// Returns what the catalog knows about the rows of a listed object. This is kept only for busy hours.
+    /// Returns what the catalog knows about the rows of a listed object: their number and time range. This is kept only
+    /// for hours with many objects.
     pub(crate) fn contents(&self, object: &Object) -> Option<Contents> {
         self.seen
             .lock()
@@ -187,7 +191,7 @@ impl Warehouse {
     }
 
     /// Returns the days of a table that may hold matching rows, oldest first. Days that the catalog expects but the
-    /// store lacks are included.
+    /// store lacks are included, so that the loss is noticed.
     pub(crate) async fn days(&self, table: Table, pruning: &Pruning) -> Result<Vec<Hours>> {
         let listing = self.directories(table, None).await?;
         let mut days: Vec<Hours> =
@@ -461,7 +465,8 @@ impl Warehouse {
         mut objects: Vec<Object>,
         reading: Reading,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        // Row numbers that were chosen beforehand would be wrong in a daily object.
+        // `reading.rows` chooses rows by their numbers in the original objects. These numbers would be wrong in a daily
+        // object, so none is used then.
         let substitutes = if reading.rows.is_empty() { self.substitute(&mut objects) } else { Vec::new() };
         daily::plan(state, &schema, objects, substitutes, reading, &|schema, objects, reading| {
             ObjectScan::plan(state.config_options(), Arc::clone(&self.store), schema, objects, reading)

@@ -1,7 +1,8 @@
 //! Computes a trace's critical path: for each moment, the one span that the trace's completion was waiting on.
 //!
-//! The algorithm works backwards from the root's end. A parent was blocked by the child that ended last, and before
-//! that child's start by the last sibling to end earlier. Time that no such child covers belongs to the parent.
+//! The algorithm works backwards from the root's end. A parent is taken to have waited for the child that ended last.
+//! Before that child began, the parent waited for the last child that had ended by then, and so on. Time that no such
+//! child covers belongs to the parent.
 //!
 //! ```text
 //! root   0 ................................ 10

@@ -2,7 +2,7 @@
 //! and rebuilds the scan on that server.
 //!
 //! The receiver does not list the store, but reads exactly the object versions that the sender has listed. So all
-//! servers of a query agree on the rows, even while objects are being merged.
+//! servers of a query agree on the rows, even while small objects are being merged into larger ones.
 use super::join_keys::is_dynamic;
 use super::{OPEN_BYTES, Object, ObjectScan, Reading, TimeBounds, count_pieces};
 use crate::scan::predicate::terms::Clause;
@@ -52,7 +52,7 @@ pub struct ScanParts {
     pub conditions: Vec<Expression>,
 }
 
-/// A scan's objects, and how they are read: the fields from `limit` on are those of [`Reading`]. Only a process of the
+/// A scan's objects, and how they are read. The fields from `limit` on are those of [`Reading`]. Only a process of the
 /// same build understands the serialised form.
 #[derive(Serialize, Deserialize)]
 pub struct ScanOutline {
@@ -84,7 +84,8 @@ struct SentObject {
 /// One version of a stored object.
 #[derive(Serialize, Deserialize)]
 struct Version {
-    /// The path relative to the warehouse, since servers may have mounted a shared directory in different places.
+    /// The path relative to the *warehouse*, the root of all stored objects. It is relative because servers may have
+    /// mounted a shared directory in different places.
     key: String,
     /// Seconds since 1970, and nanoseconds.
     modified: (i64, u32),
@@ -104,7 +105,8 @@ impl<'p> StoredScan<'p> {
         self.0.objects().iter().map(|object| &object.meta)
     }
 
-    /// Returns the total size of the scan's objects, plus an allowance for opening each.
+    /// Returns the total size of the scan's objects, plus a fixed number of bytes per object for the cost of opening
+    /// it.
     pub fn cost_in_bytes(self) -> u64 {
         self.objects().map(|object| object.size + OPEN_BYTES).sum()
     }
@@ -135,11 +137,12 @@ impl<'p> StoredScan<'p> {
     /// Takes the scan apart. The parts include the join keys that are known so far.
     ///
     /// # Errors
-    /// If the scan has been narrowed in a way that the parts cannot describe.
+    /// If the scan reads only some pieces, rows or time series of its objects, or returns counts instead of rows. The
+    /// parts cannot describe such a scan.
     pub fn parts(self) -> Result<ScanParts> {
         let scan = self.0.clone().with_join_keys()?;
         let Reading {
-            // The scan's configuration has the current values of these two.
+            // DataFusion may have changed these two while optimising, so they are taken from `scan.config` instead.
             projection: _,
             limit: _,
             filters_first,

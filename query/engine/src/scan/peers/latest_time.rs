@@ -44,9 +44,10 @@ fn latest_of_scan(scan: &TableScan, state: &dyn Session) -> Result<i64> {
     if range.is_some() && !filters.iter().flat_map(Expr::column_refs).any(|column| is_partition(&column.name)) {
         return Ok(latest);
     }
-    // The filters are not a plain range, as in `dt = '2026-01-02'`. So try several hours, and ask for each whether the
-    // filters rule out all times from that hour on. The earliest such hour is the bound. Try each of the last 48 hours,
-    // then go back in doubling steps: unstored rows are usually recent, so older bounds can be rough.
+    // The filters are more than a plain range of times; an example is `dt = '2026-01-02'`. So try several hours, and
+    // ask for each whether the filters rule out all times from that hour on. The earliest such hour is the bound. Try
+    // each of the last 48 hours, then go back in doubling steps: unstored rows are usually recent, so older bounds can
+    // be rough.
     let now = Hour::of(chrono::Utc::now().timestamp_micros());
     let starts: Vec<Hour> = (0..48).chain((1..12).map(|step| 24 << step)).map(|back| Hour(now.0 - back)).collect();
     let onwards = |first: &Hour| Hours { first: *first, last: Hour::of(TIMESTAMP_END - 1) };

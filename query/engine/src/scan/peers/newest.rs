@@ -4,9 +4,9 @@
 //! Suppose that a query wants the `n` newest rows, so each peer sends its `n` newest. A peer applies only some of the
 //! query's conditions, so the query may discard some of these rows, and then need rows that a peer has held back.
 //!
-//! No row that is held back is newer than the `n`th newest row received from all peers together. So if the query has
-//! kept `n` rows from that time on, no other rows are needed. With `n` = 2, and rows received for 10:03, 10:02 and
-//! 10:01:
+//! Take the time of the `n`th newest row received from all peers together. No row that is held back is newer, because
+//! its peer has sent `n` rows that are at least as new. So if the query has kept `n` rows from that time on, no other
+//! rows are needed. With `n` = 2, and rows received for 10:03, 10:02 and 10:01:
 //!
 //! | the query keeps | second request |
 //! |---|---|
@@ -20,7 +20,8 @@ use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// A session extension that says which portion of the peers' rows a scan reads.
+/// Says whether a scan reads the peers' newest rows or the rest. It reaches the scan as an extension of DataFusion's
+/// session.
 #[derive(Debug)]
 pub(crate) struct PeerPortion {
     pub(super) portion: Portion,

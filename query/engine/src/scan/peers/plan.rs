@@ -36,7 +36,8 @@ pub(crate) struct PeerView {
 }
 
 impl PeerView {
-    /// Creates the view, and records the peers that are missing from the snapshot as gaps.
+    /// Creates the view from a *snapshot*, which fixes the rows that the query gets from each peer. Peers that are
+    /// missing from the snapshot are recorded as gaps.
     ///
     /// # Errors
     /// If a peer is missing and the query is strict.
@@ -66,9 +67,9 @@ impl PeerView {
             return Ok(None);
         }
         let columns = Arc::new(Columns::new(table, schema, projection)?);
-        // The predicates are sent in two forms: as `filters` in the filter language, which every release understands,
-        // and as a *pushdown*, a more precise form for newer releases. A range of times is sent as `times`, and need
-        // not be repeated in `filters`.
+        // A peer may run another release, so the predicates are sent in two forms. Every release understands `filters`,
+        // which are texts in metlog's filter language. Newer releases also use the *pushdown*, which is more precise. A
+        // range of times is sent as `times`, and need not be repeated in `filters`.
         let others = predicates.iter().filter(|it| time_range::range(table.definition().time, it).is_none());
         let (first, last) = times.range().unwrap_or((i64::MIN, i64::MAX));
         let first = portion.as_ref().map_or(first, |portion| first.max(portion.since));
@@ -106,8 +107,8 @@ impl PeerView {
     }
 }
 
-/// Decodes one Arrow Flight message. A peer's first message is the schema, which is stored in `schemas` and gives
-/// `None`.
+/// Decodes one message of Arrow Flight, the protocol in which peers send rows. A peer's first message is the schema,
+/// which is stored in `schemas` and gives `None`.
 fn decode(
     piece: &Piece,
     schemas: &mut HashMap<String, SchemaRef>,
@@ -127,6 +128,7 @@ fn decode(
     RecordBatch::try_new_with_options(Arc::clone(wanted), columns.collect(), &options).map(Some)
 }
 
+/// The scan's only output stream, which has the rows of all peers.
 struct Partition {
     view: Arc<PeerView>,
     selection: Selection,

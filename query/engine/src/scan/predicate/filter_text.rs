@@ -14,7 +14,7 @@ use metlog_model::rotation::logs_of_logger;
 use metlog_model::table::Table;
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN, rfc3339};
 
-/// The column with a message's fields.
+/// The map column that holds a message's fields.
 const FIELDS: &str = "fields";
 /// The most filters that are sent with one scan.
 const FILTERS_MAX: usize = 8;
@@ -75,8 +75,9 @@ impl Names {
             _ => as_text(constant).filter(|_| matches!(operator, Operator::Eq | Operator::NotEq))?.to_owned(),
         };
         let name = self.value(subject)?;
-        // In the filter language, `logger!=app.log.1` also excludes the rows that were read from a file of that name.
-        // The filter would match fewer rows than the SQL does, so such a comparison is not translated.
+        // In the filter language, `logger!=app.log.1` also excludes rows of the logger `app.log` that were read from
+        // the rotated file `app.log.1`. The filter would match fewer rows than the SQL does, so such a comparison is
+        // not translated.
         let excludes_more = name == "logger" && operator == Operator::NotEq && !logs_of_logger(&constant).is_empty();
         (!excludes_more).then(|| term(&name, &operator.to_string(), &constant))
     }
@@ -94,8 +95,8 @@ impl Names {
         }
     }
 
-    /// Like `value`, but for a search that may ignore case. Such a search can also use the name `text`, which covers a
-    /// message's exception.
+    /// Like `value`, but for a search that may ignore case. If the subject is a message's exception, such a search uses
+    /// the name `text`, under which the filter language also searches the exception.
     fn searched(&self, subject: &Subject) -> Option<String> {
         match subject {
             Subject::ExceptionText { map } if map == FIELDS => Some("text".to_owned()),

@@ -4,7 +4,8 @@
 //! it need not return all of its rows. A predicate that a pushdown cannot express is left out, which only lets more
 //! rows through.
 //!
-//! A pushdown has separate types because it is a wire format, which listeners that run other releases read too.
+//! A pushdown does not reuse the type [`Predicate`], because it is a wire format that listeners of other releases must
+//! be able to read.
 use super::pattern::{Needle, Part};
 use super::{Op, Predicate, Subject, as_text};
 use arrow::datatypes::DataType;
@@ -19,7 +20,7 @@ const BYTES_MAX: usize = 64 << 10;
 const DEPTH_MAX: usize = 12;
 
 /// Builds a pushdown that selects at least the rows that satisfy all the predicates. If `keys` is given, the listener
-/// may omit all other keys from `fields`.
+/// may omit all other keys from each row's map `fields`.
 pub(crate) fn pushdown(predicates: &[Predicate], keys: Option<&BTreeSet<String>>) -> Pushdown {
     let bytes = |condition: &Condition| serde_json::to_vec(condition).map_or(usize::MAX, |json| json.len());
     let mut conditions = Vec::from_iter(predicates.iter().flat_map(conjuncts).filter_map(|it| translate(it, 0)));
@@ -81,7 +82,8 @@ fn translate(predicate: &Predicate, depth: usize) -> Option<Condition> {
 /// Translates a single test or a negated one.
 ///
 /// A translation may match more rows than the predicate does. The negation of such a translation would match too few,
-/// so only exact translations are negated. These are the text tests that are not applied to the items of a list.
+/// so only exact translations are negated. Only `Test::Text` and `Test::NotText` are exact, and only if they are not
+/// applied to the items of a list.
 fn leaf(predicate: &Predicate) -> Option<(Operand, Test)> {
     match predicate {
         Predicate::Test(subject, op) => test(subject, op),

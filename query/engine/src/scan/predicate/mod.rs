@@ -1,8 +1,8 @@
 //! Defines the conditions that are pushed down into a scan, and recognises them in DataFusion's expressions.
 //!
 //! A scan turns each filter into a [`Predicate`] once. For example, `fields['app'] = 'shop'` becomes a test with the
-//! [`Subject`] `fields['app']` and the [`Op`] `= 'shop'`. Each source of rows then uses the predicates that it
-//! understands.
+//! [`Subject`] `fields['app']` and the [`Op`] `= 'shop'`. Each place that rows come from then uses the predicates that
+//! it understands, as the table below shows.
 //!
 //! A *listener* is a server that receives rows, and its *peers* are the other listeners. *Hot* rows have been received
 //! but are not stored yet. A *pushdown* is a filter in a form that can be sent to a listener.
@@ -19,7 +19,7 @@
 //! `restricted` finds the predicates that are safe to apply to rows that the user may not see.
 //!
 //! **Invariant.** Apart from [`Predicate::Unknown`] parts, a predicate means exactly what the expression means, also
-//! for nulls. Only the modules that use predicates approximate, and each keeps at least the rows for which the
+//! for nulls. A module that uses a predicate may approximate it, but must keep at least the rows for which the
 //! predicate is true.
 pub(crate) mod filter_text;
 pub(crate) mod hot;

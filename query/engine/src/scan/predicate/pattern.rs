@@ -13,8 +13,8 @@ pub(crate) struct Needle {
 }
 
 impl Needle {
-    /// Recognises a pattern that is a literal text after an optional `(?i)` and an optional `\b`. The filter language
-    /// translates `prefix*` into this form.
+    /// Recognises a pattern that is a literal text after an optional `(?i)` and an optional `\b`. A user's search for
+    /// `prefix*` is translated into this form.
     pub(crate) fn of_regex(pattern: &str) -> Option<Needle> {
         let (ignores_case, pattern) = pattern.strip_prefix("(?i)").map_or((false, pattern), |rest| (true, rest));
         let (starts_word, pattern) = pattern.strip_prefix(r"\b").map_or((false, pattern), |rest| (true, rest));
@@ -25,7 +25,8 @@ impl Needle {
         (is_usable && regex::escape(&text) == pattern).then_some(Needle { text, ignores_case, starts_word })
     }
 
-    /// Returns a regular expression that finds the text as SQL would. If `is_exact` is false, `starts_word` is ignored.
+    /// Returns a regular expression that finds the substring. If `is_exact` is false, `starts_word` is ignored, so the
+    /// substring is also found in the middle of a word.
     pub(crate) fn regex(&self, is_exact: bool) -> Option<Regex> {
         let boundary = if is_exact && self.starts_word { r"\b" } else { "" };
         let pattern = format!("{boundary}{}", regex::escape(&self.text));

@@ -37,18 +37,21 @@ pub(crate) enum Lookup {
     Keys(Vec<u64>),
     /// A block with the term has a payload with these keys.
     Text(TextKeys),
-    /// A block with the term has an exception text with these keys. Indexes from earlier releases lack such keys.
+    /// A block with the term has an *exception text* (the joined values of fields such as `error.message`) with these
+    /// keys. Indexes from earlier releases lack such keys.
     Exception(TextKeys),
-    /// The term's value may be under any key of the map, so the index keys depend on the object.
+    /// The term's value may be under any name in the map. An index key hashes the name and the value together, so the
+    /// keys can be computed only once the names in an object are known.
     AnyKey,
 }
 
-/// A sample of the index keys of a substring.
+/// Some of the index keys that a text with a given substring must have: at most [`TEXT_KEYS_MAX`] in each list.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TextKeys {
     /// The keys to look up in a separate index, stored beside the object.
     pub(crate) all: Vec<u64>,
-    /// The keys to look up in an embedded index, which has keys only for IDs. Empty if the substring contains no ID.
+    /// The keys to look up in an index that is embedded in the object. Such an index has keys only for the IDs in a
+    /// text. Empty if the substring contains no ID.
     pub(crate) of_ids: Vec<u64>,
 }
 
@@ -140,7 +143,8 @@ fn substring(of: &Subject, part: &str) -> Option<Term> {
 
 /// Returns the terms that a text must contain in order to have the substring `part`.
 fn substrings(of: &Subject, part: &str, ignores_case: bool) -> Vec<Term> {
-    // The index folds the case of ASCII letters only, so split the substring at other letters that have a case.
+    // The index ignores the case of ASCII letters only. If the search ignores case, a non-ASCII letter may have been
+    // indexed in its other case. So split the substring at such letters, and look up only the parts between them.
     let is_unknown = |letter: char| ignores_case && !letter.is_ascii() && has_case(letter);
     part.split(is_unknown).filter_map(|part| substring(of, part)).collect()
 }

@@ -1,4 +1,5 @@
-//! Wraps a query's store as an [`ObjectStore`], through which the catalog lists objects and reads manifests.
+//! Wraps a query's store as an [`ObjectStore`], for use by the *catalog*, which keeps track of the current objects.
+//! Through this wrapper, the catalog lists objects and reads its own files.
 use super::gaps::Verb;
 use super::recent_listing::RecentListing;
 use super::{QueryStore, failure};
@@ -22,9 +23,10 @@ const OBJECTS_A_STEP: usize = 1_000;
 pub(crate) struct Bounded {
     store: Arc<QueryStore>,
     /// A listing of one table's last few hours, made earlier. If set, all listings come from here, and listing a
-    /// directory that is not covered fails. The store is not asked instead, because the catalog's reader assumes that
-    /// each listing shows a state at least as new as the listing before. An answer from `recent` after a fresh one
-    /// would go back in time.
+    /// directory that is not covered fails.
+    ///
+    /// The real store is not asked for such a directory, because the catalog assumes that each listing is at least as
+    /// new as the one before. After a fresh listing from the store, the next answer from `recent` would be older.
     recent: Option<Arc<RecentListing>>,
 }
 

@@ -1,7 +1,7 @@
 //! Caches byte ranges of stored objects from one query to the next, in memory and optionally on disk.
 //!
 //! **Invariant.** No entry is ever stale. A key names one range of one version of an object, and queries learn about
-//! versions from listings and manifests, never from this cache.
+//! versions from listings of the store and from the catalog, never from this cache.
 use async_trait::async_trait;
 use bytes::Bytes;
 use metlog_catalog::Lru;
@@ -22,10 +22,12 @@ pub(crate) const ENTRY_BYTES_MAX: usize = 4 << 20;
 /// The memory that an entry takes besides its bytes.
 const ENTRY_OVERHEAD_BYTES: u64 = 256;
 
-/// The least space that an entry takes in the cache file. This keeps the in-memory index below 1 % of the file's size.
+/// The least space that an entry takes in the cache file. This limits the number of entries, and so keeps the in-memory
+/// index below 1 % of the file's size.
 const SLOT_BYTES: u64 = 16 << 10;
 
-/// Access to an [`ObjectCache`], which is either in this process or in the server. A failure counts as a cache miss.
+/// Access to an [`ObjectCache`], which is either in this process or, if this is a query worker, in the server process
+/// that started it. A failure counts as a cache miss.
 #[async_trait]
 pub(crate) trait RangeCache: Send + Sync {
     async fn get(&self, key: Key) -> Option<Bytes>;
@@ -39,7 +41,8 @@ pub struct ObjectCache {
     disk: Option<Arc<Disk>>,
 }
 
-// Programs may use an `ObjectCache` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
+// The `parking_lot` lock lacks these traits, and without them programs could not use an `ObjectCache` inside
+// `catch_unwind`.
 impl std::panic::RefUnwindSafe for ObjectCache {}
 impl std::panic::UnwindSafe for ObjectCache {}
 
@@ -50,8 +53,8 @@ impl ObjectCache {
         ObjectCache { memory: Mutex::new(Lru::new(bytes_max)), budget, disk: None }
     }
 
-    /// Adds a file in `directory` that keeps the last `bytes_max` bytes fetched. The file has no name, so no copy of
-    /// the warehouse's rows outlives the process.
+    /// Adds a file in `directory` that keeps the last `bytes_max` bytes fetched. The file has no name, so the system
+    /// deletes it when the process ends, and no copy of the warehouse's rows outlives the process.
     ///
     /// # Errors
     /// If no file can be created in `directory`.

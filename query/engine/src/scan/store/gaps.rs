@@ -1,7 +1,8 @@
 //! Tracks what one query could not read, and decides when the query stops making requests to a failing store.
 //!
-//! A *gap* is something that could not be read, such as an object or another listener's rows. A gap fails a *strict*
-//! query. Any other query continues, and returns a partial result with a reason.
+//! A *gap* is something that could not be read, such as an object, or the rows that a *listener* (a server that
+//! receives rows) has not stored yet. A gap fails a *strict* query. Any other query continues, and returns a partial
+//! result with a reason.
 use super::sides::FailedSides;
 use crate::error::ErrorKind;
 use datafusion::error::DataFusionError;
@@ -23,8 +24,8 @@ pub(crate) struct Gaps {
     /// True if gaps fail the query.
     is_strict: bool,
     state: Arc<Mutex<State>>,
-    /// The rollups and summaries that could not be read. These are not gaps, because the query can start again and read
-    /// the original rows.
+    /// The *side objects*, precomputed extracts such as rollups and summaries, that could not be read. These are not
+    /// gaps, because the query can start again and read the original rows.
     pub(crate) sides: FailedSides,
 }
 
@@ -44,12 +45,12 @@ struct State {
     has_old_listing: bool,
     /// The listeners whose unstored rows are missing, and why.
     listeners: BTreeMap<String, String>,
-    /// Why discovery failed, so that further listeners may be missing.
+    /// Why the search for other listeners failed. If set, the rows of unknown listeners may be missing too.
     discovery_error: Option<String>,
     /// Describes input that is waiting for this server's listener to read it, and that the result therefore lacks.
     backlog: Option<String>,
-    /// The complete reason, as reported by an *evaluator*, which runs a query in a language other than SQL with scans
-    /// of its own.
+    /// The whole reason for a partial result, as an *evaluator* reported it. An evaluator runs a query in another
+    /// language than SQL, such as PromQL, and makes scans of its own.
     of_evaluator: Option<String>,
 }
 
@@ -105,8 +106,8 @@ impl Gaps {
         self.state.lock().has_old_listing = true;
     }
 
-    /// Returns false if the query's listings may name outdated versions of objects. The cached bytes of such a version
-    /// may contain rows that have since been erased.
+    /// Returns false if the query uses an earlier query's listing after a failure. That listing may name outdated
+    /// versions of objects. The cached bytes of such a version may contain rows that have since been erased.
     pub(crate) fn trusts_caches(&self) -> bool {
         !self.state.lock().has_old_listing
     }

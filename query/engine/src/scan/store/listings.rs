@@ -1,9 +1,10 @@
 //! A short-lived cache of store listings.
 //!
-//! A listener's journal consists of numbered files, called *segments*. The *hot* rows, which a query reads from the
-//! listener, start at some segment, and all earlier segments are in the store. A listing made after the hot rows were
-//! taken includes the objects of all earlier segments. So the listing is complete for any query whose hot rows start at
-//! the same segments of the same listeners:
+//! A *listener*, a process that receives rows, appends them to numbered files, called *segments*, and stores the
+//! segments in order. A query first fixes its *hot* rows, which it reads from the listener. These start at some
+//! segment, and all earlier segments are in the store. The query lists the store only afterwards, so the listing
+//! includes the objects of all earlier segments. The listing is therefore also complete for any later query whose hot
+//! rows start at the same segments of the same listeners:
 //!
 //! | query | hot rows start at | listing |
 //! |---|---|---|
@@ -12,8 +13,8 @@
 //! | third | segment 8 | made again, because segment 7 may be missing |
 //!
 //! Objects of listeners that the query does not know can appear at any time, and become visible within
-//! [`LISTING_REUSE_TIME`]. Without a listener in this process, nothing is reused unless the store fails. A stale
-//! listing is then better than none, and the result is marked as partial.
+//! [`LISTING_REUSE_TIME`]. A query without a listener of its own reuses no listings, except in a round (see below). If
+//! the store fails, any query may use a stale listing, which is better than none. The result is then marked as partial.
 //!
 //! The queries of a [`crate::Round`], such as those of one web page or of the alert rules that are due together, need
 //! no rows from after the round began. These queries reuse each other's listings, with or without a listener, for as
@@ -43,16 +44,16 @@ pub(crate) enum Of {
     Directories(Path),
     /// All objects under a directory.
     Files(Path),
-    /// The objects that the catalog chooses for a partition.
+    /// The current objects of a partition, according to the *catalog*, the warehouse's record of its objects.
     Partition(Table, Partition),
     /// The *busy* hours of a day, which have so many objects that the catalog records their row counts.
     Busy(Table, Day),
-    /// What the trace index must cover.
+    /// What a listing of the trace index, which maps trace ids to objects, must contain to be complete.
     IndexDemands,
 }
 
-/// A table's epoch, which changes when rows are moved between partitions. Listings from different epochs may show the
-/// same rows in different places, and must not be combined.
+/// A table's *epoch*, a counter that changes when rows are moved between partitions. Listings from different epochs may
+/// show the same rows in different places, and must not be combined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TableEpoch {
     pub(crate) table: Table,
@@ -65,8 +66,8 @@ pub(crate) struct Listing {
     pub(crate) directories: Vec<Path>,
     pub(crate) files: Vec<ObjectMeta>,
     pub(crate) objects: Vec<Arc<Object>>,
-    /// The *daily objects*, each of which duplicates a day's small objects, that cover some of `objects` or of their
-    /// summaries and rollups.
+    /// The *daily objects* that can be read in place of some of `objects`, or of their summaries and rollups. A daily
+    /// object is a copy of a day's small objects in one file.
     pub(crate) daily: Vec<DailyPart>,
     /// What the catalog knows about the rows of `objects`, if the hour is busy.
     pub(crate) contents: BTreeMap<ObjectPath, Contents>,
@@ -85,7 +86,7 @@ impl Listing {
     }
 }
 
-/// The listings of some partitions of a table, from one view of the catalog.
+/// The listings of some partitions of a table, all from the same reading of the catalog.
 pub(crate) struct Partitions {
     /// When the first request for these listings began.
     pub(crate) made: Instant,
@@ -132,9 +133,10 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// `own` and `peers` give the name and the first hot segment of this process's listener and of the peers. `others`
-    /// changes when any other listener is known to have stored something; see [`crate::peers::Coverage::others`].
-    /// `view_number` identifies the view that the query shares with other queries of a round.
+    /// `own` and `peers` give the name and the first hot segment of this process's listener and of the other listeners
+    /// that the query reads from. `others` is a number that changes when a listener outside these is known to have
+    /// stored something; see [`crate::peers::Coverage::others`]. `view_number` identifies the view that the query
+    /// shares with other queries of a round.
     pub(crate) fn new(
         own: Option<(String, u64)>,
         peers: impl Iterator<Item = (String, u64)>,
@@ -157,6 +159,7 @@ impl Progress {
     }
 }
 
+/// A cached listing, with what is needed to decide whether a later query may reuse it.
 #[derive(Debug, Clone)]
 struct Kept {
     made: Instant,
@@ -185,8 +188,8 @@ impl Listings {
         (is_fresh && (is_of_view || is_recent)).then_some(found.listing)
     }
 
-    /// Returns the latest listing, however old. Returns `None` if that listing may have objects whose rows are hot for
-    /// this query, since these rows would be read twice.
+    /// Returns the latest listing, however old. Returns `None` if that listing may have objects whose rows this query
+    /// reads from a listener, since these rows would be read twice.
     pub(crate) fn last(&self, of: &Of, progress: &Progress) -> Option<Arc<Listing>> {
         let found = self.0.lock().get(of)?;
         found.progress.hot.includes(&progress.hot).then_some(found.listing)

@@ -49,13 +49,16 @@ pub(crate) struct SharedStore {
     inner: Arc<dyn ObjectStore>,
     /// The path of the warehouse within the store.
     pub(crate) prefix: Path,
+    /// Knows which stored objects are current.
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) listings: Arc<Listings>,
     pub(crate) footers: Arc<FileMetadataCache>,
+    /// The cache of byte ranges that were read from objects.
     pub(crate) ranges: Option<Arc<dyn RangeCache>>,
-    /// In a worker process, the server through which workers share their listings.
+    /// In a *worker*, a process that runs queries for a server: the connection to that server, through which workers
+    /// share their listings.
     pub(crate) listing_server: Option<Arc<dyn ListingServer>>,
-    /// Set only if the warehouse is a local directory.
+    /// Reads bytes that the kernel already has in memory. Set only if the warehouse is a local directory.
     page_cache: Option<Arc<PageCache>>,
 }
 
@@ -137,7 +140,8 @@ impl QueryStore {
         Err(crate::error::Error::new(ErrorKind::Limit, message))
     }
 
-    /// Fails if the query's memory cannot hold a list of `objects` merged objects.
+    /// Fails if the query's memory cannot hold a list of this many objects. Unlike [`QueryStore::check_listed`], this
+    /// is called before listing, with a count from the catalog.
     pub(crate) fn check_planned(&self, objects: u64) -> Result<(), crate::error::Error> {
         if objects <= self.listed_max as u64 {
             return Ok(());

@@ -14,7 +14,7 @@ use std::ops::Range;
 /// request.
 const GAP_BYTES_MAX: u64 = 256 << 10;
 
-/// The bytes of a range that is short enough to be one cache entry.
+/// A piece of a requested range, short enough to be one cache entry.
 struct Part {
     bytes: Bytes,
     is_cached: bool,
@@ -64,7 +64,8 @@ impl QueryStore {
     }
 
     async fn read_file(&self, object: &ObjectMeta, spans: &[Range<u64>], checksums: &Checksums) -> Result<Vec<Bytes>> {
-        // A scan that never waits must still let its deadline be checked.
+        // A read from the kernel's cache never waits. Yield to the runtime now and then, so that the query's deadline
+        // can still be checked.
         tokio::task::coop::consume_budget().await;
         let fetched = match self.shared.page_cache.as_ref().and_then(|cache| cache.read(self.key(object), spans)) {
             Some(cached) => cached,
@@ -146,9 +147,9 @@ impl QueryStore {
         Ok(Part { bytes, is_cached: false, key: cache.filter(|_| is_listed_version).map(|(_, key)| key) })
     }
 
-    /// Finds out why bytes do not match checksums that were read earlier. If the object's last block still matches, the
-    /// object is damaged. Otherwise the object has been overwritten, as happens when rows are erased from it, and the
-    /// query must list the objects again.
+    /// Finds out why bytes do not match checksums that were read earlier. The object's last block is read again. If
+    /// that block still matches its checksum, this is the same object, so the mismatch is damage. Otherwise the object
+    /// has been overwritten, as happens when rows are erased from it, and the query must list the objects again.
     async fn explain(&self, object: &ObjectMeta, checksums: &Checksums, damage: Damage) -> ParquetError {
         let last_block = checksums.cover(&(object.size - 1..object.size));
         match self.read_part(object, last_block.clone(), false).await {
@@ -173,8 +174,8 @@ impl QueryStore {
     }
 }
 
-/// Returns false if the object was overwritten after being listed. Quotes are ignored, because Azure quotes the ETag in
-/// responses but not in listings.
+/// Returns false if the object was overwritten after being listed. Quotes are ignored, because Azure's blob store
+/// quotes the ETag (the version tag) in responses but not in listings.
 fn is_same_version(found: &ObjectMeta, listed: &ObjectMeta) -> bool {
     let tags = found.e_tag.as_ref().zip(listed.e_tag.as_ref());
     tags.is_none_or(|(found, listed)| found.trim_matches('"') == listed.trim_matches('"'))

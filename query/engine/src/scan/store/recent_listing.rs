@@ -1,16 +1,17 @@
 //! A *recent listing* finds all of a table's objects from the last few hours with two requests to the store.
 //!
 //! Most queries want these hours. Normally that takes one listing per hour, one for the *unknown partition* (the
-//! directory for objects that mix many hours), and three for the catalog. But the keys of recent hours and of the
-//! unknown partition sort after all other keys of the table, so two requests are enough:
+//! directory for objects that mix many hours), and three for the *catalog*, the warehouse's record of its objects. But
+//! the keys of recent hours and of the unknown partition sort after all other keys of the table, so two requests are
+//! enough:
 //!
 //! 1. List the table from the offset of the first recent hour.
 //! 2. List the table's *manifests*, the catalog's files, and check that they are the same as at some time before
 //!    step 1. That time is usually the end of the previous recent listing.
 //!
-//! **Invariant.** The manifests did not change while the objects were listed. To detect a concurrent merge, the
-//! catalog's reader lists the manifests, then the objects, and then the manifests again. Because of the invariant, one
-//! recent listing can answer all three.
+//! **Invariant.** The manifests did not change while the objects were listed. Normally the catalog lists the manifests,
+//! then the objects, and then the manifests again, to detect a merge of objects that ran in between. With unchanged
+//! manifests, both of their listings are the same, so one recent listing can answer all three requests.
 //!
 //! An hour is *sealed* once a manifest names all its objects, so that readers need not list the hour. A *marker* says
 //! that an object has arrived late, and that the hour must be listed despite the seal. A recent listing lacks the
@@ -89,8 +90,8 @@ impl RecentListing {
     /// Lists the recent objects of a table of the warehouse at `prefix`. Returns `None` if the table has too many
     /// recent objects, or if the manifests keep changing.
     ///
-    /// `earlier_digest` is the `manifests_digest` of any completed recent listing, and saves the first listing of the
-    /// manifests.
+    /// `earlier_digest` is the `manifests_digest` of any completed recent listing, and stands for the manifests before
+    /// step 1. Without it, the manifests must be listed one more time.
     ///
     /// # Errors
     /// If the store fails.
@@ -132,7 +133,7 @@ impl RecentListing {
     }
 
     /// Returns the objects that were below `directory` when this listing was made, or `None` if the listing does not
-    /// cover the directory. The directory of late markers always appears empty.
+    /// cover the directory. The directory of markers always appears empty.
     pub(super) fn list(&self, directory: Option<&Path>) -> Option<Vec<ObjectMeta>> {
         let directory = directory?.to_string();
         if directory == self.marker_directory {

@@ -1,5 +1,5 @@
-//! The worker's side of [shared listings](super::shared_listings). The worker asks the server for a listing, and makes
-//! the listing itself if told to.
+//! Lets a *worker*, a process that runs queries, use [listings of the store that are shared](super::shared_listings)
+//! with other workers. The worker asks its server for a listing, and makes the listing itself if told to.
 use super::key::Key;
 use super::listings::{Listing, Partitions, Progress};
 use super::recent_listing::{Entry, RecentListing};
@@ -16,15 +16,15 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 impl QueryStore {
-    /// Returns the server to ask, or `None` after an object was found missing, since a shared listing may still name
-    /// that object.
+    /// Returns the server to ask. Returns `None` for a while after an object was found missing, since a shared listing
+    /// may still name that object.
     fn listing_server(&self) -> Option<&Arc<dyn ListingServer>> {
         self.shared.listing_server.as_ref().filter(|_| !self.shared.catalog.is_distrustful())
     }
 
     /// Returns a listing of the table's last few hours, and the time when the listing began. The listing is complete
-    /// for a query with this `progress`, a digest of how far each listener has stored its rows. On `None`, the caller
-    /// lists the store directly, and reports any failure then.
+    /// for a query with this `progress`, a hash of how far each *listener* (a process that receives rows) has stored
+    /// its rows. On `None`, the caller lists the store directly, and reports any failure then.
     pub(crate) async fn recent_listing(
         self: &Arc<Self>,
         table: Table,
@@ -47,8 +47,8 @@ impl QueryStore {
     }
 
     /// Runs `find`, unless another query of the same [`crate::Round`] has already listed these partitions. A round is a
-    /// group of queries that share listings, such as those of one web page. This covers what
-    /// [`QueryStore::recent_listing`] does not: older hours, and hours with many objects.
+    /// group of queries that share listings, such as those of one web page. This method shares the listings that
+    /// [`QueryStore::recent_listing`] cannot: those of older hours, and hours with many objects.
     pub(crate) async fn once_in_round<E>(
         &self,
         table: Table,
@@ -57,7 +57,8 @@ impl QueryStore {
         find: impl Future<Output = Result<Partitions, E>>,
     ) -> Result<Partitions, E> {
         let Some((server, progress)) = self.listing_server().zip(progress.digest_in_round()) else { return find.await };
-        // Including the progress in the key keeps a query with different progress from replacing this listing.
+        // The server keeps one listing per key. The key includes the progress, so that a query with different progress
+        // does not replace this listing.
         let key: Key = Sha256::digest(format!("{} {partitions:?} {progress}", table.name())).into();
         let answer = server.ask(Request { subject: Subject::InRound(key), progress }).await;
         if let Answer::Ready { json, .. } = &answer
@@ -95,8 +96,9 @@ struct SentObject {
     times: Option<(i64, i64)>,
 }
 
-/// Serialises listings for other workers. Returns `None` if the listings are too large, or mention missing objects, or
-/// daily objects (which duplicate a day's small objects). Each query of the round then lists these partitions itself.
+/// Serialises listings for other workers. Returns `None` if the listings are too large, or have something that [`Sent`]
+/// cannot express: a lost object, or a *daily object* (a copy of a day's small objects). Each query of the round then
+/// lists these partitions itself.
 fn encode(found: &Partitions) -> Option<Arc<str>> {
     if found.listings.values().any(|listing| !listing.losses.is_empty() || !listing.daily.is_empty()) {
         return None;

@@ -1,7 +1,7 @@
 //! Tracks the *side objects*, such as rollups and summaries, that one query could not read.
 //!
-//! A side object only stands in for rows that are stored elsewhere, so after a failure the query starts again and reads
-//! these rows instead.
+//! A side object is computed from the rows of another object, and is read only because it is smaller. So after a
+//! failure, the query starts again and reads the original rows instead.
 use object_store::path::Path;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashSet;
@@ -40,8 +40,8 @@ impl FailedSides {
         self.state().stage = stage;
     }
 
-    /// Enters [`Stage::Returning`] and returns true, unless a scan has already asked for a restart that is still
-    /// possible.
+    /// Returns true if the query may begin to return rows, and then enters [`Stage::Returning`]. Returns false if a
+    /// scan has asked for a restart and the query can still start again.
     pub(crate) fn may_return(&self) -> bool {
         let mut state = self.state();
         if state.stage != Stage::Early || !state.wants_restart {
@@ -50,8 +50,11 @@ impl FailedSides {
         state.stage == Stage::Returning
     }
 
-    /// Returns true if the query may read this side object. An attempt ends at the first failure, so more side objects
-    /// may be damaged than are known. After any failure, the last attempt therefore reads no side objects.
+    /// Returns true if the query may read this side object.
+    ///
+    /// In [`Stage::Early`], only the side objects that have failed are refused. In later stages, all are refused once
+    /// any has failed. An attempt ends at its first failure, so more side objects may be damaged than are known, and no
+    /// attempt is left to recover from them.
     pub(crate) fn allows(&self, side: &Path) -> bool {
         let state = self.state();
         state.failed.is_empty() || (state.stage == Stage::Early && !state.failed.contains(side))

@@ -1,10 +1,11 @@
-//! Remembers which traces a small object of the trace index may have, so that later lookups can skip the object.
+//! Remembers which traces a small object of the trace index may have, so that later lookups can skip the object. The
+//! *trace index* says where each trace's spans are stored.
 //!
 //! The object's *digest* is a sorted list with four bytes of each trace id. If the four bytes of a wanted id are not in
 //! the list, the object does not have that trace.
 //!
 //! Each server that receives spans has up to fifteen such small objects that wait to be merged. Without digests, a
-//! lookup of twenty traces would read most pages of these objects. Digests are kept in the footer cache.
+//! lookup of twenty traces would read most pages of these objects. Digests are kept in the cache of Parquet footers.
 use datafusion::common::HashMap;
 use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileMetadata, FileMetadataCache};
 use metlog_model::trace_summary::outline::id_number;

@@ -3,8 +3,9 @@
 //!
 //! The index consists of Parquet objects whose rows are sorted by trace id. A *listener*, a process that receives
 //! spans, stores them in numbered batches called *segments*. Each index row says in which hour and segment a trace has
-//! spans. The objects of segments are later merged, so the *catalog*, the warehouse's record of its objects, is then
-//! asked which object holds these spans now. If the index is unusable, the query scans all spans instead.
+//! spans. The segment's object may since have been merged into a larger one. So a lookup then asks the *catalog*, the
+//! warehouse's record of its objects, which object holds these spans now. If the index is unusable, the query scans all
+//! spans instead.
 //!
 //! Each listener writes index objects of its own. These may later be merged into *shards*, each of which has the
 //! entries of many listeners for a part of the trace ids. Merging goes on during lookups, so a lookup checks its
@@ -100,7 +101,7 @@ impl Warehouse {
     /// Returns the objects with spans of these traces, or `None` if the index is missing, incomplete or unreadable.
     ///
     /// # Errors
-    /// Store errors, if the query is strict.
+    /// Store errors, if the query is *strict*, which means that it allows no partial result.
     pub(crate) async fn with_traces(&self, state: &dyn Session, ids: &BTreeSet<String>) -> Result<Option<Vec<Object>>> {
         // The index objects that matter: the shards of these traces, and all listeners' own objects.
         let scope = IndexScope::new(ids);
@@ -136,7 +137,7 @@ impl Warehouse {
                 tracing::warn!("warehouse: cannot use the trace index, so all spans are searched: {error}");
                 return Ok(None);
             }
-            // Index objects are deleted after a merge, so the next listing will have the replacement.
+            // A merge may have deleted a listed index object. List again, to find the merged object that replaces it.
             self.forget_files(trace_index::FOLDER);
             previous = Some(paths);
         }
@@ -148,16 +149,15 @@ impl Warehouse {
         if before.misses_object(listed, scope) {
             return Err(exec_datafusion_err!("one of its objects is missing; run `metlog verify --repair`"));
         }
-        // Entries that were moved into a shard during the listing may have been missed in both places, so ask the
-        // catalog again which shards should exist.
+        // If a listener's index object was merged into a shard during the listing, the listing may have neither the old
+        // object nor the new shard. So ask the catalog again which shards should exist.
         if before.may_be_sharding(listed) && self.current_index_demands().await?.segments.misses_shard(listed, scope) {
             return Err(exec_datafusion_err!("it is being merged"));
         }
         Ok(())
     }
 
-    /// Finds the objects that now hold the rows of `originals`. `originals` are the objects as the listeners wrote
-    /// them.
+    /// Finds the objects that now hold the rows of `originals`, the objects that the listeners wrote before any merge.
     ///
     /// Imported rows may at first be stored in the *unknown partition*, whose objects mix many hours, and be moved to
     /// the directories of their hours later. Each such move changes a counter in the catalog, the *epoch*. `epoch` is
@@ -205,8 +205,8 @@ impl Warehouse {
     }
 }
 
-/// Returns the objects of `spans` that one index object names for the sorted `ids`. Unless a digest is built, only
-/// pages whose bounds include an id are read.
+/// Returns the objects of `spans` that one index object names for the sorted `ids`. Only the pages whose range of ids
+/// includes a wanted id are read, unless the whole object is read to build its digest.
 async fn search(
     index: IndexPath,
     mut file: Box<dyn AsyncFileReader>,

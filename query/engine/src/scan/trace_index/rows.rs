@@ -1,9 +1,10 @@
 //! Finds the rows of given traces within objects of `spans` before the scan starts, so that the scan needs no
 //! predicate.
 //!
-//! A pushed-down `trace_id in (…)` copies and hashes the id of every row, and is planned again for each file. Here, ids
-//! are read in place from the column's dictionary page, and a look at an id's last digits rules out nearly all unwanted
-//! ids. Only the blocks of rows that the object's search index selects are examined.
+//! If DataFusion's reader applies `trace_id in (…)`, it copies and hashes the id of every row, and prepares the
+//! condition again for each file. Here, ids are read in place from the column's dictionary page, and a look at an id's
+//! last digits rules out nearly all unwanted ids. Rows that the object's search index rules out are not examined at
+//! all.
 use super::spawned;
 use crate::scan::objects::search::rows_of_traces;
 use crate::scan::objects::{Object, Reading};
@@ -52,7 +53,7 @@ impl Warehouse {
         }
         let selections: Vec<_> = stream::iter(selections).buffer_unordered(OBJECTS_AT_ONCE).collect().await;
         let reading = Reading { rows: Arc::new(selections.into_iter().flatten().collect()), ..reading };
-        // This node keeps the filter from being pushed into the scan.
+        // The extra node changes no rows. It only stops DataFusion from pushing the filter on `trace_id` into the scan.
         let scan = self.scan(state, Table::Spans, objects, reading)?;
         Ok(PassThrough::over("TraceRows", scan, Arc::new(|rows, _| rows)))
     }
@@ -70,6 +71,7 @@ impl Warehouse {
     }
 }
 
+/// Returns options that decode `trace_id` as string views, which point into the page instead of copying each id.
 fn ids_as_views() -> ArrowReaderOptions {
     let field = |field: &Arc<Field>| match field.name() == super::COLUMN {
         true => Arc::new(Field::new(super::COLUMN, DataType::Utf8View, false)),
@@ -79,6 +81,7 @@ fn ids_as_views() -> ArrowReaderOptions {
     ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)))
 }
 
+/// Finds the rows of one row group that have one of `ids`. Only `candidates` are examined, or all rows if it is `None`.
 async fn in_group(
     file: Box<dyn AsyncFileReader>,
     footer: ArrowReaderMetadata,

@@ -1,8 +1,9 @@
-//! The *adjustments* that Jaeger makes to a trace when reading it. These are corrections for common faults of senders,
-//! such as duplicate spans or clocks that differ. Each adjustment can be switched off, and reports what it did in the
-//! warnings of spans.
+//! Makes the same *adjustments* to a trace as Jaeger, a popular tracing server, makes when it reads one.
 //!
-//! Jaeger also sorts a span's events by name, and sorts its attributes. Both are deliberately left in their order here.
+//! These are corrections for common faults of the programs that send spans, such as duplicate spans or clocks that
+//! differ. Each adjustment can be switched off, and reports what it did in the warnings of spans.
+//!
+//! Jaeger also sorts a span's events by name, and sorts its attributes. This module deliberately sorts neither.
 mod addresses;
 mod duplicates;
 mod links;
@@ -23,12 +24,12 @@ pub struct Adjustments {
     pub shared_ids: bool,
     /// Removes identical duplicate spans.
     pub duplicates: bool,
-    /// Shifts the times of a host whose clock differs from the caller's, by at most this much. Zero only reports the
-    /// shift in a warning, and `None` disables the warning too.
+    /// Shifts the times of a host whose clock differs from the caller's, by at most this much. With zero, nothing is
+    /// shifted, and a warning reports the shift that is needed. `None` disables the warning too.
     pub clock_skew: Option<Duration>,
-    /// Rewrites numeric addresses in dotted notation.
+    /// Converts IP addresses that were sent as numbers to dotted notation, such as `10.0.0.1`.
     pub addresses: bool,
-    /// Moves attributes that describe the SDK from a span to the span's resource.
+    /// Moves attributes that describe the tracing library from a span to its *resource*, which describes the sender.
     pub resources: bool,
     /// Removes links to the all-zero trace id.
     pub links: bool,
@@ -80,8 +81,8 @@ impl Adjustments {
 
     /// Applies the enabled adjustments to `trace`.
     pub fn apply(&self, trace: &mut Trace) {
-        // Remove duplicates first. Otherwise each copy of a shared server span would get a new id, and no longer be a
-        // copy.
+        // Remove duplicates first. Otherwise each copy of a server span that shares its client's id would get a
+        // different new id, and the copies would no longer be recognised.
         if self.duplicates {
             duplicates::remove(trace);
         }

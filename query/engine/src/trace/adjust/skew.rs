@@ -1,8 +1,9 @@
 //! Corrects clock skew between hosts.
 //!
-//! If a child span is on a different host from the parent and does not lie within the parent, the child is centred in
-//! the parent. A child that is longer than the parent is only kept from starting before the parent. A warning reports
-//! the shift that was made, or that would have been made.
+//! A child span should lie within its parent's time. If it does not, and its host is different or unknown, that host's
+//! clock is assumed to be off. The child is then shifted to the middle of the parent. A child that is longer than its
+//! parent is shifted only so far that it does not start first. A warning reports the shift that was made, or that would
+//! have been made.
 //!
 //! ```text
 //! parent           10 ............ 20
@@ -51,6 +52,8 @@ pub(super) fn adjust(trace: &mut Trace, delta_max: Duration) {
         }
     }
     let hosts: Vec<String> = trace.spans.iter().map(host).collect();
+    // Walk down the tree. Each entry is a span, with its parent and the parent's skew. A child on its parent's host has
+    // the same clock, and so gets the same shift.
     let mut left: Vec<(usize, Option<(usize, Skew)>)> = roots.into_iter().map(|root| (root, None)).collect();
     while let Some((at, above)) = left.pop() {
         let mut skew = Skew::default();
@@ -116,7 +119,8 @@ fn shift(span: &mut Span, delta: i128, delta_max: Duration) {
     span.warnings.push(format!("This span's timestamps were adjusted by {size}"));
 }
 
-/// Formats a duration as Go does, such as `1.5ms` or `-2m3s`, because Jaeger's users know the warnings in that form.
+/// Formats a duration as Go does, such as `1.5ms` or `-2m3s`, because the warnings imitate those of Jaeger, a tracing
+/// server that is written in Go.
 pub(crate) fn go_duration(nanos: i128) -> String {
     let sign = if nanos < 0 { "-" } else { "" };
     let size = nanos.unsigned_abs();

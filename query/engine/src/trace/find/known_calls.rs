@@ -1,8 +1,9 @@
 //! Caches recent counts of the calls between services.
 //!
-//! A call's two spans may be stored in different objects, so counts cannot be cached per object and added up. Only
-//! whole results are cached. A page that reloads asks for a slightly later time range, but often about the same spans.
-//! So the key is not the range, but a fingerprint of the spans in it, which a cheap query computes.
+//! A call consists of the caller's span and the called service's span. The two may be stored in different objects, so
+//! counts cannot be cached per object and added up. Only whole results are cached. A web page that reloads asks for a
+//! slightly later time range, but that range often has exactly the same spans. So the key is not the range, but a
+//! fingerprint of the spans in it, which a cheap query computes.
 use super::services::Dependency;
 use crate::permissions::Permissions;
 use metlog_catalog::Lru;
@@ -22,7 +23,8 @@ pub(super) struct SpanSet {
     /// The first and the last `timestamp`, in µs.
     pub(super) first: i64,
     pub(super) last: i64,
-    /// The XOR of the spans' start times, which changes even if some spans are erased while equally many arrive late.
+    /// The XOR of the spans' start times. If some spans are erased while equally many arrive late, `count` stays the
+    /// same, but this value changes.
     pub(super) mixed_starts: i64,
 }
 

@@ -4,9 +4,9 @@
 //! start times. The rows are collected in a [`Found`], which reserves memory for them and for the response that is
 //! built from them.
 //!
-//! Two loads that reserve page by page could each take half of the server's memory for results, and then wait for the
-//! other's half. So a load that needs several reads first takes a lock, with `take_turn`, and only one such load runs
-//! at a time.
+//! Two loads that reserve page by page could deadlock: each could take half of the server's memory for results, and
+//! then wait for the other half. So a load that needs several reads first takes a lock, with `take_turn`, and only one
+//! such load runs at a time.
 use super::{Columns, SPANS_A_PAGE, SPANS_MAX, SpanScan, Traces, sql, text};
 use crate::error::{Error, ErrorKind};
 use crate::memory::results::ResultMemory;
@@ -25,8 +25,9 @@ pub(super) const IDS_AT_ONCE: usize = 1_000;
 /// A read that exceeds a limit is split into smaller reads only if it has more spans than this.
 const PAGE_MIN: usize = 100;
 
-/// The value of the column `source` for spans from Milo, a tracer for Thrift. Milo reports a call as two *halves*:
-/// spans with the same id, one from the client and one from the server. Readers always see the halves joined.
+/// The value of the column `source` for spans from Milo, a tracer for services that use the RPC framework Thrift. Milo
+/// reports a call as two *halves*: spans with the same id, one from the client and one from the server. Readers always
+/// see the halves joined.
 pub(super) const IN_HALVES: &str = "milo";
 
 /// Joins the halves that Milo's client and server each reported of a call into one span.
@@ -36,7 +37,7 @@ pub(super) fn join_halves(trace: &mut Trace) {
     }
 }
 
-/// The loaded rows of some traces, which can be converted to spans, traces or OTLP.
+/// The loaded rows of some traces, which can be converted to spans, traces or OTLP (OpenTelemetry's format).
 #[derive(Debug, Default)]
 pub struct Found {
     rows: Vec<Spans>,
@@ -138,8 +139,9 @@ impl Traces {
             traces.dedup();
             let within = sql::within(starts.0, starts.1);
             let traces = sql::of_traces(&traces);
-            // Different traces may use the same span ids, so the two lists alone could also match another chunk's
-            // spans, which would then be loaded twice.
+            // Different traces may use the same span ids, so the lists of trace ids and of span ids alone could also
+            // match another chunk's spans, which would then be loaded twice. The `between` limits the query to this
+            // chunk's range of sorted keys.
             let [first, last] = [keys[0], keys[keys.len() - 1]].map(|(trace, span)| format!("'{trace}{span}'"));
             let query = format!(
                 "select * from spans where {within} and {traces} and span_id in ({}) \
@@ -225,8 +227,8 @@ fn unreadable(error: &arrow::error::ArrowError) -> Error {
 impl Found {
     /// Adds the rows of one read, and reserves their memory.
     ///
-    /// The memory for all batches is reserved in one step. A result with a single read therefore holds nothing while it
-    /// waits for memory, and cannot block the results that it is waiting for.
+    /// The memory for all batches is reserved in one step. A load with a single read therefore holds no memory while it
+    /// waits for more. It cannot be part of a deadlock, and so needs no lock.
     pub(super) async fn add(&mut self, rows: Batches) -> Result<(), Error> {
         self.partial = self.partial.take().or(rows.partial);
         let mut bytes = 0;

@@ -51,14 +51,15 @@ pub trait SpanSource: Send + Sync {
     /// Runs a query with these permissions.
     fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>>;
 
-    /// Runs a scan with these permissions. Unlike SQL, a scan can bypass the query planner.
+    /// Runs a scan with these permissions. By default the scan is run as SQL, but an implementation may skip the query
+    /// planner to save time.
     #[doc(hidden)]
     fn scan(&self, scan: SpanScan, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
         self.rows(scan.sql(), permissions)
     }
 
-    /// Returns the reservation against which a result is charged while it becomes a response. By default there is no
-    /// limit.
+    /// Returns a reservation of the server's memory, to which a result is charged while a response is built from it. By
+    /// default there is no limit.
     fn memory(&self) -> ResultMemory {
         ResultMemory::default()
     }
@@ -116,7 +117,8 @@ impl Traces {
         Traces { reporter: Some(Arc::new(tell_reader)), ..self }
     }
 
-    /// Accepts partial reads silently. Only some kinds of results have a field that says that they are partial.
+    /// Accepts partial reads silently. The caller may not notice, because only some kinds of results have a field that
+    /// marks them as partial.
     #[deprecated(note = "use `Traces::complete`, and `Traces::reporting` to accept partial reads")]
     pub fn new(rows: Arc<dyn SpanSource>, permissions: Permissions) -> Traces {
         Traces::complete(rows, permissions).reporting(|_| ())

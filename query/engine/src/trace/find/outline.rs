@@ -1,5 +1,5 @@
-//! Loads trace outlines, which have only the span fields that a waterfall chart draws. This lets a trace with a hundred
-//! thousand spans be laid out immediately. A span is loaded in full when the user views it.
+//! Loads trace outlines, which have only the span fields that a *waterfall chart*, with one bar per span, draws. This
+//! lets a trace with a hundred thousand spans be laid out immediately. A span is loaded in full when the user views it.
 use super::load::join_halves;
 use super::{Columns, Found, Traces, sql, text};
 use crate::error::Error;
@@ -21,8 +21,8 @@ const HOSTS: [&str; 3] = ["host.id", "host.ip", "host.name"];
 pub struct Outline {
     /// The spans, without attributes, events or links, sorted by start time.
     pub trace: Trace,
-    /// The stored id of each span in `trace`. [`Outline::adjust`] can give a span in `trace` a new id, but this list
-    /// keeps the stored one.
+    /// The id under which each span in `trace` is stored. [`Outline::adjust`] can give a span in `trace` a new id, but
+    /// this list keeps the stored one.
     pub ids: Vec<SpanId>,
     /// The number of spans in the whole trace, which may exceed [`OUTLINE_MAX`].
     pub total: u64,
@@ -126,8 +126,8 @@ impl Outline {
         Ok(())
     }
 
-    /// Loads the spans with these ids in full, sorted by start time. A call that client and server each reported as
-    /// half a span is returned as one span.
+    /// Loads the spans with these ids in full, sorted by start time. Where a call's client and server each reported one
+    /// half of a span, the two halves are returned as one span.
     ///
     /// # Errors
     /// If the query fails.

@@ -1,10 +1,10 @@
-//! Charts a search over time: for each bucket, the number of matches, the number of failures, and the 95th percentile
-//! of the durations.
+//! Charts a search for traces over time: for each bucket of time, the number of matches, the number of failures, and
+//! the 95th percentile of the durations.
 //!
 //! Durations are counted in the histogram bins of the SQL function `duration_bucket`, and the percentile is computed
-//! here from these counts. That has two advantages. The search index stores counts for the same bins, so most searches
-//! need not read any spans. And counts can be added up, so if memory is short, the query can run in several *passes*,
-//! each over some of the traces.
+//! here from these counts. That has two advantages. The search index of each stored object has counts for the same
+//! bins, so most searches need not read any spans. And counts can be added up, so if memory is short, the query can run
+//! in several *passes*, each over some of the traces.
 use super::search::DURATION;
 use super::{Columns, Search, Traces, span_weight, sql, tags, text};
 use crate::error::Error;
@@ -37,7 +37,7 @@ pub struct OverTime {
     /// matching span.
     pub buckets: BTreeMap<i64, Bucket>,
     /// If traces were counted, the page of results that [`Traces::search`] would return. This saves reading the traces
-    /// a second time.
+    /// a second time. Empty if spans were counted.
     pub page: Vec<TraceId>,
 }
 

@@ -1,4 +1,5 @@
-//! Computes *RED* metrics (rate, errors and durations) of services and operations over time, directly from spans.
+//! Computes *RED* metrics (rate, errors and durations) of services and their *operations* (span names) over time,
+//! directly from spans.
 use super::{Columns, Traces, sql, text};
 use crate::error::{Error, ErrorKind};
 use metlog_runtime::boxed;
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 const POINTS_MAX: u64 = 20_000;
 
 /// Returns a SQL expression for how many spans a row counts as. This is 1, or if `is_scaled`, the inverse of the
-/// sampling probability.
+/// sampling probability: a span that was kept with a probability of 0.1 counts as ten.
 pub const fn span_weight(is_scaled: bool) -> &'static str {
     if is_scaled { "coalesce(1.0 / nullif(sampling_probability, 0.0), 1.0)" } else { "1.0" }
 }
@@ -30,7 +31,8 @@ pub struct RedQuery {
     pub until: u64,
     /// The interval between points, in nanoseconds.
     pub step: u64,
-    /// The duration quantile to compute, if any, from 0 to 1. The quantile is always weighted by sampling.
+    /// The duration quantile to compute, if any, from 0 to 1. For the quantile, spans are always weighted by their
+    /// sampling probability, whatever `is_scaled` says.
     pub quantile: Option<f64>,
 }
 
@@ -87,9 +89,10 @@ impl RedQuery {
         let step = self.step.max(1);
         let operation = if self.by_operation { "name" } else { "''" };
         let weight = span_weight(self.is_scaled);
-        // Spans are counted in bins that are 0.5 % wide, and the quantile is the shortest duration in the bin that
-        // holds the rank. So the quantile is a duration that really occurred, whereas a t-digest would interpolate
-        // between fast and slow requests.
+        // Spans are counted in bins of durations that are 0.5 % wide. The result is the shortest duration in the bin
+        // into which the quantile falls, and so is a duration that really occurred. The usual approximation, a
+        // t-digest, would interpolate, and could return a value between the fast and the slow requests that no request
+        // had.
         let (bin, quantile) = match self.quantile {
             Some(rank) => (
                 "floor(200 * ln(cast(greatest(nanos, 1) as double)))",

@@ -1,12 +1,14 @@
-//! Searches for traces. A search is exact over the whole time range, sorted across all matches, and paginated.
+//! Searches for traces. A search considers every match in the time range, sorts the matches, and returns one page of
+//! them.
 //!
 //! Each matching trace gets a *rank*, and the smallest ranks come first. For "newest first", the rank is the negated
-//! start of the trace's latest matching span. Orders and limits that concern whole traces, such as "longest first", use
-//! the traces' *summaries*: their rows in the table `trace_summaries`, which has times and counts of spans.
+//! start of the trace's latest matching span. Some orders and conditions concern whole traces, such as "longest first"
+//! or a minimum trace duration. These use the traces' *summaries*: their rows in the table `trace_summaries`, which has
+//! times and counts of spans.
 //!
 //! The cheapest sufficient method is used:
 //!
-//! 1. If a search by tags matches few spans, all matches are fetched and ranked here.
+//! 1. If a search by tags (attribute values) matches few spans, all matches are fetched and ranked here.
 //! 2. If the newest matching spans already decide the page, only these spans are fetched.
 //! 3. Otherwise a SQL query ranks all traces. If memory is short, the query runs in several *passes*, each over some of
 //!    the traces.
@@ -110,7 +112,7 @@ pub struct Search {
     /// Keys and values that must each be on the span or on its scope, resource, events or links. Values are compared as
     /// text.
     pub tags: Vec<(String, String)>,
-    /// A further condition on the span, in the filter language.
+    /// A further condition on the span, in the filter language in which users write searches.
     pub filter: Option<Filter>,
     /// Extra SQL conditions written by the calling code; never user input.
     pub more: Vec<String>,
@@ -335,17 +337,19 @@ impl Traces {
             spans.extend(starts.map(|(row, start)| (start.div_euclid(1_000), TraceId::parse(text(&ids, row)))));
         }
         // The spans are sorted by `timestamp`, which has only microseconds, but are ranked by nanoseconds. So the limit
-        // may have cut off a span from the same microsecond as the oldest one, which would rank better. Only the traces
-        // with a span in a later microsecond are certain of their place.
+        // may have cut off a span that is in the same microsecond as the oldest fetched span, but a few nanoseconds
+        // newer. Only the traces with a span in a later microsecond are certain of their place.
         let oldest = spans.iter().map(|(micros, _)| *micros).min();
         let settled: HashSet<_> =
             spans.iter().filter(|(micros, _)| Some(*micros) > oldest).flat_map(|(_, id)| id).collect();
         Ok((spans.len() < limit || settled.len() >= search.end()).then_some(found))
     }
 
-    /// Returns all spans that a plain search by tags matches. Returns `None` if ranking the traces takes a SQL query:
-    /// because the search is complex, the spans are many, or the range has halves of calls (see
-    /// [`Search::summaries_around`]), whose tags may be on the other half.
+    /// Returns all spans that a plain search by tags matches.
+    ///
+    /// Returns `None` if a SQL query must rank the traces: if the search is complex, if the spans are many, or if the
+    /// range has halves of calls (see [`Search::summaries_around`]). With halves, one wanted tag may be on the client's
+    /// half and another on the server's, so that no single row matches.
     async fn few_matches(&self, search: &Search) -> Result<Option<Batches>, Error> {
         let has_more = search.filter.as_ref().is_some_and(|filter| !filter.is_all()) || !search.more.is_empty();
         let is_of_traces = search.order.is_of_traces() || search.has_trace_duration();

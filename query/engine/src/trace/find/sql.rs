@@ -5,8 +5,8 @@ use crate::trace::TraceId;
 pub use metlog_model::sql::string as literal;
 use metlog_model::time::rfc3339;
 
-/// Returns a condition for spans that start within an inclusive range, in nanoseconds. The condition on `timestamp`
-/// prunes the scan, and `start_unix_nanos` decides exactly.
+/// Returns a condition for spans that start within an inclusive range, in nanoseconds. It tests two columns:
+/// `timestamp`, which has only microseconds but lets the scan skip objects, and the exact `start_unix_nanos`.
 pub fn within(from: u64, until: u64) -> String {
     let [first, last] = [from, until].map(signed);
     format!("{} and start_unix_nanos between {first} and {last}", near(from, until))
@@ -34,12 +34,13 @@ pub(super) fn of_traces(ids: &[TraceId]) -> String {
     }
 }
 
-/// Returns a query with rows like `trace_summaries` for the spans that meet `condition`, but with the times that the
-/// spans have once halves are joined. The *halves* are the two spans with one id that a call's client and server each
-/// report.
+/// Returns a query that summarises the spans that meet `condition`, with columns like those of `trace_summaries`.
 ///
-/// A joined span takes the client's times, if the client has any. A half without a kind or a duration has only its time
-/// of arrival, which is ignored.
+/// Some tracers report a call as two *halves*: spans with the same id, one from the client and one from the server.
+/// Unlike `trace_summaries`, this query takes the times that a call has once its halves are joined into one span.
+///
+/// A joined span takes the client's times, if the client has any. A half with neither a kind nor a duration is ignored,
+/// because its only time is when it was received.
 ///
 /// `times` in `trace/halves.rs` has the same rule for the spans of a loaded trace. Change both together.
 pub(super) fn joined_summaries(condition: &str) -> String {

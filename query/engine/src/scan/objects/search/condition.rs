@@ -43,9 +43,11 @@ pub(super) enum Input {
     Field { column: String, key: String },
     /// `column['key']` as a number. Only the object's search index provides this input.
     Number { column: String, key: String },
-    /// `log_pattern(column)`. Only the object's search index provides this input.
+    /// `log_pattern(column)`: the text with its variable parts masked. Only the object's search index provides this
+    /// input.
     Pattern { column: String },
-    /// `exception_text(column)`, where the column is a map.
+    /// `exception_text(column)`: the joined values of a map's entries that describe an exception, such as
+    /// `error.message`.
     Exceptions { column: String },
     /// A part of the projection that was [derived](super::derived) from another input. Conditions never use this input.
     Derived { column: String, nth: usize },
@@ -56,9 +58,9 @@ pub(super) enum Input {
     Label { column: String, is_text: bool },
     /// A text column that is searched for a pattern, and whose texts may be replaced by stand-ins.
     ///
-    /// If `fits_shapes`, the stand-in can be the text's *shape*, which has `0` in place of each number and hexadecimal
-    /// ID: `took 0 ms` for `took 35 ms`. If the pattern is just a substring (`needle`), the stand-in can be the
-    /// substring itself or the empty text.
+    /// A text's *shape* has `0` in place of each number and hexadecimal ID: `took 0 ms` for `took 35 ms`. `fits_shapes`
+    /// means that the pattern gives the same outcome on the shape, so that the shape can be the stand-in. If the
+    /// pattern is just a substring (`needle`), the stand-in can be the substring itself or the empty text.
     Text { column: String, fits_shapes: bool, needle: Option<Needle> },
 }
 
@@ -148,8 +150,8 @@ impl Input {
     }
 }
 
-/// Rewrites `expr` to read fields and columns from another batch. A *field* here is anything that `Input::of_field`
-/// recognises, such as `fields['app']`.
+/// Rewrites `expr` for a batch whose columns are the fields and plain columns that `expr` reads. A *field* here is
+/// anything that `Input::of_field` recognises, such as `fields['app']`.
 ///
 /// `place` is called with `Ok` for each field and `Err` for each plain column, and returns the index in that batch. If
 /// `place` returns `None` for a field, the field is still taken from the map.
@@ -214,7 +216,8 @@ impl Leaf {
         self.outcomes(values, true).is_some_and(|outcomes| !outcomes.contains(&true))
     }
 
-    /// Returns true if the test is an ordering comparison that no number within `bounds` passes.
+    /// Returns true if the test is a comparison such as `> 5` that no number within `bounds` passes. For `<`, `<=`, `>`
+    /// and `>=`, it is enough to try the two bounds.
     pub(super) fn rules_out_between(&self, bounds: [f64; 2]) -> bool {
         let is_monotonic = self.expr.downcast_ref::<BinaryExpr>().is_some_and(|it| {
             matches!(it.op(), Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq)

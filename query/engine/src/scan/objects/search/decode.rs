@@ -1,5 +1,5 @@
-//! Decodes selected rows directly with Arrow's Parquet reader. This works when no condition is left for DataFusion to
-//! apply, and the columns are stored with the table's types.
+//! Decodes the rows that a search has selected, directly with Arrow's Parquet reader. This works when no condition is
+//! left for DataFusion to apply, and the columns are stored with the table's types.
 //!
 //! DataFusion's reader adapts schemas, prunes and filters. For a small object, preparing for that work costs more than
 //! the decoding.
@@ -15,7 +15,7 @@ use parquet::file::metadata::ParquetMetaData;
 use std::sync::Arc;
 
 /// If runs of selected and unselected rows are shorter than this on average, decoding all rows and dropping some is
-/// faster than skipping. This threshold applies if all decoded columns are numeric.
+/// faster than skipping. This threshold, in rows, applies if all decoded columns are numeric.
 const NUMBER_RUN_ROWS: usize = 32;
 /// Like [`NUMBER_RUN_ROWS`], but applies if any decoded column is not numeric.
 const TEXT_RUN_ROWS: usize = 4;

@@ -1,7 +1,8 @@
-//! Computes a part of a scan's output once per distinct value, if the part depends only on one field or on `tokens`.
+//! Computes a part of a scan's output once per distinct value, if the part depends only on one *field* (map entry) or
+//! only on the list column `tokens`.
 //!
-//! For `try_cast(fields['ms'] as double)`, the field's dictionary is parsed, and each row only looks up the result by
-//! its *code*, which is the row's index into the dictionary.
+//! For `try_cast(fields['ms'] as double)`, only the field's *dictionary*, the list of its distinct values, is parsed.
+//! Each row then only looks up the result by its *code*, which is the row's index into the dictionary.
 //!
 //! **Invariant.** This step is optional. A part that was not derived is evaluated for each row, with the same result.
 use super::condition::{Columns, Expression, Input, TOKENS, relocate};
@@ -26,9 +27,9 @@ pub(super) struct Derived {
     pub(super) original: Expression,
     /// The input that the part is computed from.
     pub(super) input: Input,
-    /// The key under which the result is added to the loaded columns.
+    /// The key under which [`Reader::derive`] adds the result to its `columns`.
     pub(super) output: Input,
-    /// The same as `original`, with the input as its only column.
+    /// `original`, rewritten to read the input's dictionary from column 0.
     on_values: Expression,
 }
 
@@ -57,8 +58,8 @@ impl Derived {
         });
         inputs.dedup();
         let input = inputs.pop().flatten().filter(|_| inputs.is_empty())?;
-        // A dictionary also has the values of rows that the conditions exclude, and these values must not fail the
-        // query.
+        // Refuse an expression that can fail. A dictionary also has the values of rows that the conditions exclude, and
+        // these values must not fail the query.
         if can_fail_physical(expr, table) || !depends_only_on_row(expr) {
             return None;
         }
@@ -79,8 +80,10 @@ impl Derived {
 }
 
 impl Reader {
-    /// Adds each derived part to `columns`, if the dictionary is no larger than the selection. The fields must have
-    /// been loaded.
+    /// Computes the derived parts and adds them to `columns`, which must already have the dictionaries of the fields.
+    ///
+    /// `selection` holds the rows that may still match. A part is skipped if its dictionary has more values than there
+    /// are such rows, because evaluating it for each row is then cheaper.
     pub(super) async fn derive(
         &self,
         row_range: &RowRange,

@@ -1,4 +1,4 @@
-//! Reads an object's search index.
+//! Reads a Parquet object's search index, which tells a search which rows can have a value.
 //!
 //! An index has one or more *sections*, each for a range of rows, and a *directory* that says where the parts of each
 //! section are. A section divides its rows into *blocks*, and records which blocks have which *keys*, the hashes of the
@@ -39,7 +39,7 @@ pub(super) struct Index {
     pub(super) bytes_scanned: Count,
 }
 
-/// An index directory, as stored in the footer cache.
+/// An index directory, in the form that lets it share the cache of Parquet footers.
 struct CachedDirectory {
     directory: Arc<Directory>,
     stored_bytes: usize,
@@ -122,7 +122,8 @@ impl Index {
         self.cached(&ObjectMeta { location, ..object.clone() }, load).await
     }
 
-    /// Returns the rows of a section that may satisfy the clauses, or `None` if the index rules out nothing.
+    /// Returns the rows of a section that may satisfy all `clauses`, each of which is a condition in the form of keys.
+    /// Returns `None` if the index rules out nothing.
     pub(super) async fn candidates(&self, section: &Section, clauses: &[KeySets]) -> Option<Selection> {
         if clauses.is_empty() {
             return None;
@@ -139,8 +140,10 @@ impl Index {
         Some(Selection::of_blocks(section, &Vec::from_iter((0..section.blocks()).map(may_match))))
     }
 
-    /// Reads the index column at `bytes`. A *stream* is a set of fields that many rows share. If the column has one
-    /// value per stream instead of per row, `streams` locates the column that gives each row's stream.
+    /// Reads the *index column* at `bytes`: the distinct values of a map entry or text, and which of them each row has.
+    ///
+    /// A *stream* is a set of map entries that many rows share. Some index columns store one value per stream instead
+    /// of per row. For these, `streams` locates a second column, which gives each row's stream.
     pub(super) async fn column(
         &self,
         section: &Section,
@@ -157,10 +160,12 @@ impl Index {
         }
     }
 
+    /// Reads the section's *tally*, its row counts for each combination of a few values, such as service and minute.
     pub(super) async fn tally(&self, section: &Section) -> Option<Tally> {
         section.decode_tally(&self.read_one(section.is_embedded(), section.tally()?).await?)
     }
 
+    /// Reads the index column at `bytes` that holds a map entry's values as numbers.
     pub(super) async fn numbers(&self, section: &Section, bytes: Range<u64>) -> Option<Column> {
         section.decode_numbers(&self.read_one(section.is_embedded(), bytes.clone()).await?, bytes.start)
     }

@@ -31,12 +31,12 @@ const COLUMN_BYTES_PER_BLOCK: usize = 32 << 10;
 const PAGE_ROWS_PER_ROW: f64 = 4.0;
 /// Searching the pages of up to this many blocks is as fast as searching the shapes of a whole section.
 const FEW_BLOCKS: usize = 4;
-/// If the footer's minimum and maximum of an integer label span at most this many values, a condition is tried on each
-/// of them, to rule out the row group without reading it.
+/// The most values of an integer label on which a condition is tried. The values are those from the minimum to the
+/// maximum in the Parquet footer. If none passes, the row group is ruled out without being read.
 const LABELS_MAX: u32 = 64;
 
 /// Returns all values that a column may have in a row group, if the footer's bounds leave only a few. For example,
-/// `hostname` usually has a single value in an object that has not been merged.
+/// `hostname` usually has a single value in an object that has not yet been merged with those of other servers.
 fn possible_labels(group: &RowGroupMetaData, column: &str) -> Option<ArrayRef> {
     let chunk = group.columns().iter().find(|chunk| chunk.column_path().parts() == [column])?;
     match chunk.statistics().filter(|statistics| statistics.null_count_opt() == Some(0))? {
@@ -159,8 +159,8 @@ impl Reader {
         column.codes.drain(..selection.first - section.rows.start);
         column.codes.truncate(selection.bits.len());
         if let Input::Pattern { .. } = input {
-            // Compute the patterns from the shapes. For some shapes that is not enough, and the real text is needed. If
-            // a selected row has such a shape, the index column cannot be used.
+            // Compute `log_pattern` from the shapes. Some shapes have lost a digit that the pattern keeps, such as the
+            // one in `S3Exception`. If a selected row has such a shape, the index column cannot be used.
             let patterns = pattern::patterns(column.values.as_string());
             let needs_text = Vec::from_iter(patterns.iter().map(|pattern| pattern.is_some_and(pattern::needs_text)));
             if needs_text.contains(&true)
@@ -173,7 +173,7 @@ impl Reader {
         Some(column)
     }
 
-    /// Narrows the selection for a search for a substring that contains numbers.
+    /// Narrows the selection when a text is searched for a substring that contains numbers.
     ///
     /// Shapes have lost their numbers, so they cannot decide such a search, but they can rule rows out. For example, a
     /// payload can contain `took 35 ms` only if its shape contains the word `took`. This function returns the selected
@@ -237,7 +237,7 @@ impl Reader {
     /// a field.
     ///
     /// A query may try many keys to find one value, such as a version or a service, and most of these keys occur in no
-    /// row. The Parquet dictionary of the map's keys shows that without reading any row.
+    /// row. The Parquet dictionary of the map's keys shows which keys are absent, so no row need be read.
     async fn add_absent_fields(&self, input: &Input, selection: &Selection, columns: &mut Columns) -> Result<bool> {
         if !matches!(input, Input::Field { .. }) || selection.blocks() <= FEW_BLOCKS {
             return Ok(false);

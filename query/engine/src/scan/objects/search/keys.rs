@@ -25,14 +25,15 @@ pub(super) const TIME: &str = "timestamp";
 pub(super) const LABELS: [&str; 9] =
     ["logger", "type", "severity", "hostname", TOKENS, "service", "name", "kind", "status"];
 /// A span's duration, which has too many values to be a label. It can still be a key if the query needs only the
-/// duration's histogram bucket, which the tallies that are stored in the search index record.
+/// duration's histogram bucket. That bucket is recorded in *stored tallies*, the counts that an object's search index
+/// holds ready.
 const DURATION: &str = "duration_nanos";
 /// A span's parent id, which has too many values to be a label. It can still be a key if the query asks only whether
 /// the id is empty, which stored tallies record.
 const PARENT: &str = "parent_span_id";
 /// A span's sampling probability. This is not a label, but can be a key because stored tallies record the whole value.
 const PROBABILITY: &str = "sampling_probability";
-/// Monday 1970-01-05, in µs. Time buckets are aligned either to this time or to 1970-01-01.
+/// Monday 1970-01-05, in µs since 1970. Time buckets are aligned either to this time or to 1970-01-01.
 const FIRST_MONDAY: i64 = 4 * 24 * HOUR;
 
 /// A label or a field, and how much of the value the query depends on. For example, `split_part(fields['url'], '/', 3)`
@@ -90,8 +91,8 @@ impl Key {
 #[derive(Default)]
 pub(super) struct Keys {
     pub(super) values: Vec<Key>,
-    /// A period length in µs. With periods counted from 1970, every time bucket starts at the start of a period. For
-    /// example, buckets of 10 and of 15 minutes give periods of 5 minutes.
+    /// The length of a period in µs, chosen so that no period crosses the border between two of the query's time
+    /// buckets. Periods are counted from 1970. For example, buckets of 10 and of 15 minutes give periods of 5 minutes.
     grain: Option<i64>,
     /// The times at which a comparison of the time column changes outcome, such as 10:07 for `timestamp >= '10:07'`. A
     /// period that contains such a time is split there.
@@ -125,7 +126,8 @@ impl Keys {
         } else if expr.is::<Column>() {
             return None;
         } else if let Some(length) = bucket_length(expr) {
-            // Starting from `FIRST_MONDAY` makes the periods fit buckets of either alignment.
+            // The grain must also divide `FIRST_MONDAY`, so that a period starts at both times to which buckets may be
+            // aligned.
             self.grain = Some(greatest_common_divisor(length, self.grain.unwrap_or(FIRST_MONDAY)));
         } else if expr.downcast_ref::<BinaryExpr>().is_some_and(|comparison| is_time(comparison.left())) {
             self.cuts.extend(Window::from_condition(expr, TIME).cuts()?);

@@ -5,8 +5,8 @@
 //!
 //! Some terms ask for a value under any name in a map, as in `array_has(map_values(fields), 'x')`. The index hashes an
 //! entry's name and value together, so the value is looked up once for each name that the map has: `app=x`, `user=x`
-//! and so on. These names come from the object's Parquet dictionaries. For a value that looks like an ID, the index has
-//! a shorter list, of only the names that hold IDs.
+//! and so on. These names come from the object's Parquet dictionaries. If the value looks like an ID, fewer names are
+//! tried: the index lists the names under which any row has an ID.
 use super::index::KeySets;
 use super::pages;
 use super::rows::{Reader, RowRange};
@@ -19,8 +19,8 @@ use metlog_catalog::search::fields::{is_exception_key, is_id};
 use metlog_catalog::search::keys::Keys;
 use std::collections::BTreeSet;
 
-/// The most entry names that are tried for one term. Each lookup may give false positives, so more lookups would rule
-/// out few blocks.
+/// The most entry names that are tried for one term. Each lookup may wrongly name some blocks, and these errors add up.
+/// With more names, few blocks would be ruled out.
 const LOOKUPS_MAX: usize = 256;
 
 impl Reader {
@@ -47,14 +47,14 @@ impl Reader {
         Ok(clauses)
     }
 
-    /// Returns alternative sets of index keys for one term: a block that contains the term has all keys of some set. No
-    /// sets mean that no block contains the term, and `None` means that any block may.
+    /// Returns alternative sets of index keys for one term: a block that contains the term has all keys of some set. An
+    /// empty list means that no block contains the term, and `None` means that any block may.
     async fn key_sets_of(&self, term: &Term, row_range: &RowRange) -> Result<Option<KeySets>> {
         let summary = row_range.section().and_then(|section| section.map(&term.column));
         let all_rows = || Selection { first: row_range.rows.start, bits: BooleanBuffer::new_set(row_range.rows.len()) };
         let of_text = |text: &TextKeys| {
-            // An index that is embedded in the object has keys only for the IDs in a text. A separate index has all
-            // keys.
+            // An index that is embedded in the object has keys only for the IDs in a text. An index that is a separate
+            // object also has keys for the rest of the text.
             let keys = if row_range.section().is_some_and(Section::is_embedded) { &text.of_ids } else { &text.all };
             (!keys.is_empty()).then(|| vec![keys.clone()])
         };
@@ -75,7 +75,8 @@ impl Reader {
         })
     }
 
-    /// Returns true if the index or the dictionaries prove that no selected row has an exception in the map `column`.
+    /// Returns true if the index or the dictionaries prove that no selected row describes an exception in the map
+    /// `column`, with an entry such as `error.message`.
     pub(super) async fn lacks_exceptions(
         &self,
         column: &str,

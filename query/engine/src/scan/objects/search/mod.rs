@@ -61,8 +61,9 @@ use rows::Reader;
 use std::sync::Arc;
 use tally::Totals;
 
-/// The columns of `messages` that are tested on dictionaries. Other tables are sorted by their labels, so for those
-/// tables DataFusion skips more rows by using the minimum and maximum values in the Parquet footer.
+/// The columns of `messages` that are tested on dictionaries. Other tables have no such list. Their rows are sorted by
+/// their labels, so the minimum and maximum values in the Parquet footer let DataFusion skip more rows than a test on
+/// dictionaries would.
 const LABELS: [&str; 5] = ["logger", "type", "severity", "hostname", TOKENS];
 
 /// Returns false for volatile expressions such as `random()`, and for dynamic filters. A *dynamic filter* is a
@@ -106,8 +107,9 @@ struct Condition {
     is_sort_by_field: bool,
     /// Whether the condition reads the column [`ObjectSearch::time`].
     uses_time: bool,
-    /// Whether the condition can be dropped once rows have been chosen by [`times`]. This includes the dynamic filter
-    /// of a sort by time, because the sort checks the rows again.
+    /// Whether the condition can be dropped once rows have been chosen by [`times`]. That holds for a plain time range.
+    /// It also holds for the dynamic filter of a sort by time, because the sort itself discards any row that is too
+    /// old.
     is_settled_by_time: bool,
 }
 
@@ -128,7 +130,8 @@ impl Condition {
     }
 }
 
-/// The conditions and output of a scan, analysed once for all the pieces that a partition searches.
+/// The conditions and output of a scan, analysed once for all the pieces that one partition (parallel task) of the scan
+/// searches.
 pub(super) struct ObjectSearch {
     conditions: Vec<Condition>,
     projection: Vec<Expression>,
@@ -150,7 +153,7 @@ pub(super) struct ObjectSearch {
     counters: Counters,
 }
 
-/// The metrics of all pieces that a search reads.
+/// Counts of the work done, summed over all pieces that a search reads.
 struct Counters {
     output_rows: Count,
     bytes_scanned: Count,
@@ -218,17 +221,21 @@ impl ObjectSearch {
         // rows is cheaper than computing it for a whole dictionary.
         let is_for_newest = scan.reading.newest_first_by.is_some();
         let derived = if is_for_newest { Vec::new() } else { Derived::find_all(&projection, &table)? };
+        // `is_searched`: an index may help, because the scan tests more than labels, sorts by a field, or outputs
+        // fields.
         let is_helped =
             |condition: &Condition| condition.is_sort_by_field || condition.cost().is_some_and(|cost| cost > 0);
         let is_searched = conditions.iter().any(is_helped) || !scan.reading.required.is_empty() || !fields.is_empty();
-        // Metrics are sorted by name, so the footer's bounds on `name` rule out more than the index does. A scan that
-        // filters on `name` therefore does not search the index.
+        // The rows of the `metrics` table are sorted by name, so the footer's bounds on `name` rule out more than the
+        // index does. A scan that filters on `name` therefore does not search the index.
         let is_by_name = stored == Some(Table::Metrics)
             && filter.iter().flat_map(collect_columns).any(|column| column.name() == "name");
         let totals = scan.reading.totals;
         let stored_tally =
             totals.and_then(|totals| stored_tally::Wanted::new(totals, &projection, &conditions, &table));
         let uses_index = (is_searched && !is_by_name) || stored_tally.is_some();
+        // Even without an index, a search can tally rows, test labels, choose by time, or apply the conditions that
+        // DataFusion's reader does not accept.
         let is_needed = is_searched
             || totals.is_some()
             || conditions.iter().any(|it| it.test.is_some() || it.uses_time || !it.is_pushed_to_parquet);

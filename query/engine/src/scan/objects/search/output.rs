@@ -108,9 +108,9 @@ impl Output {
 
     /// Builds the output for the next `count` selected rows, given the [`Output::decoded`] columns of these rows.
     ///
-    /// `selected` is a cursor over the rows of the loaded inputs. It has a bit for each row that earlier calls have not
-    /// consumed, set if the row is selected. This call looks up the codes of the next `count` set bits. If any input
-    /// has codes, it then drops the bits up to the last row used, so that the next call continues from there.
+    /// `selected` tracks the progress from call to call. It has a bit for each remaining row of the range, which is set
+    /// if the row matched the search. This call takes the rows of the first `count` set bits, and drops the bits up to
+    /// the last of these rows. If no input has codes, the rows' positions do not matter, and `selected` is left alone.
     pub(super) fn of_next(
         &self,
         decoded: &[ArrayRef],
@@ -129,8 +129,8 @@ impl Output {
 
     /// Builds the output for `count` rows from the [`Output::decoded`] columns and the loaded inputs.
     ///
-    /// `rows` are indices into the codes of the loaded inputs. `given` holds ready output columns by index, which
-    /// replace what the projection would compute.
+    /// `rows` are indices into the codes of the loaded inputs. `given` holds output columns that the caller has
+    /// computed itself, each with its index in the output. The projection is not evaluated for these columns.
     pub(super) fn combine(
         &self,
         decoded: &[ArrayRef],

@@ -44,7 +44,7 @@ use std::sync::Arc;
 /// later, but preparing DataFusion's reader would cost more than the filter can save.
 const UNFILTERED_ROWS_MAX: usize = 256;
 
-/// One section of a search index.
+/// One section of a search index, with the index's *directory*, its table of contents.
 struct IndexSection {
     directory: Arc<Directory>,
     /// The section's index in `directory.sections`.
@@ -102,7 +102,7 @@ impl Reader {
     /// Returns the object's Parquet footer. `wanted` names the rows that are about to be read, if any. Parquet's page
     /// index, which says where each page is, is loaded only if pages can be skipped.
     pub(super) async fn footer(&self, wanted: Option<(&RowRange, &Selection)>) -> Result<Arc<ParquetMetaData>> {
-        // `directory` is the table of contents of a separate index, if the rows were chosen by one.
+        // `directory` is set only if the rows were chosen by a separate index.
         let beside = wanted.and_then(|(row_range, _)| row_range.section.as_ref().filter(|_| row_range.place.is_none()));
         let directory = beside.map(|section| &section.directory);
         let skips_pages = wanted.is_some_and(|(row_range, selection)| selection.has_gaps_in(&row_range.rows))
@@ -111,8 +111,8 @@ impl Reader {
         let footer = self.file().get_metadata(without_page_index.as_ref()).await?;
         let indexed_rows = directory.and_then(|directory| directory.sections.last()).map(|last| last.rows.end as i64);
         if indexed_rows.is_some_and(|rows| rows != footer.file_metadata().num_rows()) {
-            // The object was rewritten after the catalog was read. Report the object as missing, so that the query
-            // lists the objects again.
+            // The index covers another number of rows, so the object was rewritten after the query listed it. Report
+            // the object as missing, so that the query lists the objects again.
             let path = self.piece.object.meta.location.to_string();
             let source = "its index has other rows".into();
             return Err(ParquetError::External(Box::new(object_store::Error::NotFound { path, source })).into());
@@ -170,8 +170,8 @@ impl Reader {
     /// these pages, by comparing a remaining condition with each page's minimum and maximum. So the answer is false if
     /// any condition is left for DataFusion's reader.
     ///
-    /// The exceptions are conditions that rarely skip pages: those that read only the time or the list column `tokens`,
-    /// and are not dynamic filters. Tokens have no minimum and maximum, and rows are not sorted by tokens.
+    /// Conditions that rarely skip pages do not count. These read only the time or the list column `tokens`, and are
+    /// not dynamic filters. Most pages of a row group span nearly the same times, and rows are not sorted by tokens.
     pub(super) fn may_read_pages(&self, is_chosen_by_time: bool) -> bool {
         let time = self.partition.scan.reading.times.map(|times| times.column);
         let left = self.search.conditions.iter().filter(|it| !(is_chosen_by_time && it.is_settled_by_time));
@@ -184,7 +184,7 @@ impl Reader {
     }
 
     /// Returns the fraction of a row group's time span that lies in the scan's time range, or `None` if the two do not
-    /// overlap. The fraction is 1 if either is unknown.
+    /// overlap. The fraction is 1 if the span or the range is unknown.
     pub(super) fn share_in_time(&self, group: &RowGroupMetaData) -> Option<f64> {
         let Some(TimeBounds { column: time, first: from, last: to }) = self.partition.scan.reading.times else {
             return Some(1.0);
@@ -238,6 +238,7 @@ impl Reader {
             row_range.section =
                 index.embedded(place, row_range.rows.clone()).await.map(|directory| IndexSection { directory, at: 0 });
         }
+        // An aggregate may be answered from the row counts that the index stores, without reading any row.
         if let Some(tallied) = self.stored_tally(&row_range).await? {
             return Ok(tallied);
         }
@@ -310,8 +311,8 @@ impl Reader {
         let Some(timed) = self.timed_for_sort(&row_range, &selection).await? else {
             return self.decode(&row_range, selection, parquet_filters, output).await;
         };
-        // The query wants the newest rows, so decode in rounds, newest rows first. Each round reads the sort's filter
-        // again, and is skipped if that filter has come to exclude all of the round's rows.
+        // The query wants the newest rows, so decode in rounds, newest rows first. The sort tightens its dynamic filter
+        // after each round, and a round is skipped if the filter by then excludes all of its rows.
         let rounds = stream::iter(timed.rounds(self.partition.scan.reading.newest_rows));
         let row_range = Arc::new(row_range);
         let decode = move |round| {

@@ -68,13 +68,13 @@ impl Selection {
         bits.append_n(rows.end - clipped.end, false);
     }
 
-    /// The number of blocks that have a selected row.
+    /// The number of blocks of [`BLOCK_ROWS`] rows that have a selected row.
     pub(super) fn blocks(&self) -> usize {
         self.range().step_by(BLOCK_ROWS).filter(|start| self.has_any(&(*start..start + BLOCK_ROWS))).count()
     }
 
-    /// Returns true if a whole block of `rows` is unselected, so that a page may be skipped. `rows` must include the
-    /// selection's range.
+    /// Returns true if a whole block of `rows` is unselected, so that a Parquet page may be skipped. `rows` must
+    /// include the selection's range.
     pub(super) fn has_gaps_in(&self, rows: &Range<usize>) -> bool {
         self.blocks() < rows.len().div_ceil(BLOCK_ROWS)
     }

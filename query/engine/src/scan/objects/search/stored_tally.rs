@@ -24,7 +24,7 @@ use metlog_catalog::search::tally::{Detail, Tally, TallyColumn, Value};
 pub(super) struct Wanted {
     totals: Totals,
     keys: Keys,
-    /// The keys that the conditions depend on, without the keys of the projection.
+    /// The subset of `keys` that the conditions depend on. The tally must know these values for every group.
     of_conditions: Keys,
 }
 
@@ -51,8 +51,9 @@ impl Wanted {
 fn find<'t>(tally: &'t Tally, key: &Key) -> Option<&'t TallyColumn> {
     let map_key = if let Input::Field { key, .. } = &key.input { Some(key) } else { None };
     let mut columns = tally.columns.iter().filter(|it| it.name == key.input.column() && it.key.as_ref() == map_key);
-    // A tally may have a column twice, the second time in more detail. The query may have several keys on one label or
-    // field, but only one column can be loaded for it. So always take the last column, which is the most detailed.
+    // A tally may store a column twice, the second time in more detail. A query may likewise need one column in two
+    // levels of detail, but only one version can be loaded. So always take the last version, which is the most
+    // detailed.
     let column = columns.next_back()?;
     [Detail::Whole, key.detail].contains(&column.detail).then_some(column)
 }
@@ -74,7 +75,7 @@ fn decode(column: &TallyColumn, groups: usize, table: &Schema) -> Option<Column>
     Some(Column { values, codes })
 }
 
-/// A stored tally, converted to inputs for the scan's expressions.
+/// A stored tally, converted to the columns on which the scan's expressions are evaluated.
 struct Decoded {
     columns: Columns,
     /// The groups for which the tally has every needed value.
@@ -125,7 +126,7 @@ impl Reader {
         let conditions = Vec::from_iter(self.search.conditions.iter().map(|condition| &condition.expr));
         let tallied = Tallied::new(&self.search, wanted.totals, &conditions, columns, 0)?;
         // Unknown values do not matter in groups that the conditions exclude. For example, a query for outgoing calls
-        // excludes server spans.
+        // excludes server spans, so it needs no values for the groups of such spans.
         if !unknown.is_empty() && !tallied.batch(&unknown).is_ok_and(|passed| passed.num_rows() == 0) {
             return Ok(None);
         }

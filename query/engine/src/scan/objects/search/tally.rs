@@ -1,12 +1,12 @@
 //! Groups rows that a query cannot tell apart, so that the query's expressions are evaluated once per group.
 //!
-//! A chart of messages by service and minute reads `logger`, a field and the time. A row group of 100,000 messages has
-//! only a few hundred combinations of these keys. Each combination becomes one output row with a count. *Labels*
-//! (columns with few distinct values) and fields are compared by their *code*, the index into the column's dictionary,
-//! so no text is decoded per row.
+//! A chart of messages by service and minute reads `logger`, a *field* (map entry) and the time. A row group of 100,000
+//! messages has only a few hundred combinations of these keys. Each combination becomes one output row with a count.
+//! *Labels* (columns with few distinct values) and fields are compared by their *code*, the index into the column's
+//! dictionary, so no text is decoded per row.
 //!
-//! Such a list of groups is a *tally*. The most common tallies are [stored](super::stored_tally) in the index. This
-//! module computes all others.
+//! Such a list of groups is a *tally*. The most common tallies are [stored](super::stored_tally) in an object's search
+//! index. This module computes all others.
 //!
 //! **Invariant.** Tallying is optional. A row that is not tallied has a count of 1, which gives the same result.
 use super::ObjectSearch;
@@ -23,7 +23,8 @@ use futures::{StreamExt, stream};
 use hashbrown::HashMap;
 use std::sync::Arc;
 
-/// The most groups in a range of rows. With more, tallying would only repeat the work of the aggregate.
+/// The most groups in a range of rows. With more, tallying would save little, because the query's aggregate has to
+/// group the output rows again.
 const GROUPS_MAX: usize = 16 << 10;
 
 /// The indices of the output columns that summarise a group of rows. For a row that is not tallied, these columns hold
@@ -67,7 +68,7 @@ impl Totals {
 
 /// Rows that agree in all keys.
 pub(super) struct Group {
-    /// An index into the codes of the loaded inputs, at which the group's labels and fields are found.
+    /// One of the group's rows, as an index into each column's codes. It supplies the group's labels and fields.
     pub(super) row: usize,
     pub(super) count: i64,
     pub(super) earliest: i64,
@@ -75,8 +76,8 @@ pub(super) struct Group {
     pub(super) duration: Option<f64>,
 }
 
-/// Combines the codes of all keys into one number per row, so that equal numbers mean equal codes. Returns `None` if an
-/// input is missing or has too many values.
+/// Combines the codes of all keys into one number per row, so that equal numbers mean equal codes. Returns `None` if a
+/// key's column is missing from `columns` or has too many values.
 fn combinations(keys: &Keys, columns: &Columns, rows: usize) -> Option<Vec<u64>> {
     let mut combinations = vec![0_u64; rows];
     let mut possible = 1_u64;

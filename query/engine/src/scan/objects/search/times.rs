@@ -42,8 +42,8 @@ impl Window {
     const NONE: Window = Window { first: i64::MAX, last: i64::MIN, is_exact: true };
     const UNKNOWN: Window = Window { is_exact: false, ..Window::ALL };
 
-    /// Returns the window that `condition` currently allows, which may shrink later if the condition is a filter that a
-    /// sort tightens while the scan runs. The column `time` must have no nulls.
+    /// Returns the window that `condition` currently allows. If the condition is a sort's filter, the window may shrink
+    /// later. The column `time` must have no nulls.
     pub(super) fn from_condition(condition: &Expression, time: &str) -> Window {
         snapshot_physical_expr(Arc::clone(condition))
             .map_or(Window::UNKNOWN, |current| Window::of_fixed(&current, time))
@@ -154,7 +154,7 @@ fn is_out_of_order(group: &RowGroupMetaData) -> bool {
 }
 
 /// Returns true if the column `time` is stored as non-null µs. Another program may have rewritten the object with
-/// another unit, which also affects the bounds.
+/// another unit, and the footer's earliest and latest time are then in that unit too.
 fn is_in_micros(footer: &ParquetMetaData, time: &str) -> bool {
     let mut leaves = footer.file_metadata().schema_descr().columns().iter();
     leaves.any(|leaf| {

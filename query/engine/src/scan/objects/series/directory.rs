@@ -9,9 +9,9 @@
 //! wanted: name = cpu and labels = host=b   →   rows 300..500
 //! ```
 //!
-//! These runs form a *directory* of the series. Nothing extra is stored for it, so even the merged objects of older
-//! releases have one. The time to read it depends on the number of series, not of rows. If a column has another
-//! encoding, or is damaged, there is no directory. Arrow's reader then decodes the rows, or reports the error.
+//! These runs form a *directory* of the series. Nothing extra is stored for it, so even objects that older releases
+//! wrote have one. The time to read it depends on the number of series, not of rows. If a column has another encoding,
+//! or is damaged, there is no directory. Arrow's reader then decodes the rows, or reports the error.
 use crate::scan::map_values::{dictionary_and_data, pages};
 use crate::scan::objects::search::pages::map_texts;
 use crate::scan::text_condition::TextCondition;
@@ -58,7 +58,8 @@ struct Runs {
 }
 
 impl Directory {
-    /// Finds the rows of `groups` that meet the conditions, and the text that each such row has in the column `naming`.
+    /// Finds the rows of the row groups `groups` that meet the conditions, and each such row's text in `naming`, the
+    /// column that identifies a series.
     pub(super) async fn read(
         reader: &mut impl AsyncFileReader,
         footer: &ParquetMetaData,

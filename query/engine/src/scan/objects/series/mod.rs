@@ -65,7 +65,8 @@ fn conform(rows: &RecordBatch, output: &SchemaRef) -> Result<RecordBatch> {
     Ok(RecordBatch::try_new(Arc::clone(output), columns.collect::<Result<_, _>>()?)?)
 }
 
-/// Returns the mean bytes per row of the widest column that is not fully dictionary-encoded.
+/// Returns the mean bytes per row of the widest column that is not fully dictionary-encoded. Only in such a column does
+/// each decoded row need its own copy of a text.
 fn text_bytes(group: &RowGroupMetaData) -> usize {
     let plain = group.columns().iter().filter(|chunk| !directory::has_runs(chunk));
     let bytes = plain.map(unpacked_bytes).max().unwrap_or_default();
@@ -101,8 +102,8 @@ impl SeriesFilter {
         Some((*times.min_opt()?, *times.max_opt()?))
     }
 
-    /// Returns the rows of a row group that the bounds of the group and of the pages do not rule out, or `None` if no
-    /// row is left.
+    /// Returns the rows of a row group that may match, judging by the minimum and maximum values of the group and of
+    /// its pages. Returns `None` if no row is left.
     fn candidates(&self, footer: &ParquetMetaData, group: usize) -> Option<RowSelection> {
         let chunks = footer.row_group(group).columns();
         let rows = footer.row_group(group).num_rows().max(0) as usize;
@@ -150,7 +151,7 @@ impl SeriesFilter {
             }
             // A directory is built from long runs of rows of the same series, so it is tried only for objects that were
             // merged from many small ones. An unmerged object has only a few rows per series, and a *summary*, which
-            // lists an object's series, has one.
+            // lists an object's series, has one row per series.
             //
             // `naming` is the output column that names the series. The directory supplies that column's texts.
             let naming = output.fields().iter().find(|field| matches!(field.data_type(), DataType::Dictionary(..)));
@@ -171,8 +172,8 @@ impl SeriesFilter {
             let is_in_time = groups.iter().all(|group| filter.times_of(&footer, *group).is_some_and(is_inside));
             let text_bytes = groups.iter().map(|group| text_bytes(footer.row_group(*group))).fold(1, usize::max);
             let batch_rows = batch_rows.min(COLUMN_BYTES_MAX.div_ceil(text_bytes));
-            // Decode the selected rows. The column that the directory supplies is not read, and the texts that are
-            // tested or returned as a dictionary are decoded as dictionaries.
+            // Decode the selected rows. The column that the directory supplies is not read. A text column is decoded as
+            // a dictionary if a condition tests it, or if the output wants it as a dictionary.
             let is_known = |field: &FieldRef| directory.as_ref().is_some_and(|(known, _)| known.name() == field.name());
             let file = footer.file_metadata();
             let leaves = footer.file_metadata().schema_descr();

@@ -1,5 +1,5 @@
-//! The server's side of sharing listings of the store between workers, so that several queries list the store only
-//! once.
+//! Lets several queries share one listing of the store. Queries run in *worker* processes, and this module is the part
+//! that runs in their server.
 //!
 //! Any queries may share a listing of a table's last few hours. The queries of a *round* ([`crate::Round`]), such as
 //! those of one web page or of the alert rules that are due together, also share their listings of other hours.
@@ -27,11 +27,12 @@ const BYTES_MAX: usize = 2 * LISTING_BYTES_MAX;
 /// What a shared listing covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Subject {
-    /// The [recent listing](super::recent_listing) of the table with this index. The rule for reuse is the same as for
-    /// a worker's [own listings](super::listings).
+    /// The [listing of the last few hours](super::recent_listing) of the table with this index. It is reused for a
+    /// short time, by queries with the same [`Request::progress`].
     Recent(usize),
     /// The objects of some partitions, identified by a digest. The queries of a [`crate::Round`] reuse the result for
-    /// as long as they share a *view*, which holds one snapshot of the other listeners.
+    /// as long as they share a *view*, a snapshot of the unstored rows of the *listeners*, the servers that receive
+    /// rows.
     InRound(Key),
 }
 
@@ -102,13 +103,16 @@ struct Attempt {
     progress: u64,
     started: Instant,
     earlier_digest: Option<Key>,
-    /// Receives the result. The channel closes without a value if the listing query ends before delivering.
+    /// Receives the result. The channel closes without a value if the query that was told to list ends before
+    /// delivering.
     delivery: watch::Receiver<Option<Delivery>>,
 }
 
 impl Attempt {
-    /// True if this attempt settles `request`, so that no new attempt is made. The attempt must be running or have
-    /// succeeded, for the same progress and not too long ago, or else have failed only recently.
+    /// True if this attempt settles `request`, so that no new attempt is made.
+    ///
+    /// An abandoned attempt settles nothing. A failed attempt settles every request until [`Limits::pause`] is over. A
+    /// running or successful attempt settles requests with the same progress until [`Limits::reuse`] is over.
     fn serves(&self, request: Request) -> bool {
         let age = self.started.elapsed();
         let is_closed = self.delivery.has_changed().is_err();

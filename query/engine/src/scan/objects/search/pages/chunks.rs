@@ -1,6 +1,8 @@
 //! Chooses the pages of a column that hold selected rows, and decodes Parquet's repetition and definition levels.
 //!
-//! A page has one *level* for each value, null, and empty map or list. For three rows of a list column:
+//! A page has one slot, here called a *level*, for each value, null, and empty map or list. For each slot, Parquet
+//! stores two numbers: the *repetition level* says whether the slot begins a row, and the *definition level* whether it
+//! has a value. These are decoded into `starts` and `places`. For three rows of a list column:
 //!
 //! ```text
 //! rows     [a, b]   []          [c]
@@ -29,7 +31,8 @@ pub(super) struct Part<'f> {
     pub(super) bytes: Range<u64>,
 }
 
-/// Returns the parts of a leaf column that hold the selected rows. Without a page index, the parts are whole chunks.
+/// Returns the parts of a *leaf* (a column as Parquet stores it, such as a map's keys) that hold the selected rows.
+/// Without Parquet's page index, which says where each page is, the parts are whole chunks.
 pub(super) fn parts<'f>(footer: &'f ParquetMetaData, leaf: usize, selection: &Selection) -> Option<Vec<Part<'f>>> {
     let mut parts: Vec<Part<'f>> = Vec::new();
     for (at, (group, rows)) in groups(footer).enumerate().filter(|(_, (_, rows))| selection.has_any(rows)) {
@@ -66,7 +69,8 @@ pub(super) struct Page<'p, D> {
 
 pub(super) enum Values<'p, D> {
     Plain(&'p [u8]),
-    /// Dictionary codes, and the result of the caller's `of_dictionary` for the dictionary.
+    /// Each value's index in the dictionary, and the dictionary as the `of_dictionary` argument of [`read`] has
+    /// converted it.
     Coded(&'p [u32], &'p D),
 }
 
@@ -122,7 +126,8 @@ pub(super) fn read<D>(
                 let levels = page.num_values() as usize;
                 // Check the count, so that a damaged page header cannot cause a huge allocation.
                 (levels as i64 <= chunk.num_values()).then_some(())?;
-                // Levels have a length prefix, like a text. Parquet omits levels whose maximum is 0.
+                // The repetition levels and the definition levels each have a length prefix, so `next_text` can read
+                // them. Parquet omits either kind if it is always 0 in this column.
                 if is_repeated {
                     hybrid::find_zeros(next_text(&mut rest)?, levels, &mut starts)?;
                     starts.push(levels as u32);

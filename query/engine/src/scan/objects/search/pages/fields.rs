@@ -25,7 +25,7 @@ const RECENT_MAX: usize = 16 << 10;
 pub(in super::super) enum Wanted<'k> {
     /// One column per key. If a row has a key twice, the first value counts.
     Keys(Vec<&'k str>),
-    /// A single column, in which all exception fields of a row are joined.
+    /// A single column that joins the values of a row's fields that describe an exception, such as `error.message`.
     Exceptions,
 }
 
@@ -120,7 +120,8 @@ fn take(parts: Fetched<'_>, mut picks: &[Pick], first_row: usize, columns: &mut 
             let level = page.levels(first_row + pick.row as usize).nth(pick.entry as usize)?;
             let is_last = own.get(at + 1).is_none_or(|next| (next.row, next.key) != (pick.row, pick.key));
             let Some(place) = page.place(level) else {
-                // metlog writes no null values, so a null among values to be joined is left to the general decoder.
+                // metlog writes no null values, so a null among values to be joined is not handled here. Giving up
+                // makes the caller decode the maps.
                 (is_last && joined.is_none()).then_some(())?;
                 continue;
             };

@@ -41,13 +41,13 @@ pub(super) const WITHOUT_SUBSTRING: u32 = 1;
 /// item, and 2 an item with a value.
 const LIST_DEFINITIONS: i16 = 2;
 
-/// Runs of pages of one leaf column, each with the fetched bytes. Parquet stores a map as two *leaf* columns, the keys
-/// and the values, and a list or a plain column as one.
+/// The fetched pages of one leaf column, as runs of consecutive pages with their bytes. Parquet stores a map as two
+/// *leaf* columns, the keys and the values, and a list or a plain column as one.
 type Fetched<'f> = Vec<(Part<'f>, Bytes)>;
 
 /// What to take from the pages of a column.
 pub(super) enum Request<'i> {
-    /// Some fields of a map.
+    /// Some *fields* (entries) of a map.
     Fields(Wanted<'i>),
     /// For each row, whether the map has this value under any key.
     Value(&'i str),
@@ -75,7 +75,8 @@ impl<'i> Request<'i> {
     }
 }
 
-/// Loads one column, or one column for each requested field. The values are correct only for selected rows.
+/// Loads what `request` asks of `column`. The result has one dictionary with codes, or one for each requested field.
+/// The values are correct only for selected rows.
 pub(super) async fn load(
     file: &mut impl AsyncFileReader,
     footer: &ParquetMetaData,
@@ -155,8 +156,8 @@ fn parts<'f>(
     (is_usable && parts.len() == 1 + usize::from(is_map)).then_some(parts)
 }
 
-/// Sets the codes of a page's rows in a flat column. `code` maps the index of a value in the page to a code, and nulls
-/// get code 0.
+/// Sets the codes of a page's rows in a column that is neither a map nor a list. `code` maps the index of a value in
+/// the page to a code, and nulls get code 0.
 fn set_codes<D>(codes: &mut [u32], selection: &Selection, page: &Page<'_, D>, code: impl Fn(usize) -> u32) {
     let rows = selection.clip(&page.rows);
     let own = &mut codes[rows.start - selection.first..rows.end - selection.first];
@@ -215,7 +216,8 @@ fn matches(
             matches.push(false);
             text = next_text(&mut rest)?;
         }
-        // A match that overlaps a length prefix is not real, so the text is then searched alone.
+        // A match that overlaps a length prefix is false. The text may still have a real match, so it is then searched
+        // alone.
         let is_within = (found.len()..=text.len()).contains(&(left_at_match - rest.len()));
         matches.push((is_within || find(text).is_some()) && passes(text));
     }
