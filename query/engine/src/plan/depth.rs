@@ -42,9 +42,10 @@ struct Level {
     is_case: bool,
     /// True in a `FROM` clause, where a comma is a join and so continues a chain. Elsewhere a comma separates.
     is_from: bool,
-    /// The depth that set operations such as `UNION` add, since they chain across the whole level.
+    /// The depth that set operations such as `UNION` add. They chain whole queries, so they add to the depth of every
+    /// run in the level.
     links: usize,
-    /// The length of the current *run*: the tokens since the last separator.
+    /// The length of the current *run*: the tokens since the last separator, such as a comma, `WHERE` or `THEN`.
     run: usize,
     /// The depth of the deepest level that is nested in the current run.
     below: usize,
@@ -53,6 +54,7 @@ struct Level {
 }
 
 impl Level {
+    /// Ends the current run.
     fn divide(&mut self) {
         self.deepest = self.deepest.max(self.run + self.below);
         self.run = 0;

@@ -1,8 +1,8 @@
 //! Parses SQL in DataFusion's generic dialect, with PostgreSQL's precedence for `->`, `->>`, `@>` and
 //! `IS DISTINCT FROM`.
 //!
-//! The dialect also accepts some syntax that the generic parser rejects: `AS MATERIALIZED`, Hive's `array(1, 2)`, and
-//! grouping keys such as `ROLLUP ((a + b) / 2)`.
+//! The dialect also accepts some syntax that the generic parser rejects: `AS MATERIALIZED`, `array(1, 2)` from Apache
+//! Hive's SQL, and grouping keys such as `ROLLUP ((a + b) / 2)`.
 use crate::error::{Error, ErrorKind};
 use datafusion::error::DataFusionError;
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement};
@@ -57,7 +57,7 @@ fn query_of(sql: &mut Sql) -> Option<&mut Sql> {
     }
 }
 
-/// Returns the names of the `WITH` steps that are declared `AS MATERIALIZED`.
+/// Returns the names of the *steps*, the named queries of `WITH`, that are declared `AS MATERIALIZED`.
 pub(crate) fn materialized_steps(sql: &str) -> Vec<String> {
     if !sql.to_ascii_lowercase().contains("materialized") {
         return Vec::new();
@@ -171,7 +171,8 @@ impl Dialect for Metlog {
         GenericDialect.dialect()
     }
 
-    /// Doubles every precedence, to make room for `->` and its like between the comparisons and `|`.
+    /// Doubles every precedence. That frees a level above the comparisons and below `|`, for PostgreSQL's operators
+    /// such as `->`.
     fn prec_value(&self, precedence: Precedence) -> u8 {
         match precedence {
             Precedence::PgOther => 2 * GenericDialect.prec_value(Precedence::Eq) + 1,

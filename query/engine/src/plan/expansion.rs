@@ -1,8 +1,8 @@
 //! Limits how far a short query can expand.
 //!
 //! A `WITH` query is planned again at every reference, `CUBE` of n columns is 2^n groupings, and an approximate
-//! percentile allocates as many centroids as an argument asks for. Each of these could exhaust the planner's time or
-//! memory, so the syntax tree is checked before planning.
+//! percentile allocates as many *centroids* (the points that summarise the values) as an argument asks for. Each of
+//! these could exhaust the planner's time or memory, so the syntax tree is checked before planning.
 use crate::error::{Error, ErrorKind};
 use crate::walk;
 use datafusion::sql::sqlparser::ast::{
@@ -39,13 +39,15 @@ pub(crate) fn too_large() -> Error {
 #[derive(Default)]
 struct Expansion(Vec<Open>);
 
+/// A query that the visitor has entered and not yet left.
 #[derive(Default)]
 struct Open {
     /// The number of the query's tables and subqueries, including those of the `WITH` queries that it references.
     size: usize,
-    /// The query's `WITH` queries that are not finished yet, by address and name. The pointer is never dereferenced.
+    /// The address and name of each of its `WITH` queries that the visitor has yet to measure. The pointer is never
+    /// dereferenced.
     named: Vec<(*const Query, String)>,
-    /// The sizes of the finished `WITH` queries, by name.
+    /// The sizes of the measured `WITH` queries, by name.
     sizes: HashMap<String, usize>,
 }
 
@@ -143,6 +145,7 @@ fn cube(columns: usize) -> usize {
 /// allocates all centroids up front.
 fn has_many_centroids(function: &Function) -> bool {
     let name = function.name.to_string().to_lowercase();
+    // How many arguments come before the number of centroids.
     let before = match name.as_str() {
         "approx_percentile_cont" => 2,
         "approx_percentile_cont_with_weight" => 3,

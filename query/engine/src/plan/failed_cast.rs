@@ -5,7 +5,7 @@
 //!
 //! By the time a cast fails, the key columns have usually been projected away. So the cast's operand is traced back to
 //! its table, and a second query, the *lookup*, searches for a row with the reported value. The lookup reuses the
-//! original's table scans, and therefore sees the same rows and has the same permissions.
+//! failed query's table scans, and therefore sees the same rows and has the same permissions.
 use crate::error::Error;
 use crate::error::{message, predicate};
 use crate::plan::meaning;
@@ -65,7 +65,7 @@ impl RowSearch {
 
     async fn explain(&self, error: DataFusionError) -> DataFusionError {
         let Some(value) = reported_value(&error) else { return error };
-        // The search must not turn the error into a timeout.
+        // The search must not turn the error into a timeout, so it gets at most half of the query's remaining time.
         let time = SEARCH_TIME_MAX.min(self.until.saturating_duration_since(Instant::now()) / 2);
         let Ok(Some(row)) = timeout(time, self.find(&value)).await else { return error };
         let mut error = Error::from(error);
@@ -82,7 +82,8 @@ impl RowSearch {
         None
     }
 
-    /// Builds one query per cast and source table, which finds the key of a row where that cast fails on `value`.
+    /// Builds a lookup for each cast and each table that the cast's operand comes from. The lookup finds the key of a
+    /// row where that cast fails on `value`.
     fn lookups(&self, value: &str) -> Result<Vec<(Table, LogicalPlan)>> {
         // The analyzer inserts the implicit casts.
         let plan =
@@ -123,6 +124,7 @@ impl RowSearch {
     }
 }
 
+/// Returns the value that could not be cast, as the error's message quotes it.
 fn reported_value(error: &DataFusionError) -> Option<String> {
     let root = message::root_of(error);
     let recovered = predicate::recover(root);

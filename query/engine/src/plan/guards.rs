@@ -6,8 +6,8 @@
 //! ```
 //!
 //! DataFusion would push this condition below the join, where the cast fails on rows that the join was going to drop.
-//! The rules here keep the condition above the join. They push down only a *lenient* copy, which keeps the whole batch
-//! instead of failing.
+//! The rules here keep the condition above the join. They push down only a *lenient* copy of the condition. Where that
+//! copy would fail, it lets the whole batch of rows pass instead.
 //!
 //! Guards within one expression, as in `logger = 'web' and cast(…) > 1`, are the work of [`short_circuit`]. To keep
 //! DataFusion from reordering or moving an expression, the rules *seal* it: they disguise it as one function call.
@@ -56,15 +56,16 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
 /// windows with [`workarounds::keys`].
 ///
 /// The `AND` and `OR` of a sealed expression ignore an operand's failure for the rows that another operand decides.
-/// Filters are left until physical planning, so that scans can still inspect the conditions. This function also turns
-/// off the joins' dynamic filters in `state` where these would break the module's invariant.
+/// Filter nodes are not sealed here. `GuardsFirst` handles them during physical planning, so that scans can still
+/// inspect the conditions. This function also turns off the joins' dynamic filters in `state` where these would break
+/// the module's invariant.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn apply(plan: LogicalPlan, state: &mut SessionState) -> Result<LogicalPlan> {
     // A join derives a *dynamic filter* from the keys of one side, and pushes it into the scans of the other. Scans of
-    // stored objects apply that filter, but scans of unstored rows do not. A fallible expression below the join would
-    // then fail or not depending on where a row is kept, so such a plan gets no dynamic filters.
+    // stored objects apply that filter, but scans of rows in a server's memory do not. A fallible expression below the
+    // join would then fail or not depending on where a row is kept, so such a plan gets no dynamic filters.
     let below_joins = plan.walk_with_subqueries(|node| {
         Ok(match node {
             LogicalPlan::Join(_) if node.inputs().into_iter().any(has_fallible) => TreeNodeRecursion::Stop,
@@ -107,7 +108,8 @@ fn props(options: Arc<ConfigOptions>) -> ExecutionProps {
 }
 
 /// True if a plan has an expression that can fail. As an exception, expressions directly above an aggregate do not
-/// count. The queries that search for traces do arithmetic there, and must not lose their join's dynamic filter.
+/// count. Queries that search for traces do arithmetic on their aggregates, which can fail, but they must not lose
+/// their join's dynamic filter.
 fn has_fallible(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| {
         let schema = merge_schema(&node.inputs());
@@ -257,7 +259,7 @@ fn repeats_guarded(node: &LogicalPlan) -> bool {
     any_expression(node, |part| node_can_fail(part, &schema) && !seen.insert(part.clone()))
 }
 
-/// Splits the filters that no scan has taken, so that their guards are applied first.
+/// Splits each filter that was not pushed into a scan in two: first the guards, and then the fallible conditions.
 #[derive(Debug)]
 struct GuardsFirst;
 

@@ -1,5 +1,5 @@
-//! The schema `iox`, where InfluxDB clients look for tables. The schema has a view of each of metlog's tables, with the
-//! time repeated in a column named `time`.
+//! The schema `iox`, where clients of InfluxDB, a time series database, look for tables. The schema has a view of each
+//! of metlog's tables, with the table's time column repeated under the name `time`.
 use super::prepare;
 use crate::error::Error;
 use crate::scan::snapshot::{CATALOG, SCHEMA};
@@ -16,7 +16,8 @@ use std::sync::Arc;
 const IOX: &str = "iox";
 const TIME: &str = "time";
 
-/// Plans a query. The schema `iox` exists only for a query that mentions it, or each table would be listed twice.
+/// Plans a query. The schema `iox` exists only for a query that mentions it. Otherwise `SHOW TABLES` would list each
+/// table twice.
 ///
 /// For an InfluxDB client, `iox` also becomes the default schema if planning fails for lack of a column `time`. That is
 /// only a fallback, because the added column can change a query's meaning. In `SELECT date_trunc('hour', timestamp) AS
@@ -29,7 +30,7 @@ pub(crate) async fn plan(state: &mut SessionState, sql: &str, is_for_influxdb: b
         register(state)?;
     }
     if is_for_influxdb {
-        // Grafana's query builder offers `variance`.
+        // The query builder of Grafana, the dashboard tool, offers `variance` as a name for `var`.
         let variance = AggregateUDF::clone(&*state.udaf("var")?).with_aliases(["variance"]);
         state.register_udaf(Arc::new(variance))?;
     }

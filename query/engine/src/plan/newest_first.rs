@@ -7,9 +7,9 @@
 //! The node stops once `n` rows are newer than every unread hour. The windows together cover all time, so their
 //! boundaries affect only the cost.
 //!
-//! Rows that are not stored yet are read with the first window. From *peers*, the other servers that hold such rows,
-//! that window asks for only the newest. If those turn out not to be enough, a window without any stored hours fetches
-//! the rest.
+//! Rows that are not stored yet are read with the first window. Some are held by other servers, the *peers*. The first
+//! window asks each peer for only its newest rows. If those turn out not to be enough, an extra window, which covers no
+//! stored hours, fetches the rest.
 use crate::plan::distribution;
 use crate::scan::forward::forward_scan;
 use crate::scan::partition::{HourWindow, Hours, Pruning, WantedRows};
@@ -48,7 +48,8 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// With a higher limit, sorting twice costs more than the hours that may be skipped.
+/// The highest `LIMIT` that is rewritten. The rows are sorted twice, in each window and again above all windows. With a
+/// higher limit, that costs more than skipping hours saves.
 const LIMIT_MAX: usize = 100_000;
 
 /// For this many of the newest days, the store is asked which hours have rows, so that the first windows are not empty.
@@ -212,8 +213,9 @@ impl Windows {
         // The newest hour may only just have begun, so measure the time that was really covered.
         let hours_seen = (self.end.saturating_sub(start) as f64 / HOUR as f64).min(self.hours_read as f64);
         let hours = match found {
-            // Without a match, a searched value is probably rare, and gets a long window. Other rows, such as one
-            // logger's, may just have stopped recently, so start with short windows.
+            // Nothing has matched yet. If the query searches for a specific value, that value is probably rare, and the
+            // next arm gives a long window. Other rows, such as one logger's, may only have stopped recently, so this
+            // arm starts with short windows.
             0 if !self.is_search => GROWTH_MAX * (self.hours_read - 1),
             _ => (hours_seen * missing as f64 / found.max(1) as f64).ceil() as usize,
         };
@@ -264,8 +266,8 @@ pub(crate) struct NewestFirstExec {
     rows: Arc<NewestRows>,
     /// The windows after the first.
     windows: Windows,
-    /// Asks the peers for only their newest rows, and records what they send in the first window. Taken when that
-    /// window ends, to decide whether the rest is needed.
+    /// Asks the peers for only their newest rows, and records what they send in the first window. When that window
+    /// ends, the record decides whether the rest of their rows is needed, and this becomes `None`.
     of_peers: Option<Arc<PeerPortion>>,
     plans: Arc<Mutex<Vec<Plan>>>,
     properties: Arc<PlanProperties>,

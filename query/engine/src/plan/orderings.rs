@@ -43,8 +43,8 @@ pub(crate) fn rules() -> Vec<Rule> {
     rules
 }
 
-/// Chooses which side the session's joins without an equality hold in memory. This is for running a query again, after
-/// the sides that DataFusion chose did not fit.
+/// A join without an equality holds one of its inputs in memory. This makes the session's joins hold the inputs that
+/// `sides` says. It is for running a query again, after the inputs that DataFusion chose did not fit.
 pub(crate) fn hold_sides(builder: &mut SessionStateBuilder, sides: HeldSides) {
     let rules = &mut builder.physical_optimizers().get_or_insert_default().rules;
     if let Some(at) = rules.iter().position(|rule| rule.name() == RemoveEstimates.name()) {

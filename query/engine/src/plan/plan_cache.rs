@@ -1,12 +1,13 @@
-//! A cache of optimised logical plans. Once a dashboard's aggregates are cached, optimising its queries is most of the
-//! remaining cost.
+//! A cache of optimised logical plans. A dashboard repeats its queries, and gets most of their results from the cache
+//! of aggregates. Optimising the queries is then most of the remaining cost.
 //!
 //! The bounds of a time range differ from one reload to the next. So a plan is first turned into a *template*, in which
 //! `timestamp >= '2026-03-04T05:06:07Z'` becomes `timestamp >= $1`. The template is optimised and cached, and the times
 //! are put back afterwards. The optimiser never sees the values, so its result is right for any times.
 //!
-//! **Invariant.** A cached plan holds no rows. A table refers to the rows and permissions of one query, so the tables
-//! are removed before a plan is cached, and each query that uses the plan supplies its own.
+//! **Invariant.** A cached plan holds no rows. Each query has its own table objects, which refer to the rows and
+//! permissions of that query. So the tables are removed before a plan is cached, and each query that uses the plan
+//! supplies its own.
 use crate::scan::time_range::is_bound;
 use crate::walk::{Walk, WalkPlan, any_expression, any_node};
 use arrow::datatypes::{DataType, Field, TimeUnit};
@@ -70,8 +71,8 @@ impl PlanCache {
         {
             *self.misses.lock() += 1;
         }
-        // The user must never see a placeholder, in an error or in a column's name. Optimise the original plan in these
-        // cases.
+        // The user must never see a placeholder, in an error or in a column's name. So if the template fails to
+        // optimise, or a placeholder ends up in a name, optimise the original plan instead.
         let optimized = match state.optimize(&template) {
             Ok(optimized) if !any_node(&optimized, has_named_placeholder) => optimized,
             _ => return state.optimize(plan),

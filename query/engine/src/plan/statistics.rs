@@ -18,13 +18,14 @@ use std::sync::Arc;
 pub struct Scanned {
     /// Stored objects that the plan reads, excluding those outside the query's hours.
     pub objects: u64,
-    /// How many of `objects` were pruned by the bounds in their footers.
+    /// How many of `objects` were skipped, because the minimums and maximums in their Parquet footers rule out a match.
     pub objects_pruned: u64,
     /// How many of `objects` had partial aggregates that an earlier query had cached.
     pub objects_cached: u64,
     /// Row groups read.
     pub row_groups: u64,
-    /// Row groups that were left out by bounds, Bloom filters, search indexes or the absence of a value.
+    /// Row groups that were skipped because of their minimums and maximums, Bloom filters or search indexes, or because
+    /// they lack a value that the query looks for.
     pub row_groups_pruned: u64,
     /// Rows produced from objects.
     pub rows: u64,
@@ -81,7 +82,8 @@ fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
                     match name.as_ref() {
                         "files_ranges_pruned_statistics" => sum.objects_pruned += pruned,
                         "row_groups_pruned_statistics" => sum.row_groups_pruned += pruned,
-                        // These are the row groups that survived pruning by bounds.
+                        // Bloom filters are tested on the row groups that the minimums and maximums have left. So the
+                        // groups that match here count as read.
                         "row_groups_pruned_bloom_filter" => {
                             sum.row_groups_pruned += pruned;
                             sum.row_groups += matched;

@@ -1,7 +1,8 @@
 //! Computes `row_number()`, `lag(x)` and `lead(x)` a batch at a time.
 //!
-//! DataFusion creates a scalar value for each row and a state for each partition, which is slow if every user is a
-//! partition. Over sorted rows, these functions need only the batch itself, the row before it and the row after it.
+//! DataFusion creates a scalar value for each row and a state for each partition, which is slow for many small
+//! partitions, as in `PARTITION BY user_id`. Over sorted rows, these functions need only the batch itself, the row
+//! before it and the row after it.
 use crate::scan::pass_through::{PassThrough, Through};
 use crate::walk::Walk;
 use arrow::array::{ArrayRef, RecordBatch, UInt64Array};
@@ -25,7 +26,7 @@ use std::sync::Arc;
 type Plan = Arc<dyn ExecutionPlan>;
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// Replaces each window operator of a finished plan whose functions are all among these three.
+/// Replaces each window operator of an optimised physical plan, if the operator computes only these three functions.
 pub(crate) fn apply(plan: Plan) -> Result<Plan> {
     let replaced = plan.rewrite_up(|plan| {
         let Some(window) = plan.downcast_ref::<BoundedWindowAggExec>().and_then(Window::from_plan) else {
@@ -57,9 +58,9 @@ impl Function {
             ("lag" | "lead", [value, offset]) if is_one(offset) => value,
             _ => return None,
         };
-        // DataFusion may have reversed the function, turning `lag` into `lead`, or the call may ignore nulls. Neither
-        // is exposed, so ask which rows the function needs to compute row 5 of 10. The previous row means a plain
-        // `lag`, and no more than the next row a plain `lead`.
+        // DataFusion may have reversed the function, turning `lag` into `lead`, or the call may ignore nulls.
+        // DataFusion exposes neither fact, so ask which rows the function needs in order to compute row 5 of 10. A
+        // plain `lag` needs the rows `4..6`. A plain `lead` starts at row 5, and needs no row after 6.
         let needed = function.create_evaluator().ok()?.get_range(5, 10).ok()?;
         match (needed.start, needed.end) {
             _ if is_volatile(value) => None,

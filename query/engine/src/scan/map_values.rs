@@ -4,8 +4,8 @@
 //! these pages costs much less than building the maps, needs no index, and has no false negatives. A filter or an
 //! encoding that is not understood counts as a possible match.
 //!
-//! DataFusion uses neither statistics nor Bloom filters of nested columns, and a Bloom filter would cost a hash per
-//! attribute when rows are received.
+//! Parquet's usual ways to skip rows do not help here. DataFusion uses neither the statistics nor the Bloom filters of
+//! nested columns, and writing a Bloom filter would cost a hash for every attribute that is received.
 //!
 //! A *term* is one value to look for, and a *clause* is a list of terms of which a row must contain at least one.
 use crate::scan::predicate::terms::{Clause, Term};
@@ -142,6 +142,7 @@ pub(crate) fn pages(chunk: &ColumnChunkMetaData, bytes: Bytes) -> Result<Seriali
 }
 
 impl Term {
+    /// True if the term looks for a map's value, and `chunk` holds the values of that map.
     fn is_of(&self, chunk: &ColumnChunkMetaData) -> bool {
         self.map_value.is_some()
             && chunk.column_type() == Type::BYTE_ARRAY

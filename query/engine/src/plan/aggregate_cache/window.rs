@@ -1,7 +1,8 @@
-//! Time ranges: the range that a query asks for, and the range of an object's rows.
+//! Compares the time range that a query asks for, its *window*, with the time range of a stored object's rows.
 //!
-//! A range that ends now differs in every query. But such a range keeps all rows of most objects, and no rows of some
-//! others. Only the objects at the two ends depend on the exact bounds.
+//! A window such as the last 24 hours differs in every run, so a cache key with its exact bounds would never match
+//! again. But most objects lie wholly inside or outside the window. Only the objects at its two ends need the exact
+//! bounds in their keys.
 use crate::scan::footers;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
@@ -50,7 +51,8 @@ impl Window {
     }
 
     /// Returns the time range of the row groups that start within `bytes`. Returns `None` if the footer has no usable
-    /// statistics, as when another program has stored a nullable column or another unit.
+    /// statistics for the column `time`. For example, another program may have written that column as nullable, or in a
+    /// unit other than µs.
     pub(super) fn of_footer(footer: &ParquetMetaData, bytes: &Range<u64>, time: &str) -> Option<Window> {
         let leaves = footer.file_metadata().schema_descr().columns();
         let leaf = leaves.iter().find(|leaf| leaf.path().parts() == [time])?;

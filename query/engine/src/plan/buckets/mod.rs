@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Replaces the suitable final aggregates of a finished plan. The query must be able to spill.
+/// Replaces the suitable final aggregates of a physical plan. Call this only for a query that may spill to disk.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.

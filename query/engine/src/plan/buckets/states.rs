@@ -30,9 +30,10 @@ type Batches = BoxStream<'static, Result<RecordBatch>>;
 
 /// The number of buckets.
 ///
-/// The same hash, modulo the number of partitions, has already chosen the partition. If the two numbers had a common
-/// factor, some buckets would stay empty. So this is a prime that is an unusual count of cores. If a bucket's hash
-/// table is still too large, DataFusion spills that table.
+/// The same hash, modulo the number of partitions, has already chosen the partition. If the numbers of buckets and
+/// partitions had a common factor, some buckets would stay empty. The number of partitions follows the number of cores,
+/// so this is a prime that few machines have as their number of cores. If a bucket's hash table is still too large,
+/// DataFusion spills that table.
 const BUCKETS: usize = 31;
 
 /// States up to this size are merged without buckets, since their table is small anyway.

@@ -16,7 +16,7 @@ use std::time::Duration;
 /// The settings on which all processes of an attempt must agree.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Terms {
-    /// The query's text, which is used only to choose a worker that has already cached data for the query.
+    /// The query's text. It serves only to choose a worker whose caches already hold data for the query.
     pub(crate) sql: String,
     /// The most rows in a batch.
     pub(crate) batch_rows: usize,
@@ -70,7 +70,7 @@ impl Attempt {
         self.local_passes.apply(plan)
     }
 
-    /// Returns what `plan` has read so far. `plan` must be the result of `finish`.
+    /// Returns statistics on what the scans of `plan` have read so far. `plan` must be the result of `finish`.
     pub fn scanned(plan: &Plan) -> Scanned {
         scanned(plan)
     }
@@ -88,7 +88,7 @@ impl Attempt {
         self.store.gaps.trusts_caches()
     }
 
-    /// Returns how much time the query may lose to another server before doing without that server.
+    /// Returns how long another server may delay the query before the query does without that server.
     pub fn patience(&self) -> Duration {
         self.patience
     }

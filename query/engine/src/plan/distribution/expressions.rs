@@ -1,8 +1,9 @@
 //! Helps to send a physical plan to another server.
 //!
 //! DataFusion can serialise only its own expressions, and sends a function as a name that the receiver looks up. That
-//! is not enough for metlog's own expressions, for functions that have no SQL name, or for wrapped functions, which
-//! have the name of the function inside. This module describes these, and rebuilds them.
+//! is not enough for three things: metlog's own expressions, functions that have no SQL name, and metlog's wrappers
+//! around functions, which have the same name as the function inside. This module describes these three for the sender,
+//! and rebuilds them for the receiver.
 use crate::functions::short_circuit::{Logic, ShortCircuit};
 use crate::functions::{self, short_circuit::sealed::SealedParts};
 use crate::plan::workarounds::groups;
@@ -53,9 +54,9 @@ impl OwnExpression {
 
 /// Returns the functions that a plan may contain, but that the receiver cannot find by name.
 ///
-/// SQL operators and DataFusion's optimiser put these functions into plans. Looking up such a name gives either
-/// nothing, or a version of the function with added checks. So a function is sent as its index in this list, whose
-/// order is the same in all processes of one build.
+/// SQL operators and DataFusion's optimiser put these functions into plans. Looking one up by name gives either
+/// nothing, or metlog's version of the function, which has added checks. So a function is sent as its index in this
+/// list, whose order is the same in all processes of one build.
 pub fn unlisted_functions() -> &'static [Arc<ScalarUDF>] {
     static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> =
         LazyLock::new(|| [functions::of_operators(), SessionStateDefaults::default_scalar_functions()].concat());

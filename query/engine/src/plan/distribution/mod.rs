@@ -54,10 +54,10 @@ pub trait Cluster: Send + Sync {
 
 /// Spreads one attempt at a query over the cluster. All remote work ends once the coordinator is dropped.
 pub trait Coordinator: Send + Sync {
-    /// Returns a plan with the same rows and properties, whose large scans run on several servers.
+    /// Returns a plan with the same rows and properties as `plan`, but whose large scans run on several servers.
     fn spread(&self, plan: Plan) -> BoxFuture<'_, Result<Plan>>;
-    /// Describes where `plan` would run, and why, in lines of text. The lines for the plans of earlier calls come
-    /// first.
+    /// Describes where `plan` would run, and why, in lines of text. The coordinator keeps the lines, and repeats them
+    /// before those of the next plan that it explains.
     fn explain(&self, plan: Plan) -> BoxFuture<'_, Result<String>>;
     /// True if another server has lent a worker to the attempt.
     fn has_lenders(&self) -> bool;
@@ -66,8 +66,8 @@ pub trait Coordinator: Send + Sync {
     /// Fails the attempt if another server lags so far behind that this server would do better alone.
     ///
     /// Each server computes a share of a stage of the plan. Say this server has finished its share, and still waits for
-    /// another's. From its own speed, it can estimate how long it would have needed for all shares. The other server
-    /// lags once the stage has taken `patience` longer than that.
+    /// another's. From its own speed, this server estimates how long it would have needed for all shares. The other
+    /// server lags once the stage has taken `patience` longer than that estimate.
     ///
     /// The estimate is too low if this server's share was small or cached. So the other server does not count as
     /// lagging if it has read at least as many bytes as this one has fetched from the store. With zero `patience`, that

@@ -29,7 +29,7 @@ pub(crate) fn select_sort_keys(query: &mut Query, state: &SessionState) {
         added.push((expr, alias.clone()));
         Expr::Identifier(alias)
     };
-    // An alias that could be mistaken for an input column is selected once more, under a name that cannot. The keys
+    // If an alias could be mistaken for an input column, its value is selected once more, as `"sort key N"`. The keys
     // that refer to the alias are then pointed at that copy.
     let copies: Vec<(String, Expr)> = confusable.into_iter().map(|(name, value)| (name, add(value))).collect();
     let copy_of = |alias: &Ident| copies.iter().find(|(name, _)| *name == normalized(alias)).map(|it| it.1.clone());
@@ -87,7 +87,8 @@ pub(crate) fn separate_later_sorts(query: &mut Query) {
     }
 }
 
-/// Returns the aliases whose name must mean the input column somewhere in `HAVING` or `QUALIFY`.
+/// Returns the aliases that hide an input column of the same name from `HAVING` or `QUALIFY`, where the clause needs
+/// that input column.
 ///
 /// In `sum(n) AS n … HAVING sum(n) > 1`, the last `n` is the input column, but DataFusion may take it for the alias.
 pub(crate) fn hiding_inputs(select: &Select, state: &SessionState) -> Vec<String> {
@@ -108,8 +109,9 @@ pub(crate) fn hiding_inputs(select: &Select, state: &SessionState) -> Vec<String
                 is_aggregate(part, state)
                     || keys.iter().chain(leading_columns(&select.projection)).any(|key| has_key(key, part))
             }
-            // Without groups, the clause is `QUALIFY`, whose purpose is to test a window function. So the alias of a
-            // window function means the input only inside another window function.
+            // Without groups, the clause is `QUALIFY`, whose purpose is to test a window function. So a name that is
+            // the alias of a window function means that alias, except inside another window function. Any other name
+            // means the input column.
             false => is_window(part) || find(value, is_window).is_none(),
         };
         let place = find(&clauses, |part| find(part, is_name).is_some() && reads_inputs(part));
@@ -157,7 +159,7 @@ fn confusable(columns: &[SelectItem]) -> Vec<(String, Expr)> {
 
 /// Makes DataFusion compute aliased columns after `unnest`, where they cannot clash with the inputs. DataFusion does so
 /// only for a column that contains the `unnest` call. So each aliased value is wrapped in
-/// `CASE WHEN true OR unnest(…) IS NULL THEN … END`, which the optimiser removes again.
+/// `CASE WHEN true OR unnest(…) IS NULL THEN … END`. The optimiser later removes that wrapper.
 pub(crate) fn compute_after_unnest(select: &mut Select) {
     let is_unnest = |part: &Expr| matches!(part, Expr::Function(call) if calls::name(call) == "unnest");
     let mut own_columns = select.projection.iter().filter(|column| find(*column, is_subquery).is_none());

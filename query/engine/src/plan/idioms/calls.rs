@@ -1,5 +1,5 @@
-//! Rewrites the Hive operators and functions that are only other spellings of metlog's, such as `RLIKE`, `if` and
-//! `collect_list`. Hive's other functions are implemented in `functions::hive`.
+//! Rewrites those operators and functions of Apache Hive's SQL that are only other spellings of metlog's, such as
+//! `RLIKE`, `if` and `collect_list`. Hive's other functions are implemented in `functions::hive`.
 use crate::error::{Error, ErrorKind};
 use crate::functions::hive::dates::{Purpose, strftime_format};
 use crate::walk;
@@ -40,8 +40,8 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
         }
         // Inside a `[…]` literal, DataFusion cannot resolve the columns of an outer query.
         Expr::Array(list) if has_column(&list.elem) => *expr = plain_call("make_array", take(&mut list.elem)),
-        // DataFusion checks a zone only when it computes with it. A wrong zone in a key that is not shown would go
-        // unnoticed.
+        // DataFusion checks a time zone only when it computes with it or prints it. A wrong zone in a key that is only
+        // grouped or sorted by would go unnoticed.
         Expr::AtTimeZone { time_zone, .. } => {
             if let Some(zone) = text_in(time_zone).filter(|zone| zone.parse::<Tz>().is_err()) {
                 return Err(invalid(format!("'{zone}' is not a time zone such as 'Asia/Tokyo' or '+09:00'")));
@@ -129,7 +129,8 @@ fn collected(mut call: Function, duplicates: Option<DuplicateTreatment>) -> Expr
     plain_call("coalesce", vec![Expr::Function(call), Expr::Array(Array { elem: Vec::new(), named: false })])
 }
 
-/// `count(DISTINCT a, b)` counts the combinations in which no value is null.
+/// Translates Hive's `count(DISTINCT a, b)`, which counts the combinations in which no value is null. It becomes a
+/// distinct count of `row(a, b)`, with null in place of any row that contains a null.
 fn count_combinations(call: &mut Function) {
     let is_distinct = matches!(&call.args, FunctionArguments::List(list)
         if list.args.len() > 1 && list.duplicate_treatment == Some(DuplicateTreatment::Distinct));
@@ -179,8 +180,9 @@ fn percentiles(call: &mut Function, ours: &str) -> Result<Expr, Error> {
     })
 }
 
-/// Translates Hive's `from_unixtime(seconds, 'yyyy-MM-dd')`, which gives a text. Returns `None` for DataFusion's forms,
-/// in which a second argument is a time zone. DataFusion would take any text for a zone, without a check.
+/// Translates Hive's `from_unixtime(seconds, 'yyyy-MM-dd')`, which gives a text. Returns `None` for DataFusion's own
+/// forms of the call, whose optional second argument is a time zone. Any other constant text is refused here, since
+/// DataFusion would take it for a zone without a check.
 fn formatted_time(call: &mut Function) -> Result<Option<Expr>, Error> {
     let given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
     let [seconds, second_argument] = &given[..] else { return Ok(None) };

@@ -1,7 +1,7 @@
 //! Joins each row to the items of its own list or map: `LATERAL VIEW explode(tokens)` and `CROSS JOIN unnest(tokens)`.
 //!
-//! DataFusion's extension point plans only one table at a time, but such a join needs the tables to its left. So
-//! [`translate`] puts parentheses around the join and everything before it, and [`UnnestPerRow`] plans the
+//! DataFusion lets an extension plan only one table of `FROM` at a time, but such a join needs the tables to its left.
+//! So [`translate`] puts parentheses around the join and everything before it, and [`UnnestPerRow`] plans the
 //! parenthesised part as one table.
 use super::calls;
 use crate::walk;
@@ -97,6 +97,7 @@ fn cross_join(relation: TableFactor) -> Join {
     Join { relation, global: false, join_operator: JoinOperator::CrossJoin(JoinConstraint::None) }
 }
 
+/// True for a join with an `unnest` that must be evaluated for each row of the tables to its left.
 fn is_per_row(join: &Join) -> bool {
     match join.join_operator {
         JoinOperator::CrossApply | JoinOperator::OuterApply => matches!(join.relation, TableFactor::UNNEST { .. }),
@@ -181,6 +182,7 @@ fn item_names(alias: Option<TableAlias>, count: usize, context: &dyn RelationPla
     Ok(names.into_iter().map(|name| Column::new(Some(TableReference::bare(table.as_str())), name)).collect())
 }
 
+/// Repeats each of `rows` for each item of its `lists`, and adds the items as the columns `names`.
 fn with_items(
     rows: LogicalPlan,
     lists: Vec<Expr>,

@@ -1,4 +1,5 @@
-//! Translates the Hive and PostgreSQL syntax that DataFusion lacks or ignores into SQL that DataFusion can plan.
+//! Translates syntax of Apache Hive and PostgreSQL into SQL that DataFusion can plan. DataFusion either lacks that
+//! syntax or ignores it.
 //!
 //! A clause that has no translation is left unchanged, for `workarounds::syntax` to refuse.
 pub(crate) mod aliases;
@@ -105,8 +106,8 @@ impl VisitorMut for Idioms {
     }
 }
 
-/// True for `SELECT DISTINCT ON … ORDER BY`. DataFusion would let a second, outer sort decide which rows such a query
-/// keeps.
+/// True for `SELECT DISTINCT ON … ORDER BY`. Its sort decides which row of each key is kept. If the query is sorted
+/// again from outside, DataFusion would let that second sort decide instead.
 fn has_sorted_distinct_on(query: &Query) -> bool {
     match query.body.as_ref() {
         SetExpr::Query(inner) => has_sorted_distinct_on(inner),
@@ -166,8 +167,8 @@ fn resolve_positions(select: &mut Select) -> Result<(), Error> {
     Ok(())
 }
 
-/// Rewrites `SELECT 2 AS step … GROUP BY step` to select `2 + 0`. DataFusion would otherwise take the substituted `2`
-/// for a position, and group by the second column.
+/// Rewrites `SELECT 2 AS step … GROUP BY step` to select `2 + 0`. DataFusion substitutes the selected value for the key
+/// `step`. It would take a plain `2` for a position, and group by the second column.
 fn keep_constant_keys(select: &mut Select) {
     let GroupByExpr::Expressions(keys, _) = &select.group_by else { return };
     for item in &mut select.projection {

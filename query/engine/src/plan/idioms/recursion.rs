@@ -21,7 +21,8 @@ use datafusion::sql::sqlparser::parser::Parser;
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
-/// The alias that marks a step whose `ORDER BY` is ignored, so that the result gets a note about it.
+/// The alias that marks a step whose `ORDER BY` was dropped. The query's result then carries a note that tells the
+/// user.
 pub(crate) const UNSORTED: &str = "unsorted recursion";
 
 /// True if a query returns only some of its rows.
@@ -36,7 +37,8 @@ fn has_limit(query: &Query) -> bool {
 /// needs only a few rows. `ORDER BY` is therefore dropped in two cases:
 ///
 /// - The rows already come in that order, so the result is the same.
-/// - The step has no limit and plainly never ends. The result then gets a note that says so.
+/// - The step has no limit and plainly never ends. A note with the result then tells the user that the sort was
+///   dropped.
 ///
 /// Any other step keeps its sort.
 pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
@@ -88,7 +90,8 @@ fn stays_true(condition: &Expr, step: &Cte) -> bool {
     let trend = place_of(left, step).and_then(|at| trend(step, at)).filter(|_| !has_column(right));
     match op {
         BinaryOperator::And => stays_true(left, step) && stays_true(right, step),
-        // A negative bound would let in negative values, which a product makes smaller.
+        // `trend` holds only for positive values. A negative bound would let in negative ones, which `n * 2` moves down
+        // towards the bound.
         BinaryOperator::Gt | BinaryOperator::GtEq => {
             trend.is_some_and(Ordering::is_ge) && !right.to_string().starts_with('-')
         }
@@ -121,7 +124,7 @@ fn reads_only_step(next: &Select, step: &Cte) -> bool {
         && rows.joins.is_empty()
 }
 
-/// Returns `Some` if the step is one counter that is sorted in the order of counting, as in
+/// Returns `Some` if the step only counts up or down, and is sorted in that same direction, as in
 /// `SELECT 1 UNION SELECT n + 1 FROM step … ORDER BY n`. The rounds already produce that order, whether or not the
 /// recursion ends.
 fn counts_in_order(step: &Cte) -> Option<()> {

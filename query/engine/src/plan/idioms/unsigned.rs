@@ -1,5 +1,6 @@
-//! Lets the unsigned results of functions such as `row_number()` and `array_length` be negated, and serve as positions
-//! in lists and text. DataFusion wants a signed integer there, and turns `array_length(tokens) - 1` into a decimal.
+//! Casts the unsigned results of functions such as `row_number()` and `array_length` where DataFusion wants a signed
+//! integer: when they are negated, or serve as positions in lists and text. A position may also be a decimal without a
+//! fraction, since DataFusion gives that type to `array_length(tokens) - 1`.
 //!
 //! Types are not known until the SQL is planned. So [`mark`] marks these operands in the syntax tree, and
 //! [`SignedOperands`] adds the casts during planning.
@@ -62,8 +63,8 @@ fn subscripts(access: &mut AccessExpr) -> Vec<&mut Expr> {
     }
 }
 
-/// Removes the marks, and casts the unsigned operands to signed integers. Also casts a whole decimal that is added to
-/// or subtracted from a date.
+/// Removes the marks, and casts the unsigned operands to signed integers. Also casts a decimal without a fraction that
+/// is added to or subtracted from a date.
 #[derive(Debug)]
 pub(crate) struct SignedOperands;
 

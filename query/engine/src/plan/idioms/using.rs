@@ -97,7 +97,7 @@ struct Keys {
 
 impl Keys {
     /// Collects the keys of a `SELECT`. Returns `None` if there are none, or if a `RIGHT` or `FULL` join merges a key.
-    /// The first table's key may then be null, and so cannot stand for the merged key.
+    /// After such a join, the first table's key may be null, and so cannot stand for the merged key.
     fn from_select(select: &Select) -> Option<Keys> {
         let mut keys = Keys::default();
         let mut is_all_natural = select.from.len() == 1;
@@ -188,6 +188,8 @@ fn unmark(name: &mut Expr) {
     }
 }
 
+/// Removes the marks. A marked name that several tables have becomes the first table's column, unless more tables have
+/// it than the mark allows.
 #[derive(Debug)]
 pub(crate) struct MergedKeys;
 

@@ -1,4 +1,5 @@
-//! What a value in a partial result says about the complete result.
+//! What a value in a partial result says about the complete result. A result is *partial* if some of the rows could not
+//! be read.
 //!
 //! For example, a count over some of the rows is a lower bound of the full count. An alert on `count > 100` can
 //! therefore trust a partial result that makes it fire, but an alert on `count < 100` cannot.
@@ -18,7 +19,8 @@ pub enum Bound {
     Upper,
     /// The value can go either way, like an average.
     Unknown,
-    /// The value's whole row may vanish, as in a search for something that is absent.
+    /// The value's whole row may vanish. For example, a list of hosts without errors loses a host if a missing row
+    /// holds an error of that host.
     Doubtful,
 }
 

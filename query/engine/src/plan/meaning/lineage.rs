@@ -44,7 +44,7 @@ const KEEPING_TEXT: [&str; 6] = ["coalesce", "nvl", "nullif", "btrim", TO_KEY, F
 #[derive(Debug, Clone, Default)]
 pub(super) struct Origin {
     /// Whether the value is a count or a sum (`adds_up`), is computed from one (`grows`), or covers the query's whole
-    /// time range (`is_total`).
+    /// time range rather than one time bucket (`is_total`).
     pub(super) measure: Measure,
     /// True if the value depends on no column.
     is_constant: bool,
@@ -187,8 +187,8 @@ impl Lineage<'_> {
             (LogicalPlan::Unnest(unnest), [input]) => {
                 unnest.dependency_indices.iter().map(|at| input.columns.get(*at).cloned().unwrap_or_default()).collect()
             }
-            // A recursion's working table is temporary. The query chose that table's column names, so they say nothing
-            // about the source.
+            // Skip temporary tables, which hold the rows of a `WITH RECURSIVE`. The query chose their column names, so
+            // a name there does not identify a stored column.
             (LogicalPlan::TableScan(scan), []) if scan.source.table_type() != TableType::Temporary => {
                 let fields = plan.schema().fields().iter();
                 fields.map(|field| Origin { source: Source::from_column(field), ..Origin::default() }).collect()
@@ -309,8 +309,8 @@ impl Lineage<'_> {
         }
     }
 
-    /// Records any time zone mistake in `operation`, and updates `origin` from describing the operands to describing
-    /// the result.
+    /// Records any time zone mistake in `operation`. `origin` comes in as that of the operands, and its facts about
+    /// times and stored columns are updated to hold for the result.
     fn follow_times(&mut self, operation: &Expr, origin: &mut Origin, schema: &DFSchema) {
         self.mistakes.extend(mistakes::in_cast(operation, origin.is_unix_time, schema));
         if !is_choice(operation) && !is_cast_to_text(operation) && operation.as_literal().is_none() {
@@ -388,8 +388,8 @@ fn is_choice(expr: &Expr) -> bool {
     matches!(call.name(), "coalesce" | "greatest" | "least" | "nullif" | "nvl" | named_cast::OPERATOR)
 }
 
-/// True for a user's cast to text. All SQL text types are `Utf8`, so a cast to another string type came from
-/// DataFusion.
+/// True for a user's cast to text. Every text type that SQL can name is Arrow's `Utf8`, so a cast to another string
+/// type was inserted by DataFusion.
 fn is_cast_to_text(expr: &Expr) -> bool {
     let (Expr::Cast(Cast { field, .. }) | Expr::TryCast(TryCast { field, .. })) = expr else { return false };
     *field.data_type() == DataType::Utf8

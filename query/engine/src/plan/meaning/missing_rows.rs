@@ -38,6 +38,7 @@ struct Value {
     is_signed: bool,
 }
 
+/// A value like a stored column's: exact and not negative. Combining it with another value by `and` changes nothing.
 const STORED: Value = Value { bound: Bound::Exact, is_signed: false };
 const UNKNOWN: Value = Value { bound: Bound::Unknown, is_signed: true };
 
@@ -52,7 +53,7 @@ pub(super) fn bounds(plan: &LogicalPlan) -> Option<Vec<Bound>> {
     Some(columns(plan)?.iter().map(|column| column.bound).collect())
 }
 
-/// Returns what is known of each column, or `None` if further input could remove one of the plan's rows.
+/// Returns what is known of each column, or `None` if the missing rows could remove one of the plan's rows.
 fn columns(plan: &LogicalPlan) -> Option<Vec<Value>> {
     let inputs = plan.inputs().into_iter().map(|input| Some((input.schema().as_ref(), columns(input)?)));
     let scope = Scope { inputs: inputs.collect::<Option<_>>()? };
@@ -111,7 +112,7 @@ impl Scope<'_> {
         match join.join_type {
             JoinType::Inner => Some(self.all()),
             JoinType::LeftSemi => Some(left.clone()),
-            // A row without a match may still get one, which would change the padded side.
+            // A row without a match may still get one, which would replace the nulls on the other side.
             JoinType::Left => Some([left.clone(), vec![UNKNOWN; right.len()]].concat()),
             JoinType::Right => Some([vec![UNKNOWN; left.len()], right.clone()].concat()),
             _ => None,

@@ -1,5 +1,5 @@
-//! Finds SQL that is valid but probably does not mean what was intended, such as Hive's `list[0]`. Such SQL still runs,
-//! and the result gets a note for its reader.
+//! Finds SQL that is valid but probably does not mean what was intended, such as `list[0]`, which is null here but the
+//! first item in Apache Hive. Such SQL still runs, and the result gets a *note*: a remark that is shown with it.
 use crate::plan::idioms::recursion::UNSORTED;
 use crate::plan::operands::{compared, is_local, text};
 use crate::walk::any_expression;
@@ -69,7 +69,8 @@ fn has_sorted_rows(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Returns a note if `operation` uses a `min` or `max` as a number, although the extreme was chosen in text order.
+/// Returns a note if `operation` uses a `min` or `max` as a number, although that `min` or `max` compared its values as
+/// text.
 pub(super) fn on_text_extreme(operation: &Expr, schema: &DFSchema) -> Option<&'static str> {
     let is_number = |value: &Expr| value.get_type(schema).is_ok_and(|kind| kind.is_numeric());
     let needs_number = match operation {
@@ -131,8 +132,9 @@ pub(super) fn in_cast(expr: &Expr, is_unix_time: bool, schema: &DFSchema) -> Opt
     })
 }
 
-/// Returns a note if an operation compares `dt` with text in another format, such as `'202612'`. The first operand is
-/// compared with each of the others, and `is_day_first` says whether `dt` is that first operand.
+/// Returns a note if an operation compares `dt`, a row's day as a text like `'2026-12-28'`, with text in another
+/// format, such as `'202612'`. The first operand is compared with each of the others, and `is_day_first` says whether
+/// `dt` is that first operand.
 pub(super) fn beside_partition_day(operation: &Expr, is_day_first: bool) -> Option<&'static str> {
     let mut operation = operation.clone();
     let operands = compared(&mut operation);

@@ -7,8 +7,8 @@
 //! hour is left unchanged.
 //!
 //! A tally counts its rows in several ways, called *groupings*: for example by minute, or by host. The query uses the
-//! first grouping that has every column that it needs. A query that tells rows apart by no more than their hour uses
-//! the plain row counts in the *catalog*, the list of stored objects.
+//! first grouping that has every column that it needs. A query that filters and groups by nothing finer than the hour
+//! needs no grouping. It uses the row count of each object in the *catalog*, the list of stored objects.
 use super::uniform::{depends_only_on, is_bucket_of_time, is_partition};
 use super::{Input, TIME, column_name};
 use crate::scan::counts::{Counted, Wanted};
@@ -76,7 +76,7 @@ struct Count {
 
 impl Count {
     /// Returns `None` if the aggregate does more than count, or needs a column that no grouping has. `is_restricted`
-    /// says that the user may see only some loggers.
+    /// says that the user may see only the rows with certain values of `logger`.
     fn from_aggregate(aggregate: &Aggregate, state: &SessionState, is_restricted: bool) -> Option<Count> {
         let input = Input::from_plan(&aggregate.input)?;
         let table = input.table;
@@ -177,8 +177,8 @@ fn condition_of(function: &Expr) -> Option<Option<Expr>> {
     counts_rows.then(|| call.params.filter.as_deref().cloned())
 }
 
-/// True if `expr` has one value for all the rows behind a tally row of `grouping`. Without a grouping, the rows are
-/// those behind one of the catalog's row counts.
+/// True if `expr` has the same value in all the rows that one stored count covers. That count is a tally row of
+/// `grouping` or, for `None`, an object's row count in the catalog.
 fn is_known(expr: &Expr, grouping: Option<Grouping>) -> bool {
     let resolution = if grouping == Some(Grouping::Minutes) { Resolution::Minute } else { Resolution::Hour };
     let is_service =

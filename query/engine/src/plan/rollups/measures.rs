@@ -1,5 +1,6 @@
 //! Translates an aggregate over the rows of `metrics` into aggregates over a rollup's columns. A rollup combines each
-//! series' rows by minute or by hour.
+//! series' rows by minute or by hour. An expression is *uniform* if it has the same value in all the rows that are
+//! combined.
 //!
 //! For example, `count(*)` becomes a sum of the rollup's row counts, and `avg(x)` becomes the sum of the stored sums
 //! divided by the sum of the stored counts.
@@ -13,7 +14,7 @@ use datafusion::logical_expr::{Expr, cast, ident, lit, when};
 use metlog_catalog::rollup::{Combine, MEASURES, ROWS, Resolution};
 use metlog_model::sent;
 
-/// Collects the aggregates of a rollup that a query needs.
+/// Collects the aggregates over a rollup's columns that a query needs.
 pub(super) struct Outputs {
     resolution: Resolution,
     pub(super) aggregates: Vec<Expr>,
@@ -85,9 +86,9 @@ fn stored(argument: &Expr, combine: Combine) -> Option<Expr> {
         && column_name(map) == Some("percentiles")
     {
         let key = key.as_literal()?.try_as_str()??;
-        // A rollup combines each entry of `percentiles` in one fixed way, such as `upper_90` by its maximum, so only
-        // that aggregate can use the entry. The map also has entries that are not percentiles, with keys that start
-        // with `otlp.`. These are not read from a rollup.
+        // A rollup combines each entry of `percentiles` in one fixed way. For example, it keeps the maximum of
+        // `upper_90`, so only `max` can use that entry. The map also has entries that are not percentiles, whose keys
+        // start with `otlp.`. These are not read from a rollup.
         return (!key.starts_with(sent::PREFIX) && Combine::of_percentile(key) == combine).then(|| argument.clone());
     }
     let source = column_name(argument)?;

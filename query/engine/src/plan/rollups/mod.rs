@@ -105,7 +105,7 @@ impl<'p> Input<'p> {
     fn from_plan(plan: &'p LogicalPlan) -> Option<Input<'p>> {
         let input = match plan {
             LogicalPlan::TableScan(scan) => {
-                // A recursive query may give its working table the name of a stored table.
+                // The name alone is not enough: a `WITH RECURSIVE` query may be named like a stored table.
                 let is_table = scan.source.table_type() == TableType::Base;
                 let table = Table::from_name(scan.table_name.table()).filter(|_| is_table && scan.fetch.is_none())?;
                 let columns = scan.projected_schema.fields().iter().map(|field| ident(field.name())).collect();

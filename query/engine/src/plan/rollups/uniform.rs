@@ -14,7 +14,7 @@ use metlog_model::table::PARTITION_COLUMNS;
 /// The units of `date_trunc` that are whole hours.
 const WHOLE_HOURS: [&str; 6] = ["hour", "day", "week", "month", "quarter", "year"];
 
-/// True if an expression depends only on a row's series and interval.
+/// True if an expression depends only on a row's series, and on the minute or hour into which the row falls.
 pub(super) fn is_uniform(expr: &Expr, resolution: Resolution) -> bool {
     let is_key = |name: &str| KEYS.contains(&name) || is_partition(name);
     let is_rounded = |time: &Expr| is_time(time) || (resolution == Resolution::Hour && is_end_of_window(time));

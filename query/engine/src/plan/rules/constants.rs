@@ -1,4 +1,4 @@
-//! Rules for comparisons with a constant that DataFusion would not read as it was meant.
+//! Rules for comparisons in which DataFusion would misread a constant. The column `dt` holds each row's day.
 //!
 //! | comparison | treatment |
 //! |---|---|
@@ -39,7 +39,8 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
 }
 
 /// True if the constants among these operands are compared with `dt`, and with no other column. The first operand is
-/// compared with each of the others, so the constant of `payload in ('20261228', dt)` is no day.
+/// compared with each of the others. So in `payload in ('20261228', dt)`, the constant is compared with `payload`, and
+/// is not a day.
 fn constants_meet_only_days(operands: &[&mut Expr], scope: &Scope) -> bool {
     let Some((first, others)) = operands.split_first() else { return false };
     if first.as_literal().is_none() {

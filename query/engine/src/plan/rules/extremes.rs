@@ -34,7 +34,7 @@ pub(super) fn order_numbers(node: LogicalPlan, scope: &Scope) -> Result<Transfor
     replace_calls(node, of_keys, |mut keys| from_key(keys.swap_remove(0)))
 }
 
-/// Makes `ORDER BY` sort such extremes by their keys.
+/// Makes `ORDER BY` sort extremes by their keys.
 pub(super) fn sort(mut node: LogicalPlan, scope: &Scope) -> Transformed<LogicalPlan> {
     let has_changed = match &mut node {
         LogicalPlan::Sort(sort) => key_each(sort_keys(&mut sort.expr), sort.input.schema(), scope),
@@ -48,8 +48,8 @@ pub(super) fn sort(mut node: LogicalPlan, scope: &Scope) -> Transformed<LogicalP
     Transformed::new_transformed(node, has_changed)
 }
 
-/// Makes the outermost operation of an expression order such extremes by their keys, so that `max(x) >= x` holds.
-/// Returns true if anything changed.
+/// Makes the outermost operation of an expression order extremes by their keys, so that `max(x) >= x` holds. Returns
+/// true if anything changed.
 pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result<bool> {
     Ok(match expr {
         Expr::BinaryExpr(BinaryExpr { op, .. }) if !is_ordering(*op) => false,
@@ -107,7 +107,7 @@ fn key_each<'e>(values: impl Iterator<Item = &'e mut Expr>, schema: &DFSchema, s
     has_changed
 }
 
-/// Replaces all of `values` with their keys, if all are texts and one is an extreme. Returns true if so.
+/// Replaces all of `values` with their keys, if all are texts and at least one is an extreme. Returns true if so.
 fn key_all(values: Vec<&mut Expr>, schema: &DFSchema, scope: &Scope) -> bool {
     let is_null = |value: &Expr| value.as_literal().is_some_and(|constant| constant.is_null());
     let needs_keys = values.iter().all(|value| is_text(value, schema) || is_null(value))

@@ -1,5 +1,5 @@
-//! Rules for integer arithmetic. Operators and `sum` fail on overflow, where DataFusion's would wrap around. The
-//! difference of two unsigned integers may be negative.
+//! Rules for integer arithmetic. Operators and `sum` fail on overflow, where DataFusion's would wrap around.
+//! Subtracting unsigned integers gives a signed result, so that it can be negative.
 use super::{argument_of, replace_calls};
 use crate::functions::short_circuit::sealed::Seal;
 use arrow::datatypes::DataType;
@@ -41,8 +41,8 @@ pub(super) fn check_overflow(expr: Expr, schema: &DFSchema) -> Result<Transforme
 
 /// Adds up 64-bit integers as decimals, and casts the sums back, which fails on overflow.
 ///
-/// This rewrite must run after those in `plan::workarounds`. They wrap some numeric casts in function calls that the
-/// optimiser cannot see through. If they ran later, they would wrap the cast that is added here too.
+/// This rewrite must run after those in `plan::workarounds`, which wrap some numeric casts in function calls that the
+/// optimiser cannot see through. The cast that is added here must not be wrapped.
 pub(crate) fn widen_sums(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     replace_calls(node, widened, |mut sums| sums.remove(0))
 }

@@ -1,8 +1,9 @@
 //! Rules for ordering and multiplying intervals.
 //!
-//! Arrow compares intervals by months, then days, then the rest. The difference of two times has only the rest, so even
-//! a week's difference would be less than `interval '1 day'`. Here intervals are ordered by length, with a month
-//! counted as 30 days. Arrow also cannot multiply an interval by a number, so that is added too.
+//! An Arrow interval has three parts: months, days and nanoseconds. Arrow compares them in that order. The difference
+//! of two times has only nanoseconds, so even a week's difference would be less than `interval '1 day'`. Here intervals
+//! are ordered by length, with a month counted as 30 days. Arrow also cannot multiply an interval by a number, so that
+//! is added too.
 use crate::functions::simple;
 use crate::plan::operands;
 use crate::plan::refused;
@@ -35,8 +36,8 @@ pub(super) fn operation(mut expr: Expr, schema: &DFSchema) -> Result<Transformed
             let arguments = call.params.args.iter_mut().filter(|_| has_extreme);
             arguments.chain(call.params.order_by.iter_mut().map(|key| &mut key.expr)).collect()
         }
-        // These return an argument unchanged rather than in days, since `time_bucket` treats a month differently from
-        // 30 days.
+        // `greatest` and `least` get functions of their own, which return the chosen argument unchanged. Converting it
+        // to days would change its meaning: `time_bucket` treats a month differently from 30 days.
         Expr::ScalarFunction(call)
             if matches!(call.name(), "greatest" | "least") && call.args.iter().all(|it| is_interval(it, schema)) =>
         {

@@ -41,9 +41,9 @@ impl ExprPlanner for Arithmetic {
             Minus => integers::signed_difference(&raw.left, &raw.right, schema),
             _ => None,
         };
-        // A date plus an interval must keep its hours. In a long sum, the left operand has all earlier terms, and
-        // finding its type at each `+` would be slow. So first check that the right operand is a date, a time or an
-        // interval.
+        // A date plus an interval must keep the interval's hours. `keep_hours` needs the types of both operands. In a
+        // long sum, the left operand has all earlier terms, and finding its type at each `+` would be slow. So first
+        // check that the right operand is a date, a time or an interval.
         if matches!(raw.op, Plus | Minus) && raw.right.get_type(schema).is_ok_and(|kind| kind.is_temporal()) {
             times::keep_hours(&mut raw.left, &raw.right, schema);
             times::keep_hours(&mut raw.right, &raw.left, schema);
@@ -62,7 +62,8 @@ pub(crate) fn as_coerced(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
 /// # Errors
 /// If a comparison cannot mean what was intended, such as `severity > 'error'`.
 pub(crate) fn as_written(plan: LogicalPlan, outer: &Scope) -> Result<Transformed<LogicalPlan>> {
-    // The right side of a join may be lateral, and then refers to the left.
+    // Each input joins the scope before the next is rewritten, because the right side of a lateral join refers to the
+    // left.
     let mut scope = Scope::within(outer);
     let node = plan.rewrite_children(|input| {
         let input = as_written(input, &scope)?;

@@ -163,7 +163,8 @@ fn in_zone(value: Expr, kind: &DataType, local: &DataType) -> Expr {
     cast(cast(value, like_value(DataType::Timestamp(TimeUnit::Nanosecond, None))), like_value(local.clone()))
 }
 
-/// Completes a text such as `'2019-01-22 00:28+01'` that is converted to a time or a date without a format.
+/// Adds the missing seconds to a text such as `'2019-01-22 00:28+01'`, where `expr` converts that text to a time or a
+/// date without a format.
 pub(super) fn add_seconds(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     let Some(value) = read_as_time(&mut expr) else { return Transformed::no(expr) };
     let is_completed = matches!(&*value, Expr::ScalarFunction(call) if call.name() == seconds::NAME);
@@ -217,8 +218,9 @@ pub(super) fn read_days(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> bo
     is_needed
 }
 
-/// Returns a replacement for `extract` from a duration or an interval. DataFusion loses the fraction from 2.147 seconds
-/// on (datafusion#26676, datafusion#26686), and counts the days between two times among the hours.
+/// Returns a replacement for `extract` from a duration or an interval. DataFusion loses the fraction of a second for
+/// lengths of 2.147 seconds or more (datafusion#26676, datafusion#26686). It also includes the days in the hours: if
+/// two times are two days apart, the `hour` of their difference is 48.
 fn part_of_length(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
     let Expr::ScalarFunction(call) = expr else { return None };
     let ("date_part", [part, length]) = (call.name(), &call.args[..]) else { return None };

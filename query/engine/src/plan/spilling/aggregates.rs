@@ -69,8 +69,9 @@ impl Names {
 /// order in which rows arrive, or on an outer query.
 fn is_repeatable(node: &LogicalPlan, input: &LogicalPlan) -> bool {
     let varies = |node: &LogicalPlan| node.expressions().iter().any(Expr::is_volatile);
-    // The node's own subqueries may harmlessly refer to its rows, so subqueries are not searched.
+    // Subqueries are not searched for outer references. Theirs may point at this node's own rows, which is harmless.
     let is_correlated = node.has_node(|node| Ok(node.contains_outer_reference())).unwrap_or(true);
+    // True for a node whose output may depend on the order in which its rows arrive.
     let chooses = |node: &LogicalPlan| match node {
         LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::RecursiveQuery(_) => true,
         LogicalPlan::Distinct(distinct) => matches!(distinct, Distinct::On(_)),
@@ -84,8 +85,8 @@ fn is_repeatable(node: &LogicalPlan, input: &LogicalPlan) -> bool {
     !is_correlated && !any_node(node, varies) && input.is_ok_and(|input| !any_node(&input.data, chooses))
 }
 
-/// Removes the limits below `count(*)` and `EXISTS`, such as the ones in the rewrite of `NOT IN`. These limits do not
-/// harm repeatability, since it does not matter which rows they let through.
+/// Removes the limits directly below `count(*)` and `EXISTS`, so that [`is_repeatable`] overlooks them. It does not
+/// matter which rows such a limit lets through. For example, metlog's rewrite of `NOT IN` adds such limits.
 fn without_counted_limits(mut node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let skip_limit = |rows: &mut Arc<LogicalPlan>| {
         if let LogicalPlan::Limit(limit) = &**rows {
@@ -119,8 +120,8 @@ fn is_exact(function: &Expr, input: &DFSchema) -> bool {
     }
 }
 
-/// Returns a window's input, skipping the windows below whose columns this window does not use. A window keeps every
-/// row, so the rows are the same.
+/// Returns a window's input. If that is another window whose results this one does not use, skips it and returns its
+/// input. A window keeps every row, so the rows are the same.
 fn rows_of(window: &Window) -> &Arc<LogicalPlan> {
     let mut input = &window.input;
     while let LogicalPlan::Window(below) = &**input
@@ -159,8 +160,9 @@ impl Groups {
         let on = self.keys.iter().cloned().zip(keys.iter().cloned()).collect();
         let groups = Arc::new(self.plan.clone());
         let nulls = NullEquality::NullEqualsNull;
-        // Every row has a group, so an inner join would do. But the optimiser merges neighbouring inner joins, and the
-        // merged joins either all match null keys or all do not. A right join is not merged.
+        // Every row has a group, so an inner join would do. But the optimiser merges neighbouring inner joins, and
+        // gives them all one rule for null keys, which would be wrong for either this join or its neighbour. A right
+        // join is not merged.
         Join::try_new(groups, Arc::new(rows), on, None, JoinType::Right, JoinConstraint::On, nulls, false)
             .map(LogicalPlan::Join)
     }

@@ -1,12 +1,12 @@
-//! The plan for a query that has run out of memory. DataFusion spills sorts, groups and sort-merge joins, so this plan
-//! uses them in place of the faster operators that cannot spill:
+//! The plan with which a query restarts after it has run out of memory. DataFusion can spill sorts, `GROUP BY` and
+//! sort-merge joins to disk, so this plan uses them in place of the faster operators that cannot spill:
 //!
 //! | in place of | it uses |
 //! |---|---|
 //! | a hash join | a sort-merge join |
 //! | the heap of `ORDER BY … LIMIT` | a whole sort |
-//! | the sets of several distinct aggregates | [groups](aggregates) for each |
-//! | a window over whole partitions | [groups](aggregates), which are joined to the rows |
+//! | the sets of values of several distinct aggregates | [a `GROUP BY`](aggregates) for each |
+//! | a window over whole partitions | [a `GROUP BY`](aggregates), which is joined to the rows |
 mod aggregates;
 
 use crate::walk::{Walk, any_node};
@@ -45,8 +45,8 @@ pub(crate) fn has_sets(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| matches!(node, LogicalPlan::Aggregate(aggregate) if has_distinct(&aggregate.aggr_expr)))
 }
 
-/// True if one side of a union may return rows before the other side runs out of memory. By then, the query could no
-/// longer switch to the plan that spills.
+/// True if one side of a union may return rows before the other side runs out of memory. A query that has returned rows
+/// can no longer restart with the plan that spills.
 pub(crate) fn may_fail_late(plan: &LogicalPlan) -> bool {
     let has_window = || any_node(plan, |node| matches!(node, LogicalPlan::Window(_)));
     any_node(plan, |node| matches!(node, LogicalPlan::Union(_))) && (has_join(plan) || has_sets(plan) || has_window())

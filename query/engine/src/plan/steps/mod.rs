@@ -12,12 +12,13 @@
 //! 2. [`extract`] replaces the copies with scans of a [`Step`].
 //! 3. The plans that scan the step, its *readers*, are optimised. That shows which columns and rows they need, and
 //!    [`Step::plan_for`] narrows the step's own plan to these.
-//! 4. [`Step::set_rows`] takes the physical form of that plan, before the readers' physical plans are made.
+//! 4. The narrowed plan is turned into a physical plan and passed to [`Step::set_rows`]. Only then can the readers'
+//!    physical plans be made.
 //!
 //! Sharing can make a query fail. Say one use reads `sum(cast(v as int))` for the group `a`, and another reads only
 //! `count(*)` for the group `b`. The shared step computes both aggregates for both groups, so a bad `v` in `b` fails
 //! the cast although no use reads that sum. The query is then tried again with [`Sharing::UnlessAggregated`], which
-//! gives each use its own copy of such a step.
+//! gives each use its own copy of a step like this one.
 mod rows;
 mod table;
 
@@ -49,11 +50,13 @@ const STEADY: [&str; 10] =
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sharing {
     All,
-    /// A step whose copies could differ only in their aggregates, as by rounding, is copied to each use.
+    /// Only the steps whose copies could pick different rows, for example through a limit. The other steps are copied
+    /// to each use. Their copies have the same rows, but a computed value may differ, such as the rounding of a sum.
     UnlessAggregated,
 }
 
-/// Marks each step that is used more than once, if its copies could differ or its name is in `materialized`.
+/// Marks each step that is used more than once, if its copies could differ or its name is in `materialized`, the list
+/// of the steps that the SQL declares `AS MATERIALIZED`.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
@@ -76,8 +79,9 @@ pub(crate) fn mark(plan: LogicalPlan, materialized: &[String]) -> Result<Logical
     Ok(marked?.data)
 }
 
-/// Marks the part of a step that is shared. Final projections and filters that can fail stay outside the mark, so that
-/// each use evaluates them only for the rows that the use keeps.
+/// Marks the shared part of a step by wrapping it in the alias `name`. If the step ends with a projection or filter
+/// that can fail, such as a cast, that end is not shared. Each use then evaluates it only for the rows that the use
+/// keeps.
 fn with_mark(step: LogicalPlan, name: &TableReference) -> Result<LogicalPlan> {
     if ends_with_fallible(&step) {
         return Ok(step.rewrite_children(|input| with_mark(input, name).map(Transformed::yes))?.data);
@@ -91,7 +95,8 @@ fn with_mark(step: LogicalPlan, name: &TableReference) -> Result<LogicalPlan> {
     Ok(LogicalPlan::Projection(Projection::try_new(restored, Arc::new(shared))?))
 }
 
-/// True if a step ends with projections or filters of which one can fail, and which give the same rows at each use.
+/// True if one of the projections and filters at the end of a step can fail. That node and those above it must also be
+/// safe to copy to each use: they may have no subquery, and no volatile call such as `random()`.
 fn ends_with_fallible(step: &LogicalPlan) -> bool {
     let (LogicalPlan::Projection(Projection { input, .. }) | LogicalPlan::Filter(Filter { input, .. })) = step else {
         return false;
@@ -149,8 +154,9 @@ struct Uses<'n> {
 }
 
 impl Uses<'_> {
-    /// Records the steps in `plan` that need sharing. `is_repeated` is true within a recursion, where each round counts
-    /// as a use. The limit on plan depth bounds this function's recursion.
+    /// Records the steps in `plan` that need sharing. `is_repeated` is true within the repeated part of a
+    /// `WITH RECURSIVE`, where each round counts as a use. This function calls itself, but no deeper than the limit on
+    /// plan depth.
     fn visit(&mut self, plan: &LogicalPlan, is_repeated: bool) -> Result<TreeNodeRecursion> {
         plan.walk_with_subqueries(|node| {
             match node {
@@ -176,8 +182,8 @@ impl Uses<'_> {
         })
     }
 
-    /// True if a step should and can be computed once. A step that reads an outer query, or a recursion's working
-    /// table, cannot run by itself.
+    /// True if a step should and can be computed once. A step cannot run by itself if it reads the columns of an outer
+    /// query, or the previous round of an enclosing `WITH RECURSIVE`.
     fn needs_sharing(&self, step: &SubqueryAlias) -> bool {
         let is_wanted = self.materialized.iter().any(|name| name == step.alias.table());
         let is_lateral = matches!(*step.input, LogicalPlan::Subquery(_));

@@ -38,7 +38,7 @@ const CONSUMER: &str = "WITH step";
 /// The memory overhead of a batch that is kept in memory, counted once for the batch and once for each column.
 const PART_BYTES: usize = 512;
 
-/// Joins are ordered as if a step of unknown size had this many rows.
+/// The number of rows that is assumed for a step of unknown size, when DataFusion chooses the sides of a join.
 const USUAL_ROWS: usize = 1_000;
 
 /// A stretch of a step's rows.
@@ -155,14 +155,15 @@ async fn produce(
 pub(crate) struct StepExec {
     name: String,
     rows: Arc<Rows>,
-    /// True for the one use that stands for the step's own plan, in `EXPLAIN` and in statistics.
+    /// True for the step's first use. Only that use shows the step's own plan in `EXPLAIN` and in statistics, so that
+    /// the plan is not counted twice.
     is_first: bool,
     properties: Arc<PlanProperties>,
 }
 
 impl StepExec {
-    /// Creates a reader with the columns in `schema`. A column that the step's plan lacks is filled with each row's
-    /// position, by which a reader can sort to keep the step's order.
+    /// Creates a reader with the columns in `schema`. `schema` may have one column that the step's plan lacks. That
+    /// column is filled with each row's position, so that the reader can sort by it and keep the step's order.
     pub(super) fn new(name: &str, rows: Arc<Rows>, schema: SchemaRef) -> StepExec {
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(schema),

@@ -66,8 +66,9 @@ impl Step {
         let mut rows = Arc::new(self.plan.clone());
         let conditions: Option<Vec<Expr>> = scans.iter().map(|scan| conjunction(scan.filters.clone())).collect();
         if let Some(is_wanted) = conditions.and_then(disjunction) {
-            // The optimiser cannot push a condition below an aggregate if the condition mentions one of its results. So
-            // add the part that concerns only the grouping keys as a separate condition, which can be pushed.
+            // The optimiser cannot push a condition below an aggregate if the condition mentions a result of that
+            // aggregate. So add the part that concerns only the grouping keys as a separate condition, which can be
+            // pushed.
             let is_wanted = match on_scanned_columns(&is_wanted, &self.plan) {
                 Some(on_keys) if on_keys != is_wanted => on_keys.and(is_wanted),
                 _ => is_wanted,
@@ -94,7 +95,7 @@ impl Step {
         Ok(scans)
     }
 
-    /// Sets the plan that produces the step's rows: the physical form of what [`Step::plan_for`] returned.
+    /// Sets the physical plan that produces the step's rows. It must be made from the result of [`Step::plan_for`].
     pub(crate) fn set_rows(&self, plan: Arc<dyn ExecutionPlan>) {
         _ = self.rows.set(Arc::new(Rows::new(plan)));
     }

@@ -17,7 +17,8 @@ const IGNORING_DISTINCT: [&str; 6] = ["approx_percentile_cont", "corr", "covar",
 const ORDERED: [&str; 5] = ["array_agg", "first_value", "last_value", "nth_value", "string_agg"];
 
 pub(super) fn correct_aggregate(call: &mut AggregateFunction, schema: &DFSchema) {
-    // Other functions would mistake the sort keys for further arguments (datafusion#24997, datafusion#25402).
+    // Drop an `ORDER BY` that cannot affect the result. The function would mistake the sort keys for further arguments
+    // (datafusion#24997, datafusion#25402).
     if !ORDERED.contains(&call.func.name()) && !call.func.supports_within_group_clause() {
         call.params.order_by.clear();
     }
@@ -33,8 +34,9 @@ pub(super) fn correct_aggregate(call: &mut AggregateFunction, schema: &DFSchema)
     groups::correct(&mut call.func, &call.params.args, call.params.distinct, schema);
 }
 
-/// Corrects a window's `RANGE` frame before type coercion, and returns true if anything changed. DataFusion ignores the
-/// offsets if the key is text such as `dt`, and reads a plain number as months.
+/// Corrects a window's `RANGE` frame before type coercion, and returns true if anything changed. An *offset* is the `3`
+/// in `3 PRECEDING`. DataFusion ignores offsets if the sort key is text. If the key is a date or a time, it reads an
+/// offset without a unit as months.
 pub(super) fn correct_range(call: &mut WindowFunction, schema: &DFSchema) -> Result<bool> {
     let frame = &mut call.params.window_frame;
     let key = call.params.order_by.first().and_then(|key| key.expr.get_type(schema).ok());
@@ -66,7 +68,8 @@ pub(super) fn correct_range(call: &mut WindowFunction, schema: &DFSchema) -> Res
     Ok(has_changed)
 }
 
-/// Refuses a `DISTINCT` that the optimiser has not turned into groups, if the function would ignore the keyword.
+/// Refuses `DISTINCT` in the functions that would ignore it. This runs after the optimiser, which can often replace the
+/// keyword with an inner `GROUP BY`.
 pub(super) fn check_distinct(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
     let check = |expr: &Expr| {
         let name = match expr {
@@ -88,7 +91,8 @@ pub(super) fn check(expr: &Expr) -> Result<()> {
     let is_single_step = |offset: &Expr| matches!(offset.as_literal(), Some(Int64(Some(-1..=1))));
     let is_too_far = |end: &WindowFrameBound| matches!(end, Following(UInt64(Some(rows))) if *rows >= 1 << 63);
     let (what, instead) = match expr {
-        // Looking ahead by more than one value stops at a gap of nulls, and DataFusion may turn `lag` into `lead`.
+        // With an offset above 1, DataFusion's `lead` wrongly stops looking at a run of nulls. `lag` is refused too,
+        // because DataFusion may reverse the order and compute it as `lead`.
         Expr::WindowFunction(call)
             if matches!(call.fun.name(), "lag" | "lead")
                 && call.params.null_treatment == Some(NullTreatment::IgnoreNulls)
@@ -100,13 +104,14 @@ pub(super) fn check(expr: &Expr) -> Result<()> {
         Expr::WindowFunction(call) if is_too_far(&call.params.window_frame.end_bound) => {
             ("so long a frame", "end it with UNBOUNDED FOLLOWING")
         }
-        // DataFusion would look for the group in the first match (datafusion#24991).
+        // DataFusion would look for the capture group in the first match, whichever match is asked for
+        // (datafusion#24991).
         Expr::ScalarFunction(call)
             if call.name() == "regexp_instr" && call.args.len() > 5 && !is_one(&call.args[3]) =>
         {
             ("regexp_instr for a group of a later match", "start the search at that match")
         }
-        // A frame of nulls would give 0 (datafusion#26485).
+        // A frame with only nulls would give 0 instead of null (datafusion#26485).
         Expr::WindowFunction(call) if call.fun.name() == "bit_xor" && !call.params.window_frame.is_ever_expanding() => {
             ("bit_xor over a sliding frame", "begin the frame with UNBOUNDED PRECEDING")
         }

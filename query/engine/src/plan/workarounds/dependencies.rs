@@ -3,8 +3,8 @@
 //!
 //! For example, in `select host, count(*) as n … group by host`, each `host` has one row, and so determines `n`.
 //! DataFusion wrongly keeps that belief after a join and another `GROUP BY`, after `unnest` (datafusion#25892), and for
-//! a cast of a key. The optimiser then adds keys to `GROUP BY`, and drops keys, joins and `DISTINCT`. No stored table
-//! declares keys, so hiding the dependencies loses little.
+//! a cast of a key. Relying on the false belief, it then adds keys to `GROUP BY`, or drops keys, joins and `DISTINCT`,
+//! which changes the result. No stored table declares keys, so hiding the dependencies loses little.
 use super::any_node;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::Transformed;
@@ -56,10 +56,11 @@ pub(super) fn hide_from(plan: LogicalPlan, is_chosen: fn(&LogicalPlan) -> bool) 
     Ok(plan.rewrite_up_with_subqueries(hide_inputs)?.data)
 }
 
-/// True if a plan that was made without hiding the dependencies has not relied on any that may be false.
+/// Checks a plan that was made without hiding the dependencies. True if the plan has relied on no dependency that may
+/// be false.
 ///
-/// Aggregates and windows rely on them. They may be false for a grouping key that is a cast or a grouping set, and once
-/// they have passed through another aggregate or an `unnest`.
+/// Aggregates and windows rely on dependencies. A dependency may be false if a grouping key is a cast or a grouping
+/// set, or if the dependency has passed through another aggregate or an `unnest`.
 pub(super) fn are_sound(plan: &LogicalPlan) -> bool {
     let distorts =
         |node: &LogicalPlan| matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Unnest(_)) && sees_any(node);

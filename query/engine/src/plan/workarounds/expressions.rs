@@ -31,20 +31,20 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let is_float = |expr: &Expr| expr.get_type(schema).is_ok_and(|kind| kind.is_floating());
     calls::check(&expr)?;
     let corrected = match expr {
-        // `BETWEEN` and a compared `floor` would each become two comparisons, which draw different random numbers
-        // (datafusion#26995).
+        // `x BETWEEN a AND b` and `floor(x) = a` would each become two comparisons of `x`. If `x` is random, the two
+        // would draw different numbers (datafusion#26995).
         Expr::Between(ref test) if test.expr.is_volatile() => seal(Seal::Operation, expr)?,
         Expr::ScalarFunction(ref call) if call.name() == "floor" && expr.is_volatile() => seal(Seal::Hidden, expr)?,
-        // `x % 1` would become 0 (datafusion#25961).
+        // `x % 1` would become 0, even for a decimal with a fraction (datafusion#25961).
         Expr::BinaryExpr(BinaryExpr { op: Operator::Modulo, ref left, .. }) if left.get_type(schema)?.is_decimal() => {
             seal(Seal::Operation, expr)?
         }
         Expr::SimilarTo(like) => similar::to_regex_match(like, schema)?,
         // `x ^ x` would become 0, even if `x` is null.
         Expr::BinaryExpr(BinaryExpr { op: Operator::BitwiseXor, .. }) => seal(Seal::Operation, expr)?,
-        // DataFusion rewrites some literal patterns wrongly. Patterns that are written as literals are protected
-        // elsewhere, by `regex::kept`. But a pattern such as `'a' || 'b'` becomes a literal only during simplification,
-        // so the match needs a seal instead.
+        // DataFusion rewrites some literal regular expressions wrongly. Those that are written as literals are
+        // protected elsewhere, by `regex::kept`. But a pattern such as `'a' || 'b'` becomes a literal only during
+        // simplification, so this match needs a seal instead.
         Expr::BinaryExpr(ref binary) if is_regex(binary.op) && is_computed_constant(&binary.right) => {
             seal(Seal::Operation, expr)?
         }
@@ -58,13 +58,14 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         Expr::InList(ref test) if test.list.iter().any(|item| item.any_column_refs() || has_null(item)) => {
             seal(Seal::Hidden, expr)?
         }
-        // `IN` lists compare bits, but -0 must equal 0, so list both.
+        // `IN` compares floating-point numbers by their bits, but -0 must equal 0, so list both.
         Expr::InList(mut test) if is_float(&test.expr) && test.list.iter().any(is_zero) => {
             let kind = test.expr.get_type(schema)?;
             test.list.extend([lit(0.0_f64).cast_to(&kind, schema)?, lit(-0.0_f64).cast_to(&kind, schema)?]);
             Expr::InList(test)
         }
-        // The call would become `IN`, which is null rather than false if the list has a null and not the value.
+        // The call would become `IN`. If the list has a null but not the value, `array_has` is false, whereas `IN` is
+        // null.
         Expr::ScalarFunction(ref call) if call.name() == "array_has" && call.args.first().is_some_and(has_null) => {
             seal(Seal::Operation, expr)?
         }
@@ -156,8 +157,9 @@ fn compared(condition: &Expr) -> Option<&Expr> {
 ///
 /// - A cast that changes values, such as from a double to an integer. DataFusion would drop the cast from a comparison
 ///   with a literal.
-/// - A cast that changes the order of values, such as from a timestamp to a time of day. To skip an object, DataFusion
-///   casts only the object's smallest and largest value, and takes the results for the new bounds.
+/// - A cast that changes the order of values, such as from a timestamp to a time of day. To decide whether it can skip
+///   a stored object, DataFusion casts only the object's smallest and largest value. It takes the results for the
+///   bounds of all cast values, which is wrong if the order changes.
 fn is_lossy_cast(expr: &Expr, schema: &DFSchema) -> bool {
     let (operand, to) = match expr {
         Expr::Cast(cast) => (&cast.expr, cast.field.data_type()),
@@ -174,8 +176,8 @@ fn is_lossy_cast(expr: &Expr, schema: &DFSchema) -> bool {
     }
 }
 
-/// Wraps each fallible argument in `CASE WHEN filter`. Aggregates and windows would otherwise compute the argument even
-/// for the rows that `FILTER` excludes.
+/// Wraps each argument that can fail in `CASE WHEN filter`. Aggregates and windows would otherwise compute the argument
+/// even for the rows that `FILTER` excludes.
 fn guard_by_filter<'e>(
     arguments: impl Iterator<Item = &'e mut Expr>,
     filter: &mut Option<Box<Expr>>,
@@ -195,7 +197,7 @@ fn guard_by_filter<'e>(
 /// # Errors
 /// Only if DataFusion cannot determine a type, which would be a defect.
 pub(crate) fn condition(condition: Expr, schema: &DFSchema) -> Result<Expr> {
-    // DataFusion merges filters on one column as if the literal were always on the right.
+    // DataFusion merges filters on one column as if the literal were always on the right, so put it there.
     let condition = match condition {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_literal(&left) && right.try_as_col().is_some() => {
             match op.swap() {

@@ -34,8 +34,9 @@ pub(super) fn correct(function: &mut Arc<AggregateUDF>, arguments: &[Expr], is_d
     }
 }
 
-/// Wraps the function of a sliding window without `DISTINCT`, so that a [`Frame`] computes the result if it can.
-/// DataFusion's own code subtracts the rows that leave the frame, which loses precision.
+/// Wraps the function of a sliding window without `DISTINCT`, so that metlog's accumulator [`Frame`] computes the
+/// result if it supports the function. DataFusion's accumulator subtracts the rows that leave the frame, which loses
+/// precision.
 pub(super) fn correct_sliding(function: &mut Arc<AggregateUDF>, arguments: &[Expr], schema: &DFSchema) {
     let is_double = |argument: &Expr| matches!(argument.get_type(schema), Ok(DataType::Float64));
     if Frame::from_function(function.name()).is_some() && arguments.iter().all(is_double) {
@@ -53,8 +54,8 @@ pub(crate) fn drop_shortcuts(function: &mut Arc<AggregateUDF>) {
     *function = Arc::new(AggregateUDF::new_from_impl(SoundGroups(Arc::clone(function))));
 }
 
-/// An aggregate function without its faulty fast paths. The wrapper also does not declare itself a `min` or `max`,
-/// which turns off a shortcut for `LIMIT` that mishandles NaN too.
+/// An aggregate function without its faulty fast paths. The wrapper also does not tell DataFusion that it is a `min` or
+/// `max`. That turns off DataFusion's shortcut for `ORDER BY max(x) LIMIT n`, which mishandles NaN too.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct SoundGroups(Arc<AggregateUDF>);
 

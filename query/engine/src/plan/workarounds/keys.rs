@@ -53,9 +53,10 @@ fn qualify(key: &mut Expr, input: &LogicalPlan) {
 /// Seals a sort key such as `length(payload) > 5`, and returns true if the key was sealed. [Sealing](Seal) disguises
 /// the key as one function call, whose parts DataFusion cannot see.
 ///
-/// To check that rows are sorted by a key, DataFusion computes the range of values of each part of the key. The range
-/// of a call, a `CASE`, a `TRY_CAST` or most operators has no type, so a comparison such as `> 5` fails on it.
-/// DataFusion then concludes that the rows it has just sorted are not in order, and rejects the plan.
+/// To check that rows are sorted by a key, DataFusion computes the range of values of each part of the key. For a call,
+/// a `CASE`, a `TRY_CAST` and most operators, it gets a range without a type. Computing the range of a comparison with
+/// such a part, as in `length(payload) > 5`, then fails. DataFusion then concludes that the rows it has just sorted are
+/// not in order, and rejects the plan.
 fn seal_sort_key(key: &mut Expr, schema: &DFSchema, props: &ExecutionProps) -> bool {
     use Operator::{And, Gt, GtEq, Lt, LtEq, Minus, Or, Plus};
     let has_range = |part: &Expr| match part {

@@ -4,9 +4,9 @@
 //! implicit casts. A *dynamic filter* is a condition that a sort, a join or an aggregate passes to a scan, and tightens
 //! while the query runs.
 //!
-//! `tests/upstream.txt` has cases for each workaround, with references to DataFusion's bug reports. A case fails once
-//! DataFusion alone gets it right. The workaround can then be removed, if the cases of `tests/corrections.txt` still
-//! pass.
+//! `tests/upstream.txt` has test cases for each workaround, with references to DataFusion's bug reports. Each case
+//! asserts that the bug is still there, so it fails once DataFusion has fixed the bug. The workaround can then be
+//! removed, provided that the cases in `tests/corrections.txt` still pass without it.
 mod calls;
 pub(crate) mod dependencies;
 mod expressions;
@@ -79,10 +79,12 @@ pub(crate) fn as_coerced(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
 
 /// Turns off the logical optimisation that is wrong for this plan.
 pub(crate) fn before_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) {
-    // Pushing `fields['key']` down loses a computed column that has the name of an input column (datafusion#25445).
+    // DataFusion moves map lookups such as `fields['key']` down towards the scan. That loses a computed column that has
+    // the name of an input column (datafusion#25445).
     options.optimizer.enable_leaf_expression_pushdown = !any_node(plan, |node| {
         let LogicalPlan::Projection(projection) = node else { return false };
-        // The pushdown also recomputes `random()` for each use of that column (datafusion#24720).
+        // If a column is computed by `random()`, the same optimisation also recomputes it for each use
+        // (datafusion#24720).
         if projection.expr.iter().any(Expr::is_volatile) {
             return true;
         }
@@ -95,11 +97,12 @@ pub(crate) fn before_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions)
 }
 
 /// Turns off the features that make DataFusion reject some valid plans. Such plans cannot be recognised in advance, so
-/// this applies only to a second attempt.
+/// this is called only after planning has failed, before it is tried again.
 pub(crate) fn after_failed_planning(options: &mut ConfigOptions) {
     // Pushing `fields['key']` through joins and aliases can lose the column, or give it two names.
     options.optimizer.enable_leaf_expression_pushdown = false;
-    // The physical plan cannot always tell that a value is never null, such as the count of a correlated subquery.
+    // This check wants the logical and physical plans to agree on which columns can be null. But the physical plan
+    // cannot always tell that a value is never null, for example the count of a correlated subquery.
     options.execution.skip_physical_aggregate_schema_check = true;
     // A union that keeps its inputs' partitioning fails if a later rule repartitions one input.
     options.optimizer.prefer_existing_union = true;
@@ -111,7 +114,7 @@ pub(crate) fn after_failed_planning(options: &mut ConfigOptions) {
 /// [`crate::ErrorKind::Sql`], with what to write instead.
 pub(crate) fn check_optimized(plan: &LogicalPlan, written: &LogicalPlan) -> Result<()> {
     plan.walk_with_subqueries(calls::check_distinct)?;
-    // DataFusion mistakes a recursive step for a plain union if the step reads itself only in a subquery.
+    // DataFusion mistakes a `WITH RECURSIVE` query for a plain union if the query reads itself only in a subquery.
     if lacks_its_recursion(plan) {
         return Err(refused("a recursive step that reads itself in a subquery", "join it after FROM").into());
     }
@@ -142,14 +145,15 @@ pub(crate) fn after_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) 
         let LogicalPlan::Aggregate(aggregate) = node else { return false };
         aggregate.group_expr.len() == 1 && aggregate.schema.field(0).data_type().is_floating()
     });
-    // The dynamic filters from one round of a recursion would also filter the next (datafusion#26056,
+    // The dynamic filters from one round of a `WITH RECURSIVE` query would also filter the next (datafusion#26056,
     // datafusion#26670).
     if any_node(plan, |node| matches!(node, LogicalPlan::RecursiveQuery(_))) {
         options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
         options.optimizer.enable_topk_dynamic_filter_pushdown = false;
         options.optimizer.enable_join_dynamic_filter_pushdown = false;
     }
-    // A limit makes the groups of `DISTINCT` forget the order that a window has given them (datafusion#25349).
+    // When DataFusion pushes a limit into the aggregate of a `DISTINCT`, that aggregate forgets that a window below has
+    // sorted its rows (datafusion#25349).
     options.optimizer.enable_distinct_aggregation_soft_limit =
         !any_node(plan, |it| matches!(it, LogicalPlan::Window(_)));
     // A limit below a window cuts off the rows that a negative `lag` or `IGNORE NULLS` looks ahead to

@@ -1,8 +1,10 @@
 //! Works around two cases in which DataFusion picks the wrong one of two columns with the same name, because it chooses
 //! by the names of their tables.
 //!
-//! - In `HAVING` and `QUALIFY`, an alias hides an input that has no table, even in `sum(n) AS n … HAVING sum(n) > 1`.
-//! - `*` takes the key of `LEFT JOIN … USING` from the table that comes first in the alphabet, where it may be null.
+//! - In `HAVING` and `QUALIFY`, an alias hides an input column that has no table name, such as one from a subquery
+//!   without an alias. That happens even in `sum(n) AS n … HAVING sum(n) > 1`.
+//! - `*` takes the key of `LEFT JOIN … USING` from the table that comes first in the alphabet. If that is the right
+//!   table, the key is null in rows without a match.
 //!
 //! The remedy is to give such columns another table name, or *qualifier*. A table's columns are known only once the
 //! table is planned, so this takes two steps. [`mark`] wraps the table in an alias, the *mark*, that lists the columns.
@@ -87,8 +89,9 @@ impl Marker<'_> {
         }
     }
 
-    /// Marks the right side of a left join with `USING` or `NATURAL`. The mark becomes the schema of that side's keys,
-    /// which makes them sort after the keys of all earlier tables.
+    /// Marks the right side of a left join with `USING` or `NATURAL`. The mark becomes the schema name in the qualifier
+    /// of that side's keys, as in `"using 0001".a.id`. That makes these qualifiers sort after those of all earlier
+    /// tables.
     fn mark_join(&mut self, join: &mut Join) {
         let (JoinOperator::Left(constraint) | JoinOperator::LeftOuter(constraint)) = &join.join_operator else {
             return;

@@ -43,9 +43,10 @@ pub(crate) async fn plan(state: &SessionState, mut statement: Statement, sql: &s
             Fault::UngroupedSortKey if !form.names_sort_keys => form.names_sort_keys = true,
             Fault::Collision | Fault::LostSortKey if !form.separates_aliases => form.separates_aliases = true,
             Fault::Ungrouped | Fault::UngroupedSortKey => {
-                // A column need not be in `GROUP BY` if it comes from a grouped subquery whose keys all are, since the
-                // keys determine the column. DataFusion knows that from its functional dependencies, which are normally
-                // hidden because they can be wrong. So plan again with them, and accept the plan only if it is safe.
+                // Say a column comes from a grouped subquery, and all keys of that subquery are in this `GROUP BY`. The
+                // keys then determine the column, so it need not be listed. DataFusion knows that from its functional
+                // dependencies, which metlog normally hides because they can be wrong. So plan again without hiding
+                // them, and accept the plan only if it relies on none that may be wrong.
                 let with_keys = SessionStateBuilder::new_from_existing(state.clone());
                 let with_keys = with_keys.with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(Requalify)]);
                 let with_keys = Box::new(with_keys.build());
@@ -91,9 +92,9 @@ fn cannot_sort(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::Sort(_)) && any_expression(node, needs_select)
 }
 
-/// True for a sort by an aliased column whose input has the name of another selected column. The user may have meant
-/// that other column. For example, DataFusion plans `SELECT x::date AS day, max(x) AS x … ORDER BY x` as a sort by
-/// `day`.
+/// True if a sort may use the wrong column. That is so if the sort key is an alias for an input column, and another
+/// selected column has the name of that input. The user may have meant that other column. For example, DataFusion plans
+/// `SELECT x::date AS day, max(x) AS x … ORDER BY x` as a sort by `day`.
 fn may_mistake_alias(node: &LogicalPlan) -> bool {
     let LogicalPlan::Sort(sort) = node else { return false };
     let selected = match sort.input.as_ref() {

@@ -14,8 +14,8 @@ type Rule = Arc<dyn OptimizerRule + Send + Sync>;
 enum Restraint {
     /// The rule is skipped for the plans that match.
     Skips(fn(&LogicalPlan) -> bool),
-    /// The rule is not told which columns are unique keys in the inputs of the nodes that match. DataFusion's beliefs
-    /// about that can be wrong: see [`dependencies`].
+    /// For the nodes that match, the rule is not told which input columns are unique keys. DataFusion's beliefs about
+    /// unique keys can be wrong: see [`dependencies`].
     SeesNoKeys(fn(&LogicalPlan) -> bool),
 }
 
@@ -27,7 +27,8 @@ pub(crate) fn restrained(rule: Rule) -> Vec<Rule> {
         "optimize_projections" => SeesNoKeys(|node| matches!(node, LogicalPlan::Aggregate(_))),
         "replace_distinct_aggregate" => SeesNoKeys(|node| matches!(node, LogicalPlan::Distinct(_))),
         "eliminate_duplicated_expr" => SeesNoKeys(|node| matches!(node, LogicalPlan::Sort(_))),
-        // A join treats nulls the same way in all its keys. These two rules would mix `=` with `IS NOT DISTINCT FROM`.
+        // A join has one setting for whether nulls match, which holds for all its keys. These two rules would put `=`
+        // keys and `IS NOT DISTINCT FROM` keys into the same join.
         "extract_equijoin_predicate" => Skips(|node| null_safe_join(node).is_some()),
         "eliminate_cross_join" => {
             Skips(|plan| any_node(plan, |node| null_safe_join(node).is_some_and(|it| it.join_type == JoinType::Inner)))

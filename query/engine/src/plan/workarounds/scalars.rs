@@ -1,4 +1,5 @@
-//! Replaces the scalar function calls for which DataFusion would lose digits, a part of a time, or a group of a match.
+//! Replaces the scalar function calls for which DataFusion would lose digits, a part of a time, or a capture group of a
+//! regular expression.
 use super::refused;
 use crate::functions::{match_all_groups, simple};
 use crate::plan::operands::text;
@@ -14,7 +15,8 @@ use std::sync::Arc;
 /// Below this many seconds, a double is precise to the nanosecond.
 const PRECISE_SECONDS_MAX: f64 = 1e6;
 
-/// Returns a replacement of the same type for a call before type coercion, or `None` if the call needs none.
+/// Returns an expression of the same type that replaces a call, or `None` if the call can stay. Runs before type
+/// coercion.
 pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     let Expr::ScalarFunction(call) = expr else { return Ok(None) };
     let replacement = match (call.name(), &call.args[..]) {
@@ -45,8 +47,9 @@ pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>
     Ok(replacement.and_then(|value| Some(cast(value, expr.get_type(schema).ok()?))))
 }
 
-/// Returns an exact logarithm for the constant bases 2 and 10. DataFusion's `log2` and `log10` are avoided, since they
-/// fail when asked for the order of an unbounded input.
+/// Returns an exact logarithm for the constant bases 2 and 10. DataFusion's `log2` and `log10` are avoided. The planner
+/// may ask a function whether it keeps the order of its input, and these two fail at that if the input's range is
+/// unknown.
 fn logarithm(base: &Expr, value: &Expr) -> Option<Expr> {
     let takes = vec![DataType::Float64];
     let function = match base.as_literal()?.cast_to(&DataType::Float64).ok()? {
@@ -92,7 +95,8 @@ fn rounded_nanos(seconds: f64) -> i64 {
 /// `None` if the arguments can stay.
 fn with_whole_time(mut value: Expr, formats: &[Expr]) -> Result<Option<Vec<Expr>>> {
     let Some(written) = formats.iter().map(text).collect::<Option<Vec<&str>>>() else { return Ok(None) };
-    // DataFusion reads an incomplete time of day as midnight.
+    // DataFusion reads an incomplete time of day as midnight. So a 12-hour clock without AM or PM is refused. If a
+    // format has hours but no minutes, `00 ` is put before the text, and read as the minutes.
     if written.iter().any(|format| has_specifier(format, &['I', 'l']) && !has_specifier(format, &['p', 'P'])) {
         return Err(refused("a format with a 12-hour clock but no %p", "add %p for AM or PM, or use %H").into());
     }

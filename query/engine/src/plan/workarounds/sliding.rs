@@ -13,7 +13,8 @@ use datafusion::logical_expr::Accumulator;
 /// Computes a function's result from the moments of at least one row.
 type Formula = fn(Moments) -> Option<f64>;
 
-/// The statistical moments of some rows. `y` is a function's first argument, and `x` is its last.
+/// The *moments* of some rows: their count, sum, means and sums of squared deviations, from which each function's
+/// result follows. `y` is a function's first argument, and `x` is its last.
 #[derive(Clone, Copy, Debug, Default)]
 struct Moments {
     count: f64,
@@ -59,8 +60,9 @@ fn ratio(dividend: f64, divisor: f64) -> Option<f64> {
     (divisor != 0.0).then_some(dividend / divisor)
 }
 
-/// The rows of a frame, in a queue made of two stacks. New rows are pushed onto `newer`, and move to `older` all at
-/// once when that stack is empty. Each row is thus merged at most twice, however long the frame is.
+/// The rows of a frame, in a queue made of two stacks. New rows are pushed onto `newer`. When a row must leave and
+/// `older` is empty, all rows move to `older` at once. Each row is thus merged at most twice, however long the frame
+/// is.
 #[derive(Debug)]
 pub(super) struct Frame {
     formula: Formula,

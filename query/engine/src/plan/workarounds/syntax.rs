@@ -36,6 +36,7 @@ impl Visitor for Clauses<'_> {
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Refusal> {
         if let SetExpr::Select(select) = query.body.as_ref() {
+            // In `ORDER BY`, a name that is also a selected alias means that alias, not the key.
             let is_output = |key: &&ObjectName| {
                 select
                     .projection

@@ -1,12 +1,12 @@
 //! Answers counting queries for busy hours from stored counts, without reading the hours' objects.
 //!
-//! An hour is *busy* if it has many objects. The *catalog*, which is the warehouse's record of its objects, has the
-//! number of rows of such an hour. For counts by columns such as the logger, there are [*tallies*](tally): stored
-//! objects with the grouped counts of an hour's or a day's messages. An hour is *sealed* once the catalog names all its
-//! objects.
+//! An hour is *busy* if it has many objects. The *catalog*, which is the record of all stored objects, has the number
+//! of rows of such an hour and of each of its objects. For counts by columns such as the logger, there are
+//! [*tallies*](tally): stored objects with the grouped counts of an hour's or a day's messages. An hour is *sealed*
+//! once the catalog names all its objects.
 //!
-//! For example, a count from 10:30 to 13:00 takes the stored counts of hours 11 and 12, and reads only the objects of
-//! hour 10 for which no stored count fits.
+//! For example, a count from 10:30 to 13:00 takes the stored counts of hours 11 and 12. In hour 10, the objects that
+//! lie wholly before or after 10:30 need not be read either. Only those that span 10:30 are.
 //!
 //! **Invariant.** Each row of the query's time range is in exactly one of [`Counted::counts`] and [`Counted::rest`].
 //! The catalog gives counts only for a sealed hour whose recorded objects are exactly what a scan would read. So an
@@ -48,8 +48,8 @@ pub(crate) struct Wanted {
     pub(crate) table: Table,
     pub(crate) pruning: Pruning,
     pub(crate) times: Times,
-    /// Which tally to use: a tally is grouped by a fixed set of columns, and this set has every column that the query
-    /// groups or filters by. `None` if the query only distinguishes hours.
+    /// Which of the tallies' groupings to use. A grouping counts rows by a fixed set of columns, and this one has every
+    /// column that the query groups or filters by. `None` if the query only distinguishes hours.
     pub(crate) grouping: Option<Grouping>,
 }
 
@@ -69,7 +69,8 @@ impl Wanted {
     }
 
     /// Takes counts from tallies. A tally is used only if all its hours lie wholly within the time range, no tally
-    /// chosen before covers any of them, and the query has not found the tally unreadable.
+    /// chosen before covers any of them, and failed reads of precomputed objects have not made the query give the tally
+    /// up.
     fn find_in_tallies(&self, sources: &Arc<Sources>, busy: &BusyHours, grouping: Grouping) -> Option<Counted> {
         let mut counted = BTreeSet::new();
         let mut objects = Vec::new();
@@ -91,7 +92,8 @@ impl Wanted {
     }
 
     /// Takes counts from the catalog. An hour that lies within the time range is counted whole. In an hour that the
-    /// range covers only partly, an object is counted if all of the object's rows are inside the range, or all outside.
+    /// range covers only partly, each object is judged alone. An object wholly inside the range adds its row count, one
+    /// wholly outside adds 0, and any other is left to be read.
     async fn find_in_catalog(&self, sources: &Arc<Sources>, busy: &BusyHours) -> Result<Option<Counted>> {
         let Some((first, last)) = self.times.range() else { return Ok(None) };
         let (_, warehouse) = sources.get().await?;

@@ -1,4 +1,5 @@
-//! Scans messages that the engine's owner supplies, such as the lines of log files. Each scan reads the source again.
+//! Scans messages that the program around the engine supplies through a [`MessageSource`], such as the lines of log
+//! files. Each scan reads the source again.
 use super::plan::{Columns, slices};
 use crate::error::HotError;
 use crate::memory::batches::measured;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 /// How many batches may wait for the query to take them.
 const WAITING_BATCHES: usize = 2;
 
-/// Rows of `messages` that are neither in a warehouse nor in a listener.
+/// Rows for the table `messages` that metlog has neither received nor stored.
 pub trait MessageSource: Send + Sync + 'static {
     /// Returns the rows, which must be the same at each call. Both the call and the iterator may block.
     ///

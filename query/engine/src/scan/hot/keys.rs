@@ -1,8 +1,8 @@
 //! Finds the keys that a query reads from the map column `fields`.
 //!
-//! Rows that are not stored yet are fetched from the processes that received them, which can then leave out all other
-//! entries of the map. For example, `select fields['app'] from messages` reads only the key `app`, whereas `select
-//! fields from messages` needs all keys.
+//! Rows that are not stored yet are fetched from the processes that received them. Given the keys, such a process can
+//! leave out all other entries of the map. For example, `select fields['app'] from messages` reads only the key `app`,
+//! whereas `select fields from messages` needs all keys.
 use crate::scan::predicate::Subject;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::TreeNodeRecursion;

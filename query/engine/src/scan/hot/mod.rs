@@ -1,10 +1,10 @@
-//! Gives plans access to *hot* rows, which are not stored in the warehouse yet.
+//! Gives plans access to *hot* rows, which have been received but not yet written to the object store.
 //!
-//! Hot rows are held by the *listener*, the process that received them. The listener keeps them on disk in its journal,
-//! whose numbered files are called *segments*, and usually in memory too.
+//! Hot rows are held by the *listener*, the process that received them. The listener keeps them on disk in its
+//! *journal*, a write-ahead log whose numbered files are called *segments*. It usually keeps them in memory too.
 //!
-//! A plan reads through a [`HotSnapshot`], which hides whether the listener is in this process, or the query runs in a
-//! separate worker process and must fetch the rows from the server that started the worker.
+//! A plan reads through a [`HotSnapshot`], which hides where the rows are. Either the listener is in this process, or
+//! the query runs in a separate worker process and fetches the rows from the server that started the worker.
 pub(crate) mod external;
 pub(crate) mod keys;
 pub(crate) mod plan;
@@ -28,7 +28,7 @@ pub(crate) type TableRows = TableMap<Vec<RecordBatch>>;
 pub(crate) trait Source: Send + Sync {
     /// Takes a snapshot, so that all scans of one query see the same rows.
     fn take(&self) -> BoxFuture<'_, Result<Arc<dyn HotSnapshot>, ArrowError>>;
-    /// Returns the rows of the `senders` table, one per sender.
+    /// Returns the rows of the `senders` table, one for each client that sends datagrams to the listener.
     fn senders(&self) -> BoxFuture<'_, Result<RecordBatch, ArrowError>>;
 }
 

@@ -1,5 +1,5 @@
-//! Plans and runs the scan of *hot* rows, which the listener, the process that receives rows, has not stored in the
-//! warehouse yet.
+//! Plans and runs the scan of *hot* rows: rows that have been received but not yet written to the object store. They
+//! are held by the *listener*, the process that received them.
 //!
 //! The listener writes hot rows to disk, in files called *segments*, and usually keeps them in memory too. Rows in
 //! memory are filtered by the listener, and arrive in several replies. A segment whose rows are no longer in memory is
@@ -44,14 +44,16 @@ pub(crate) struct HotView {
     cold: Vec<tokio::sync::Mutex<Decoded>>,
 }
 
-/// The decoded rows of a cold segment that later scans still need, and how many scans of each table have read the
-/// segment.
+/// What the query remembers of one cold segment.
 #[derive(Default)]
 struct Decoded {
+    /// The decoded rows that later scans still need.
     kept: HashMap<Table, Kept>,
+    /// How many scans of each table have read the segment.
     read: HashMap<Table, usize>,
 }
 
+/// One table's decoded rows, with their reservation in the query's memory pool.
 struct Kept {
     batches: Vec<RecordBatch>,
     _held: MemoryReservation,

@@ -1,4 +1,4 @@
-//! A request for *hot* rows, which have been received but not stored yet, and the code that answers it.
+//! The request for *hot* rows, and the code that answers it. Hot rows have been received but not stored yet.
 //!
 //! A query usually runs in a worker process, while the hot rows are in the memory of the server that started the
 //! worker. The server copies only the wanted columns of the matching rows. A reply is limited in size and time, and
@@ -113,9 +113,9 @@ impl Request {
             }
             rows
         };
-        // Copying all shared fields into the rows is costly, so drop the rows that do not fit first. If the query wants
-        // only some keys of `fields`, the rows get much smaller than that estimate, so copy first and measure
-        // afterwards.
+        // Copying all shared fields into the rows is costly, so normally estimate the size, drop the rows that do not
+        // fit, and then copy. But the estimate counts all shared fields, and is far too high if the query wants only
+        // some keys of `fields`. In that case, copy first and measure afterwards.
         match compiled.trims_fields(rows) {
             true => compiled.finish(rows).map(within_reply),
             false => compiled.finish(&within_reply(rows.clone())),

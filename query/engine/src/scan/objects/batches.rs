@@ -37,11 +37,12 @@ const PIECE_BYTES: u64 = 4 << 20;
 /// for byte ranges of large objects.
 const READ_AHEAD_FRACTION: usize = 8;
 
-/// The number of pieces that a partition opens at first if the scan has a limit. Each piece that ends without reaching
-/// the limit allows one more open piece.
+/// The *width*, or number of open pieces, with which a partition starts if the scan has a limit. Each piece that ends
+/// without reaching the limit allows one more open piece.
 const LIMITED_WIDTH: usize = 2;
 
-/// In a local warehouse, each partition opens only `1 / LOCAL_SHARE_FRACTION` of its share of the remaining pieces.
+/// If the objects are on a local disk, each partition opens only `1 / LOCAL_SHARE_FRACTION` of its share of the
+/// remaining pieces.
 ///
 /// Decoding takes longer there than waiting for bytes, so opening many pieces gains nothing. And no other partition can
 /// take over an open piece, so a partition with many would still be decoding when the others have finished.
@@ -58,8 +59,8 @@ pub(crate) fn piece_bytes(object: &Object, pieces: &Range<usize>) -> Range<u64> 
     pieces.start as u64 * PIECE_BYTES..object.meta.size.min(pieces.end as u64 * PIECE_BYTES)
 }
 
-/// Returns the latest time in an object. The time comes from the catalog or, for an object of several pieces, from a
-/// cached footer.
+/// Returns the latest time in an object. The time comes from the catalog, which is the record of the stored objects,
+/// or, for an object of several pieces, from a cached footer.
 fn last_time(scan: &ObjectScan, object: &Object, time: &str) -> Option<i64> {
     if let Some(latest) = scan.reading.latest_times.get(&object.path) {
         return Some(*latest);
@@ -86,8 +87,9 @@ impl Queue {
         let before_last: usize = scan.objects()[..last].iter().map(count_pieces).sum();
         let mut order = Vec::from_iter(0..scan.objects().len());
         if let Some(time) = scan.reading.newest_first_by {
-            // Sort by hour, and then by latest time. An object whose latest time is unknown is usually small, which
-            // suggests that it is too new to have been merged. So such objects count as the newest of their hour.
+            // Sort by hour, and then by latest time. An object whose latest time is unknown is usually small. Small
+            // objects are merged into larger ones as they age, so such an object is probably new, and counts as the
+            // newest of its hour.
             let place =
                 |object: &Object| (object.path.partition.hour(), last_time(&scan, object, time).unwrap_or(i64::MAX));
             order.sort_by_cached_key(|at| place(&scan.objects()[*at]));
@@ -212,7 +214,8 @@ impl ObjectBatches {
         let object = Arc::clone(&piece.object);
         let size = piece.object.meta.size;
         // Estimate the memory that the piece holds while it waits. Normally that is the end of the object, which is
-        // fetched to get the footer. A search that keeps columns in memory may hold as much as the whole piece.
+        // fetched to get the footer. A *search*, which tests the conditions before rows are decoded, may keep columns
+        // in memory. It can then hold as much as the whole piece.
         let holds_columns = self.search.as_ref().is_some_and(|search| search.holds_columns());
         let bytes = if holds_columns { size } else { piece.open.tail_bytes() }.min(PIECE_BYTES);
         let rows = match (&self.partition.scan.reading.series, &self.search) {
@@ -275,7 +278,7 @@ fn ends_scan(object: &Object, error: &DataFusionError, gaps: &Gaps) -> bool {
 }
 
 /// Returns true if the store failed to deliver an object, or the object is damaged. A missing object does not count,
-/// because the rows may have moved to an object that the query has not listed.
+/// and so is never skipped: its rows may have been merged into an object that the query has not listed.
 fn is_unreadable(error: &DataFusionError) -> bool {
     let is_of_object = match error.find_root() {
         root @ DataFusionError::ParquetError(_) => predicate::recover(root).is_none(),

@@ -1,9 +1,9 @@
 //! Estimates the number of rows that scans return. DataFusion uses the estimates to choose which side of a join to hold
 //! in memory.
 //!
-//! A listing has only the sizes of objects, and opening every object would cost as much as a selective query. The
-//! estimate is a plan node above a table's scans, and is removed once the joins are ordered. A wrong estimate costs
-//! only time.
+//! The estimates are made from the sizes of objects. A listing of the store has no row counts, and opening every object
+//! to get them would cost as much as a selective query. The estimate is a plan node above a table's scans, and is
+//! removed once the joins are ordered. A wrong estimate costs only time.
 use super::Object;
 use crate::scan::pass_through::PassThrough;
 use crate::walk::Walk;
@@ -23,9 +23,9 @@ const NAME: &str = "Estimate";
 
 /// The typical size of a row in a stored object.
 const STORED_ROW_BYTES: usize = 32;
-/// The typical number of rows in a batch that the listener holds in memory.
+/// The typical number of rows in a batch that has been received, and waits in memory to be stored.
 const BATCH_ROWS: usize = 1_000;
-/// The typical number of rows in a segment, which is one file of the listener's journal.
+/// The typical number of rows in a *segment*, one file of the write-ahead log that holds rows until they are stored.
 const SEGMENT_ROWS: usize = 50_000;
 
 /// The typical number of items in a list that `unnest` expands.
@@ -44,7 +44,9 @@ pub(crate) struct HasJoin;
 /// The inputs of a scan, from which the number of rows is estimated.
 pub(crate) struct Extent<'o> {
     pub(crate) objects: &'o [Object],
+    /// The number of in-memory batches of rows that are not stored yet.
     pub(crate) hot_batches: usize,
+    /// The number of segments whose rows are not stored yet, and are no longer in memory.
     pub(crate) cold_segments: usize,
     /// Whether the scan's filters look up specific values.
     pub(crate) is_lookup: bool,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// True for a filter that an operator fills in while the query runs.
+/// True for a *dynamic filter*, which a join or a sort fills in while the query runs.
 pub(super) fn is_dynamic(filter: &Expression) -> bool {
     filter.is::<DynamicFilterPhysicalExpr>()
 }
@@ -29,7 +29,7 @@ struct Keys {
 }
 
 impl ObjectScan {
-    /// Replaces the scan's dynamic filters with conditions on the join keys that are known so far.
+    /// Replaces the scan's [dynamic filters](is_dynamic) with conditions on the join keys that are known so far.
     pub(super) fn with_join_keys(mut self) -> Result<ObjectScan> {
         if !self.reading.has_join {
             return Ok(self);
@@ -66,8 +66,9 @@ fn keys_of(condition: &Expression) -> Vec<Keys> {
     fields.iter().enumerate().filter_map(keys).collect()
 }
 
-/// Returns the text of key number `at` in an item of the `IN` list. A null also gives `None`, which disables the
-/// narrowing, because some joins match nulls.
+/// Returns the text of key number `at` in an item of the `IN` list. Returns `None` if that key is not a text, or is
+/// null. The scan is then not narrowed by that key: some joins match nulls, and `IN` would drop the rows with a null
+/// key.
 fn text(item: &Expression, at: usize) -> Option<String> {
     match item.downcast_ref::<Literal>()?.value() {
         ScalarValue::Utf8(text) => text.clone(),

@@ -66,11 +66,11 @@ const NAMED_MAX: usize = 1_000;
 /// A stored object, shared between the listing and the scans.
 pub(crate) type Object = Arc<metlog_catalog::Object>;
 
-/// Returns the stored file `summary` as an `Object` with the partition and name of the `object` that it summarises.
+/// Returns the stored file `summary` as an `Object` that has the partition and name of `object`, which it summarises.
 ///
-/// A summary is a small object that some queries can read in place of the object itself, such as a list of its series,
-/// or a *rollup* with its totals by minute. Returns `None` if there is no `summary`, or if the query has found the
-/// summary unreadable.
+/// A summary is a small object that some queries can read in place of the object itself, such as a list of the time
+/// series in it, or a *rollup* with its totals by minute. Returns `None` if there is no `summary`, or if the query has
+/// found the summary unreadable.
 pub(crate) fn summary_of(object: &Object, summary: Option<&ObjectMeta>, gaps: &Gaps) -> Option<Object> {
     let meta = summary.filter(|meta| gaps.sides.allows(&meta.location))?.clone();
     Some(Arc::new(metlog_catalog::Object { path: object.path.clone(), meta, sides: Vec::new(), is_summary: true }))
@@ -91,8 +91,9 @@ pub(crate) struct Reading {
     pub(crate) projection: Option<Vec<usize>>,
     /// The number of rows after which the scan may stop.
     pub(crate) limit: Option<usize>,
-    /// Whether to read the filter columns first, and then only the matching parts of the other columns. This costs an
-    /// extra request per condition and large object, but a trace lookup then decodes only about ten of 131,072 rows.
+    /// Whether to read the filter columns first, and then only the matching parts of the other columns. For each large
+    /// object, this costs an extra request per condition. But it can save much decoding: the lookup of one trace, for
+    /// example, decodes only about ten of a row group's 131,072 rows.
     pub(crate) filters_first: bool,
     /// True if few rows are wanted, so that the page index is worth loading.
     pub(crate) is_selective: bool,
@@ -131,7 +132,8 @@ pub(crate) struct ObjectScan {
     conditions: Vec<Arc<dyn PhysicalExpr>>,
     reading: Reading,
     store: Arc<QueryStore>,
-    /// The objects of the scan as it was planned. Scans that are split off for some of the objects keep the whole list.
+    /// All objects of the scan as it was planned. A scan may later be split into several, which all keep this whole
+    /// list.
     listed: Arc<[Object]>,
     /// The range of `listed` that this scan reads.
     share: Range<usize>,
@@ -223,7 +225,7 @@ impl ObjectScan {
     /// the query cannot tell apart. For example, a count by logger needs only one row per logger.
     ///
     /// The new scan outputs `columns` and also applies `conditions`. Both refer to this scan's present output. Returns
-    /// `None` if the expressions need more of a row than a tally keeps, or if there is nothing to group by.
+    /// `None` if the expressions need more of a row than such a combined row keeps, or if there is nothing to group by.
     pub(crate) fn tallied(
         &self,
         columns: &ProjectionExprs,
@@ -376,7 +378,8 @@ impl DataSource for ObjectScan {
     }
 }
 
-/// A registry with the warehouse as the only store, so that DataFusion can open no other URL, not even a local file.
+/// A registry whose only store is the *warehouse*, where metlog keeps its objects, so that DataFusion can open no other
+/// URL, not even a local file.
 #[derive(Debug)]
 pub(crate) struct OnlyStore(pub(crate) Arc<dyn ObjectStore>);
 

@@ -41,8 +41,10 @@ pub(super) struct Partition {
     pub(super) allowance: Allowance,
 }
 
-/// The row groups that start in a byte range of an object. If the object has a separate search index, a search reads
-/// the index's *sections*, or ranges of rows, that are assigned to the byte range instead.
+/// The row groups that start in a byte range of an object.
+///
+/// A search index that is a separate object divides the rows into *sections* of its own, and each section is assigned
+/// to a byte range. For a search with such an index, the piece consists of its sections instead.
 pub(super) struct Piece {
     pub(super) object: Object,
     pub(super) open: Arc<OpenObject>,
@@ -143,7 +145,8 @@ impl Partition {
         Ok(self.scan.metrics.track(source.metrics().clone()).during(rows))
     }
 
-    /// Builds a Parquet source for one object. A clone of the scan's source would share the original's metrics.
+    /// Builds a new Parquet source for one object, so that the object has metrics of its own. A clone of the scan's
+    /// source would share the scan's metrics.
     fn source(&self, piece: &Piece, request: &Request) -> Result<Arc<dyn FileSource>> {
         let planned = self.planned()?;
         let mut schema = planned.table_schema().clone();

@@ -33,8 +33,8 @@ use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 /// unwanted columns.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 
-/// The largest daily object that a scan fetches whole, which takes up to two requests. A *daily object* duplicates the
-/// small objects of one day.
+/// The largest daily object that a scan fetches whole, which takes up to two requests. A *daily object* holds a second
+/// copy of the rows of one day's small objects, and is read in their place.
 const DAILY_BYTES_MAX: u64 = 8 << 20;
 
 /// How many bytes are fetched from the end of a larger object, to get the footer and the page index.
@@ -57,8 +57,8 @@ pub(crate) struct OpenObject {
     /// Set when the tail is fetched, or when the footer is found in the cache.
     checksums: OnceLock<Arc<Checksums>>,
     /// The footer that one of the readers has loaded, for the other readers to reuse. The footer cache alone is not
-    /// enough, because a query bypasses that cache after the store has failed and the query has fallen back on an old
-    /// listing. The mutex is held during the load.
+    /// enough, because some queries bypass it: those that use an old listing because the store could not be listed. The
+    /// mutex is held during the load.
     loaded: Mutex<Weak<ParquetMetaData>>,
 }
 
@@ -88,8 +88,9 @@ impl OpenObject {
         OpenObject::with_tail(store, tail_bytes(meta.size), meta)
     }
 
-    /// Opens an object for a scan. A small remote daily object of messages or spans is fetched whole, as the hourly
-    /// objects that it replaces would be. Otherwise a search would make a request for each column of each row group.
+    /// Opens an object for a scan. If it is a small daily object of messages or spans in a remote store, it is fetched
+    /// whole, as the hourly objects that it replaces would be. Otherwise testing the query's conditions would make a
+    /// request for each column of each row group.
     pub(super) fn for_scan(store: Arc<QueryStore>, object: &Object) -> Arc<OpenObject> {
         let size = object.meta.size;
         // Only daily objects with the rows of messages or spans are fetched whole, not those with summaries of such
@@ -142,8 +143,8 @@ impl OpenObject {
 
     /// Returns the object's last bytes, which hold the footer and the checksums.
     ///
-    /// If the tail is damaged before the footer and checksums, the result is empty. Each range is then fetched and
-    /// checked separately, so that only reads of damaged ranges fail.
+    /// If the footer and checksums are intact, but earlier bytes of the tail are damaged, the result is empty. Each
+    /// range is then fetched and checked separately, so that only reads of damaged ranges fail.
     async fn tail(&self) -> Result<&Bytes> {
         let size = self.meta.size;
         let fetch = || async {

@@ -31,10 +31,11 @@ pub(crate) fn without_second_execution(plan: Plan) -> Result<Plan> {
     Ok(guarded?.data)
 }
 
-/// Which sides the joins without an equality hold in memory, after the sides that seemed smaller did not fit.
+/// Which side each join without an equality holds in memory on a retry. At first, DataFusion holds the side that seems
+/// smaller.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum HeldSides {
-    /// The sides that seemed larger, wherever the held side's size was only an estimate.
+    /// The side that seems larger, unless the size of the smaller side is known exactly.
     Others,
     /// The subquery of each `EXISTS`, `ANY` and `ALL`.
     Subqueries,
@@ -43,7 +44,8 @@ pub(crate) enum HeldSides {
 }
 
 impl HeldSides {
-    /// Returns the next choice after `plan` could not hold the sides of `tried`, or `None` if every choice has failed.
+    /// Returns the choice to try after `plan` has run out of memory, or `None` if every choice has failed. `tried` is
+    /// the choice that `plan` was made with, or `None` for DataFusion's own.
     ///
     /// The first retry swaps the sides of all joins whose size was estimated. That may not help with `ANY`, which
     /// becomes several joins. The estimate of the tested rows shrinks from each join to the next, so some of these
@@ -106,9 +108,9 @@ impl PhysicalOptimizerRule for HeldSides {
     }
 }
 
-/// Makes the columns of a sort-merge join's filter nullable, and gives the filter at least one column. The join passes
-/// the nulls of unmatched rows to the filter (datafusion#26027), and ignores a filter without columns
-/// (datafusion#26010).
+/// Corrects two faults in the filter of a sort-merge join. The join passes the nulls of unmatched rows to the filter
+/// (datafusion#26027), so the filter's columns are made nullable. And the join ignores a filter without columns
+/// (datafusion#26010), so such a filter is given one.
 pub(super) fn with_sound_filter(join: &SortMergeJoinExec) -> Result<Plan> {
     let Some(filter) = &join.filter else { return Ok(Arc::new(join.clone())) };
     let mut columns = filter.column_indices().to_vec();

@@ -1,5 +1,5 @@
 //! Hides what DataFusion wrongly believes about the order of rows and about constant columns. Acting on these beliefs,
-//! the optimiser would skip sorts, or move them to where they choose other rows.
+//! the optimiser would skip sorts, or move them to a place where they change which rows are returned.
 //!
 //! For example, `flag` in `t LEFT JOIN (SELECT id, 1 AS flag FROM u)` is believed to be constant, although the join
 //! makes it null in some rows. A [fence], which is a node that hides such beliefs, goes above the join. It makes a
@@ -55,8 +55,8 @@ impl PhysicalOptimizerRule for AddFences {
     }
 }
 
-/// Moves an offset below a projection that drops the keys of the sort beneath. Otherwise the sort would seem
-/// unnecessary, and be removed (datafusion#26763).
+/// Moves an `OFFSET` down past any projections, to sit directly above its sort. If a projection between the two dropped
+/// the sort keys, the sort would seem unnecessary, and be removed (datafusion#26763).
 fn offset_above_its_sort(plan: Plan) -> Result<Transformed<Plan>> {
     let Some(limit) = plan.downcast_ref::<GlobalLimitExec>() else { return Ok(Transformed::no(plan)) };
     let Some(projection) = limit.input().downcast_ref::<ProjectionExec>().filter(|it| is_above_whole_sort(it)) else {
@@ -114,8 +114,8 @@ fn misuses_order(plan: &Plan) -> bool {
         return *aggregate.input_order_mode() != InputOrderMode::Linear || may_be_ordered(aggregate.input());
     }
     if plan.is::<SortExec>() && plan.fetch().is_some() {
-        // If one window has already sorted the rows, the limit would move below the next window, such as
-        // `sum(n) OVER ()`.
+        // If a window has already sorted the rows, DataFusion would move this sort's limit down towards that window.
+        // The limit could then pass another window that needs all rows, such as `sum(n) OVER ()`.
         return plan.has_node(|node| Ok(!windows(node).is_empty())).unwrap_or(true);
     }
     // To save a sort, DataFusion may run a window backwards. `array_agg` then collects its values backwards too.
@@ -123,8 +123,9 @@ fn misuses_order(plan: &Plan) -> bool {
     ordered.any(|function| matches!(function.fun().reverse_udf(), ReversedUDAF::Reversed(_)))
 }
 
-/// True for a filter or a sort directly above `random() AS r`. The filter, or the sort's dynamic filter, would move
-/// below the projection and draw its own numbers.
+/// True for a filter or a sort directly above `random() AS r`. The filter would move below the projection, and draw
+/// random numbers of its own. So would the sort's *dynamic filter*, the condition with which a sort with a limit drops
+/// rows early.
 fn tests_random_column(plan: &Plan) -> bool {
     let draws = |projection: &ProjectionExec| projection.expr().iter().any(|column| is_volatile(&column.expr));
     (plan.is::<FilterExec>() || plan.is::<SortExec>())
@@ -144,24 +145,25 @@ fn misleads(plan: &Plan, consumer: Consumer) -> bool {
         return true;
     }
     if plan.is::<UnionExec>() {
-        // In `SELECT 1 AS k … UNION ALL SELECT 2 …`, `k` is constant within each input, so a sort of each input
-        // leaves `k` out of its keys. But those sorts share one dynamic filter, the condition with which a sort with a
-        // limit drops rows early, and that filter would then ignore `k` too (datafusion#26455).
+        // In `SELECT 1 AS k … UNION ALL SELECT 2 …`, `k` is constant within each input, so the sort of each input
+        // leaves `k` out of its keys. But those sorts share one dynamic filter, which drops the rows that cannot be
+        // within the limit. That filter would then ignore `k` too (datafusion#26455).
         let constants = plan.equivalence_properties().constants();
         let varies = constants.iter().any(|it| it.across_partitions == AcrossPartitions::Heterogeneous);
         return varies && consumer == Consumer::Sorting;
     }
     if plan.is::<SortExec>() {
-        // DataFusion wrongly assumes for some expressions that they are sorted if their operand is, and would skip a
-        // later sort by such an expression (datafusion#24206, datafusion#25409). A subquery's sort without a limit is
-        // hidden from every consumer: its order is of no use here, and once it is below a fence, DataFusion removes it.
+        // For some functions `f`, DataFusion wrongly assumes that rows sorted by `x` are also sorted by `f(x)`. It
+        // would then skip a later sort by `f(x)` (datafusion#24206, datafusion#25409). A subquery's sort without a
+        // limit is hidden from every consumer. Its order is of no use here, and once it is below a fence, DataFusion
+        // removes it.
         return plan.fetch().is_none() || consumer == Consumer::Sorting;
     }
     if plan.is::<UnnestExec>() {
         // An unnest confuses the columns of two tables that have the same name.
         return repeats_a_name(plan);
     }
-    // Grouping sets add nulls too.
+    // Like an outer join, grouping sets put nulls into columns that seem constant.
     grouping_sets(plan).is_some() || windows(plan).iter().any(claims_to_rise_or_fall)
 }
 

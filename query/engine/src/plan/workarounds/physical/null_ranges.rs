@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 type Keys = Vec<Arc<dyn PhysicalExpr>>;
 
-/// Inserts a node that gathers the nulls below each such window of an optimised plan.
+/// Below each such window of an optimised plan, inserts a node that gathers the rows with null keys into one batch.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
@@ -61,8 +61,8 @@ struct Gatherer {
 }
 
 impl Gatherer {
-    /// Concatenates batches up to the first whose last key is not null. The rows are sorted, so no run of nulls is
-    /// split.
+    /// Concatenates batches until one ends with a row that has no null key. Sorting has put the rows with null keys
+    /// next to each other, so they all end up in one batch.
     async fn advance(mut self) -> Result<Option<(RecordBatch, Gatherer)>> {
         let mut batches = Vec::new();
         while let Some(batch) = self.input.try_next().await? {

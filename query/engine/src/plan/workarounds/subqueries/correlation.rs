@@ -2,8 +2,9 @@
 //! `where s.fields['user'] = outer.name`.
 //!
 //! DataFusion can run such a subquery only by turning it into a join. If the subquery aggregates, that works only if
-//! the compared value is a plain column. If it does not, DataFusion makes the join, but loses track of the join's
-//! result when it pushes `fields['user']` down. Both problems are avoided by first computing the value as a column.
+//! the compared value is a plain column. If the subquery does not aggregate, DataFusion makes the join. But it then
+//! moves `fields['user']` down towards the scan, and loses track of the join's result. Both problems are avoided by
+//! first computing the value as a column.
 use crate::plan::operands::is_comparison;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
@@ -31,7 +32,7 @@ pub(in crate::plan::workarounds) fn compute_keys(node: LogicalPlan) -> Result<Tr
         return Ok(Transformed::no(node));
     }
     let columns: Vec<Expr> = filter.input.schema().iter().map(Expr::from).collect();
-    // Apply the uncorrelated conditions first, since they may guard a cast in a key.
+    // Apply the uncorrelated conditions first, since they may remove the rows on which a cast in a key would fail.
     let rows = filtered(Arc::clone(&filter.input), local)?;
     let with_keys = Projection::try_new([columns.clone(), keys].concat(), rows)?;
     let matching = filtered(Arc::new(LogicalPlan::Projection(with_keys)), correlated)?;

@@ -67,8 +67,9 @@ fn having_as_condition(join: &Join, lateral: &Subquery, table: Option<&TableRefe
         .map(Some)
 }
 
-/// True if DataFusion would get this `HAVING` wrong. In its join, an outer row whose aggregate fails the `HAVING` has
-/// no partner, and neither has one for which the subquery finds no rows. DataFusion treats the two alike.
+/// True if DataFusion would get this `HAVING` wrong. In DataFusion's join, an outer row finds no match in two cases:
+/// the subquery has no rows for it, or its aggregate fails the `HAVING`. The cases need different results, but
+/// DataFusion cannot tell them apart.
 fn mistakes_having(join: &Join, condition: &Expr) -> bool {
     join.join_type == JoinType::Inner || condition.contains_outer()
 }

@@ -39,7 +39,7 @@ const VALUE: &str = "value of IN";
 /// Where a test such as `IN` appears, which decides whether null must be told from false.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
-    /// In a filter, under nothing but `AND` and `OR`, so that null is as good as false.
+    /// In a filter, under nothing but `AND` and `OR`. There null and false have the same effect: both drop the row.
     Positive,
     /// Elsewhere in a filter.
     Other,
@@ -181,7 +181,8 @@ pub(crate) fn is_correlated(plan: &LogicalPlan) -> bool {
         && (plan.contains_outer_reference() || plan.inputs().into_iter().any(is_correlated))
 }
 
-/// Removes the sorts that no limit needs, since a sort keeps DataFusion from turning a correlated subquery into a join.
+/// Removes the sorts of a correlated subquery, except those below a limit. Such a sort does not affect the result, but
+/// keeps DataFusion from turning the subquery into a join.
 fn without_idle_sorts(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match plan {
         _ if matches!(plan, LogicalPlan::Limit(_)) || !is_correlated(&plan) => Ok(Transformed::no(plan)),
@@ -193,9 +194,11 @@ fn without_idle_sorts(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 /// Preserves the result of a *total*, an aggregate without `GROUP BY`, for an outer row that matches nothing.
 ///
 /// For such a row, `count(*)` must be 0, although the join finds no match. DataFusion fills that value in by itself,
-/// but fails in two cases. It does not look through `DISTINCT`, which is therefore dropped, since a total has only one
-/// row. And it gives null for a column that reads no aggregate once simplified, such as a constant. Such a column is
-/// wrapped in a `CASE` whose condition reads an aggregate and is always true.
+/// but fails in two cases:
+///
+/// - It does not look through `DISTINCT`. A total has only one row, so the `DISTINCT` is dropped.
+/// - It gives null for a column that does not depend on an aggregate after simplification, such as a constant. Such a
+///   column is wrapped in a `CASE` whose condition reads an aggregate and is always true.
 fn keep_total(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match &node {
         LogicalPlan::Distinct(Distinct::All(input)) if always_has_a_row(input) => {
@@ -261,8 +264,8 @@ fn has_whole_partitions(window: &Window) -> bool {
     })
 }
 
-/// True if certain conditions in a correlated plan read no columns of the plan but `keys`. `is_chosen` selects the
-/// conditions to check. `keys` are columns of the plan's output, and are followed down through projections and aliases.
+/// True if each condition in a correlated plan for which `is_chosen` holds reads only `keys`, apart from the outer
+/// query's columns. `keys` are columns of the plan's output, and are followed down through projections and aliases.
 fn reads_only_keys(plan: &LogicalPlan, keys: &[Expr], is_chosen: fn(&Expr) -> bool) -> bool {
     let among = |sources: Vec<Expr>| -> Vec<Expr> {
         let columns = plan.schema().iter().map(Expr::from).zip(sources);
@@ -292,7 +295,8 @@ fn has_total(plan: &LogicalPlan) -> bool {
     plan.has_node(|node| Ok(is_ungrouped(node) && is_correlated(node))).unwrap_or(true)
 }
 
-/// A test that names the construct that DataFusion would get wrong in a correlated node, if there is one.
+/// Looks at a correlated node. If DataFusion would get the node wrong, returns the name of its SQL construct, for the
+/// error message.
 type Obstacle<'f> = &'f dyn Fn(&LogicalPlan) -> Option<&'static str>;
 
 fn first_obstacle(plan: &LogicalPlan, in_node: Obstacle) -> Option<&'static str> {
@@ -326,9 +330,9 @@ fn check(subquery: &LogicalPlan) -> Result<()> {
 
 /// True if an `IN` must be rewritten with `EXISTS`, because DataFusion's joins do not tell null from false.
 ///
-/// DataFusion has one null-aware join, for a plain `NOT IN`. That join overlooks the nulls that an expression such as
-/// `fields['key']` makes from a column without nulls. It also fails for a correlated subquery and cannot spill, so
-/// every `NOT IN` is rewritten.
+/// DataFusion has one null-aware join, for a plain `NOT IN`. That join overlooks nulls that come from an expression:
+/// `fields['key']` can be null although `fields` never is. The join also fails for a correlated subquery, and cannot
+/// spill. So every `NOT IN` is rewritten.
 fn needs_exists(test: &InSubquery, place: Place, schema: &DFSchema) -> bool {
     let [field] = &test.subquery.subquery.schema().fields()[..] else { return false };
     let may_be_null = field.is_nullable() || test.expr.nullable(schema).unwrap_or(true);
@@ -355,7 +359,8 @@ fn by_exists(test: InSubquery, place: Place, schema: &DFSchema) -> Result<Expr> 
         let first = matching.limit(0, Some(1))?;
         let outer_ref_columns = first.plan().all_out_ref_exprs();
         if outer_ref_columns.is_empty() {
-            // A count is computed once, while `EXISTS` would be another join of all outer rows.
+            // This test does not depend on the outer row. As a count it is computed once, whereas `EXISTS` would be
+            // another join of all outer rows.
             return has_rows(first);
         }
         let plan = first.build()?;

@@ -36,12 +36,13 @@ pub(in crate::plan::workarounds) fn correct(subquery: &mut Subquery) -> Result<b
     } else if field.is_nullable() || always_has_a_row(plan) {
         return Ok(false);
     } else if is_correlated {
-        // DataFusion forgets that the value can be null (datafusion#24516), but knows that any `try_cast` can be.
+        // The value is null if the subquery has no row, but DataFusion declares it not nullable (datafusion#24516). A
+        // `try_cast` to the same type makes it nullable.
         let nullable = try_cast(value, field.data_type().clone()).alias(name);
         LogicalPlanBuilder::from(Arc::clone(plan)).project([nullable])?
     } else {
-        // An uncorrelated subquery needs an explicit outer join to be nullable, because the `try_cast` of a constant
-        // would be simplified away.
+        // An uncorrelated subquery is made nullable by an outer join instead. Its value may be a constant, and the
+        // `try_cast` of a constant would be simplified away.
         LogicalPlanBuilder::empty(true).join_on(LogicalPlan::clone(plan), JoinType::Left, [lit(true)])?
     };
     subquery.subquery = Arc::new(corrected.build()?);
@@ -80,8 +81,10 @@ pub(in crate::plan::workarounds) fn is_correlated(expr: &Expr) -> bool {
 }
 
 /// Rewrites a correlated subquery with `HAVING` but no `GROUP BY` in the form `CASE WHEN (SELECT count(*) …) < 3 THEN
-/// (SELECT max(x) …) END`. In DataFusion's join, an outer row whose aggregate fails the `HAVING` has no partner, and
-/// neither has one for which the subquery finds no rows. DataFusion would treat the two alike.
+/// (SELECT max(x) …) END`.
+///
+/// In DataFusion's join, an outer row finds no match in two cases: the subquery has no rows for it, or its aggregate
+/// fails the `HAVING`. The cases need different results, but DataFusion cannot tell them apart.
 pub(in crate::plan::workarounds) fn without_having(subquery: &Subquery) -> Result<Option<Expr>> {
     let plan = match subquery.subquery.as_ref() {
         LogicalPlan::Distinct(Distinct::All(input)) => input.as_ref(),
