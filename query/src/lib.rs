@@ -24,8 +24,9 @@ pub use object_store;
 use serde_json::Value;
 use std::io;
 
-/// Runs this process as a worker of a [`Pool`] until the server is gone. `open` opens the store from its description in
-/// [`Launch`]. Call this first, before any other threads exist.
+/// Runs this process as a worker of a [`Pool`], which executes queries for the server that started it, until that
+/// server is gone. `open` opens the store from its description in [`Launch`]. Call this first, before any other threads
+/// exist.
 ///
 /// # Errors
 /// If the process was not started by a server, or cannot be confined.
@@ -33,7 +34,8 @@ pub fn run_worker(open: impl FnOnce(&Value) -> Result<Opened, String>, decoder: 
     run_worker_with(open, decoder, None)
 }
 
-/// Runs this process as a worker like [`run_worker`], with an evaluator for [`Query::for_evaluator`].
+/// Runs this process as a worker like [`run_worker`], with an evaluator: a function that answers the queries that are
+/// marked [`Query::for_evaluator`], such as PromQL.
 ///
 /// # Errors
 /// If the process was not started by a server, or cannot be confined.

@@ -1,5 +1,5 @@
 //! Serves `/tags` and the paths below it, which list tags, their values, the series that have given tags, and
-//! suggestions for autocompletion.
+//! suggestions for autocompletion. The responses speak of Graphite paths, which include their tags: `a.b;env=prod`.
 use super::find::tree;
 use super::functions::compile;
 use super::request::{ApiError, Parameters, json};

@@ -1,7 +1,8 @@
 //! Finds series by tag, for `seriesByTag('name=a.b','env!=test')` and autocompletion.
 //!
 //! `name` counts as a tag, whose value is the path without its tags. A condition that matches the empty string also
-//! matches series without the tag, as `env!=test` does. At least one condition must require a value.
+//! matches series without the tag, as `env!=test` does. At least one condition must fail on the empty string, or the
+//! query is refused.
 use super::functions::{InvalidRegex, compile};
 use super::target::{self, Expression};
 use super::tree::{Leaf, Tree};
@@ -101,7 +102,8 @@ impl Tagged {
         Tagged::new(texts).map_err(|why| TagError::InCall(Box::new(why)))
     }
 
-    /// Returns the leaves that match all conditions. A [`Leaf`] is one statistic of one series.
+    /// Returns the leaves that match all conditions. A [`Leaf`] is one statistic of one series, such as a counter's
+    /// rate, and has a path of its own.
     pub fn find(&self, tree: &Tree) -> Vec<Leaf> {
         let (of_name, of_tags): (Vec<&Condition>, Vec<&Condition>) =
             self.conditions.iter().partition(|condition| condition.tag == "name");

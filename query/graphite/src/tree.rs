@@ -17,7 +17,8 @@ use std::sync::Arc;
 pub struct Identity {
     /// The value of the `name` column.
     pub name: String,
-    /// The kind of metric, which determines the namespace and the statistics.
+    /// The kind of metric, which determines the statistics and the *namespace*: the part of the path before the name,
+    /// such as `stats.counters.`.
     pub kind: MetricKind,
     /// The tags in Graphite's form: `;key=value` for each, sorted.
     pub tags: String,
@@ -27,7 +28,8 @@ pub struct Identity {
     pub prefix: String,
     /// The names of a timer's percentile statistics, such as `upper_90`.
     pub percentiles: Vec<String>,
-    /// The longest period that one row covers in the series' latest hour, in seconds.
+    /// Each row of the table summarizes a period. This is the longest such period in the series' latest hour, in
+    /// seconds.
     pub seconds: f64,
 }
 
@@ -84,8 +86,8 @@ impl PathMatch {
 #[derive(Debug, Default)]
 struct Node {
     children: BTreeMap<Box<str>, Node>,
-    /// The series whose names end at this node, before any statistic's suffix. Each is paired with its namespace, the
-    /// part of the path that shows the kind of metric.
+    /// The series whose names end at this node, each with the namespace that leads here, such as `stats.counters.`.
+    /// Suffixes such as `.rate` have no nodes of their own.
     series: Vec<(Arc<Identity>, &'static str)>,
 }
 
@@ -154,8 +156,7 @@ impl Tree {
     /// Returns the branches and leaves that match a path pattern, sorted by path. The search stops soon after it
     /// exceeds `max` matches, so a longer result is incomplete.
     ///
-    /// # Errors
-    /// If a pattern expands to too many variants.
+    /// # Errors If the `{a,b}` alternatives in the pattern have too many combinations.
     pub fn find(&self, query: &str, max: usize) -> Result<Vec<PathMatch>, TooManyVariants> {
         if query.contains(';') {
             return Ok(self.find_tagged(query));
@@ -178,7 +179,8 @@ impl Tree {
     }
 
     /// Appends the matches below `node`, whose own path is `path`. Each pattern is matched with one level of the tree.
-    /// Statistics such as `count` are not stored as nodes, so the last pattern is matched with these separately.
+    /// Statistics such as `count` are not stored as nodes, so the last pattern is also matched with the names of the
+    /// statistics.
     fn search(&self, node: &Node, patterns: &[Pattern], path: String, max: usize, found: &mut Vec<PathMatch>) {
         let Some((pattern, rest)) = patterns.split_first() else { return };
         let below = |name: &str| if path.is_empty() { name.to_owned() } else { [&path, ".", name].concat() };

@@ -1,5 +1,5 @@
-//! Runs `/render` in a query worker, the process that runs queries for the server, so that the usual query limits
-//! apply. This file has both the server's handler and the worker's entry point.
+//! Runs `/render` in a query worker, a separate process that runs queries for the server under the usual limits. This
+//! file has both the server's handler, `render`, and the worker's entry point, [`evaluate`].
 //!
 //! The server only checks the parameters, and forwards the body as the worker sends it.
 use super::Graphite;
@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The name under which a pool's workers must run [`evaluate`].
+/// The name under which [`evaluate`] must be registered in the workers. The server asks for it by this name.
 pub const EVALUATOR: &str = "graphite";
 
 /// The usual size of the pieces into which the worker cuts the response body. Each piece travels as a row of the
@@ -38,9 +38,11 @@ static NAMES: Mutex<Option<Arc<Names>>> = Mutex::new(None);
 struct Request {
     parameters: Parameters,
     now: i64,
+    /// For how many seconds a series continues after its last value.
     idle_after: i64,
     prefix: String,
     legacy_namespace: bool,
+    /// Whether the client accepts a result for which some of the data could not be read.
     allows_partial: bool,
 }
 
@@ -59,6 +61,7 @@ pub(super) async fn render(
     let query = Query::streamed(request, &permissions).for_named_evaluator(EVALUATOR);
     let progress = tokio::sync::watch::Sender::new(Scanned::default());
     let mut result = graphite.pool.query_stream(query.clone(), progress.clone()).await;
+    // If several servers shared the query and it timed out, one of the others may be slow. Try again without them.
     if deserves_run_alone(&graphite.pool, &result) {
         result = graphite.pool.query_stream(query.alone(), progress).await;
     }
@@ -75,7 +78,8 @@ fn joined(pieces: &RecordBatch) -> Vec<u8> {
     columns.flatten().flatten().collect::<Vec<_>>().concat()
 }
 
-/// The [`metlog_engine::Evaluator`] for Graphite. This function blocks, and needs a runtime that other threads drive.
+/// The [`metlog_engine::Evaluator`] for Graphite. This function blocks its thread, so other threads must drive the
+/// current Tokio runtime.
 ///
 /// # Errors
 /// If the request is invalid, a limit is reached, or a query fails. Partial data is an error, unless the
@@ -89,6 +93,7 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let names = names(Naming { prefix, legacy_namespace });
     let rows = OfEngine::new(engine, task.permissions, task.deadline);
     let evaluator = Evaluator::new(&rows, &names, idle_after, parameters.templates());
+    // Why some of the data could not be read, if the result is partial.
     let mut gap = None;
     let series = tokio::runtime::Handle::current().block_on(async {
         let series = evaluator.targets(&request.context, request.targets());

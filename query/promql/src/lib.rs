@@ -1,14 +1,14 @@
 //! PromQL: the parser, the evaluator, and Prometheus's HTTP API.
 //!
-//! The server (`api`) turns parameters into a `request` for a query worker. In the worker, `respond` parses the
-//! expression (`syntax`) into a `tree`, evaluates the tree (`eval`) over `storage`, and returns the result as `json` or
-//! `rows`.
+//! The server (`api`) turns parameters into a `request` for a query worker, a separate process. In the worker,
+//! `respond` parses the expression (`syntax`) into a `tree`, evaluates the tree (`eval`) over `storage`, and returns
+//! the result as `json` or `rows`.
 //!
 //! # Invariants
 //!
 //! - In a server, only workers parse or evaluate what a user wrote.
 //! - An unsupported function or syntax fails with an error that names it.
-//! - A result from partial data has a warning.
+//! - If some of the data could not be read, the result has a warning.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod api;

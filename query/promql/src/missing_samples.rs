@@ -1,6 +1,6 @@
-//! Works out how missing samples could change an expression's result, so that alerts know whether to trust a partial
-//! result. The answer is a [`Bound`]: for example, a *lower* bound is a result that the missing samples could only
-//! raise.
+//! Works out how missing samples could change an expression's result, so that alerts know whether to trust a result for
+//! which some samples could not be read. The answer is a [`Bound`]: for example, a *lower* bound is a result that the
+//! missing samples could only raise.
 //!
 //! | expression | bound | when the missing samples arrive |
 //! |---|---|---|
@@ -9,11 +9,12 @@
 //! | `sum(up) > 3` | lower | the condition still holds |
 //! | `sum(up) < 3` | doubtful | the condition may no longer hold |
 //!
-//! The other bounds are *upper*, for a result that could only fall, and *unknown*, for one that could move either way.
+//! *Doubtful* means that a row of the result could vanish. The other bounds are *upper*, for a result that could only
+//! fall, and *unknown*, for one that could move either way.
 //!
-//! Two things are assumed. First, the latest value that was read of a series counts as its current value, just as
-//! PromQL uses a value until the next scrape. Second, no value is negative, so another series can only raise a sum.
-//! Missing samples therefore affect only operations that count samples, combine series or test for absence.
+//! Two things are assumed. First, a series' latest readable value counts as its current value, just as PromQL uses a
+//! value until the next scrape. Second, no value is negative, so another series can only raise a sum. Missing samples
+//! therefore affect only operations that count samples, combine series or test for absence.
 //!
 //! Bounds are combined with three methods. `and` gives the bound of a value that rises with both inputs, such as their
 //! sum. `reversed` swaps lower and upper, as for a divisor. `either_way` forgets the direction, for a function that may
@@ -34,8 +35,9 @@ pub(crate) fn bound(expression: &Expression) -> Bound {
 fn scalar_bound(scalar: &Scalar) -> Bound {
     match scalar {
         Scalar::Number(_) => Bound::Exact,
-        // `time()` keeps rising while samples are missing, so an age such as `time() - last_success` seems too high.
-        // Marking `time()` as an upper bound makes such an age an upper bound too.
+        // `time()` itself is exact. But an age such as `time() - last_success` is too high if newer samples of
+        // `last_success` are missing. Selectors count as exact, so it is `time()` that must mark the age as an upper
+        // bound.
         Scalar::Time => Bound::Upper,
         Scalar::Only(_) => Bound::Unknown,
         Scalar::Binary(_, left, right) => scalar_bound(left).and(scalar_bound(right)).either_way(),
@@ -127,8 +129,8 @@ fn set_bound(operator: SetOperator, left: &Vector, right: &Vector) -> Bound {
     }
 }
 
-/// Returns the bound of a binary operation's result. `kept` is the bound of the values that a filtering comparison
-/// passes on.
+/// Returns the bound of a binary operation's result. A comparison without `bool` is a filter, which passes on the
+/// values of one operand unchanged. `kept` is the bound of that operand.
 fn operation_bound(operation: Operation, [left, right]: [Bound; 2], kept: Bound) -> Bound {
     let result = match operation.operator {
         Operator::Add | Operator::Multiply => left.and(right),

@@ -1,5 +1,5 @@
-//! Compiles PromQL's regular expressions. These use RE2's syntax, which is translated where the `regex` crate reads the
-//! same text differently:
+//! Compiles PromQL's regular expressions. These have the syntax of RE2, the library that Go's regular expressions
+//! follow. A pattern is translated wherever the `regex` crate would read the same text differently:
 //!
 //! | RE2 | `regex` crate | why |
 //! |---|---|---|
@@ -17,7 +17,8 @@ use regex::{Regex, RegexBuilder};
 pub(crate) fn anchored(pattern: &str) -> Result<Regex, Error> {
     let build = |pattern: &str| RegexBuilder::new(pattern).octal(true).dot_matches_new_line(true).build();
     let translated = translate(pattern);
-    // Validate the pattern without anchors first, because the invalid `a)|(b` would be valid inside the group.
+    // Validate the pattern without anchors first, because the invalid `a)|(b`, for example, would become valid as
+    // `^(?:a)|(b)$`.
     let regex = build(&translated).and_then(|_| build(&format!("^(?:{translated})$")));
     regex.map_err(|error| {
         let error = error.to_string();

@@ -1,5 +1,5 @@
-//! The requests that the server sends to a worker. Expressions and selectors travel as text, because only the worker
-//! parses them.
+//! The requests that the server sends to a query worker, the separate process that answers them. Expressions and
+//! selectors travel as text, because only the worker parses them.
 use crate::timing::Timing;
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Request {
     /// Evaluate an expression, and return the result as a table.
     Rows(Evaluation),
-    /// Like `Rows`, with a note for each metric in the expression that has no series.
+    /// Like `Rows`, but for an alert rule: adds a note for each metric in the expression that has no series.
     Rule(Evaluation),
     /// Evaluate an expression, and return the body of an HTTP response. The variants below also return such a body.
     Query(Evaluation),
@@ -33,6 +33,7 @@ pub(crate) struct Evaluation {
     pub(crate) limit: Limit,
 }
 
+/// Chooses the series whose labels are listed. `start` and `end` are in milliseconds.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Lookup {
     /// A series must match at least one selector. An empty list selects all series.
@@ -56,8 +57,8 @@ pub fn rows_request(expression: &str, timing: Timing) -> String {
     Request::Rows(Evaluation { expression: expression.to_owned(), timing, lookback: None, limit: None }).encode()
 }
 
-/// Like [`rows_request`], for an alert rule. The table has a note for each metric that has no series at all, since a
-/// rule on such a metric would look healthy.
+/// Like [`rows_request`], for an alert rule. The table has a note for each metric that has no series at all, because a
+/// rule on a misspelt metric would otherwise never fire, and so look healthy.
 pub fn rule_request(expression: &str, timing: Timing) -> String {
     Request::Rule(Evaluation { expression: expression.to_owned(), timing, lookback: None, limit: None }).encode()
 }

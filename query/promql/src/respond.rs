@@ -1,4 +1,5 @@
-//! Answers a request from storage. This runs in a query worker.
+//! Answers a PromQL API request with the data in storage. This runs in a query worker, a separate process from the
+//! server.
 use crate::eval::{self, LOOKBACK, Limits, Notes, QueryResult, SERIES_MAX};
 use crate::labels::{Comparison, Matcher, NAME};
 use crate::request::{Evaluation, Limit, Lookup, Request};
@@ -63,7 +64,7 @@ fn evaluate(evaluation: &Evaluation, storage: &dyn Storage, limits: &Limits) -> 
 
 /// Adds a note for each metric that has no series at all in the time that was read, as with a misspelt name.
 /// `notes.unmatched` has the metrics of the selectors that matched nothing. Each is looked up again by name alone,
-/// because the selector's other matchers may be the reason.
+/// because the metric may exist, and only lack the labels that the selector asked for.
 fn note_missing_metrics(notes: &mut Notes, storage: &dyn Storage) -> Result<(), Error> {
     for (name, &(start, end)) in &notes.unmatched {
         let matchers = &[Matcher::new(NAME, Comparison::Equal, name)?];

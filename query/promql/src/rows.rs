@@ -1,7 +1,7 @@
 //! Converts a query's result to a table, for the command line, the web UI and alerts.
 //!
-//! A matrix gives one row per sample, with the columns `time`, `series` and `value`. A vector gives one row per series,
-//! with a column for each label and then `value`.
+//! A matrix (series over time) gives one row per sample, with the columns `time`, `series` and `value`. A vector
+//! (series at one instant) gives one row per series, with a column for each label and then `value`.
 use crate::eval::{QueryResult, Series, Shape};
 use arrow::array::{ArrayRef, Float64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::datatypes::{Field, Schema};

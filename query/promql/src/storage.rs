@@ -39,7 +39,8 @@ impl Selection<'_> {
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(Labels, &[i64], &[f64]) -> Result<(), Error>;
 
 /// The samples of a counter from one process, or from several processes that ran one after another. Processes that
-/// overlap in time get separate tracks. The increments that statsd and others send form one track of their own.
+/// overlap in time get separate tracks. Some senders, such as statsd, report increases instead of totals. All of a
+/// counter's increases form one further track.
 #[derive(Debug, Default)]
 pub(crate) struct Track<T> {
     /// The times of the samples in milliseconds, strictly increasing.
@@ -60,7 +61,7 @@ pub(crate) enum SeriesSamples<'a> {
     /// The tracks of a counter. Used only if [`Selection::wants_tracks`] is true.
     Counter(&'a [Track<f64>]),
     /// Tracks of native histograms. Unless the selection wants tracks, there is a single track of totals. If the
-    /// selection has no function, a histogram with a stale `sum` marks the end of the series.
+    /// selection has no function, a histogram whose `sum` is [`STALE`] marks the end of the series.
     Histograms(&'a [Track<Native>]),
 }
 
@@ -100,7 +101,7 @@ pub(crate) trait Storage {
     /// Returns the metadata of the named metric, or of all metrics.
     fn metadata(&self, name: Option<&str>) -> Result<Vec<Metadata>, Error>;
 
-    /// Returns the reason why rows are missing, if any read so far was partial.
+    /// If some of the data could not be read so far, returns the reason.
     fn gap(&self) -> Option<String> {
         None
     }

@@ -51,6 +51,7 @@ pub(crate) enum Vector {
     Aggregate(Aggregation, Grouping, Box<Vector>),
     /// `absent` or `absent_over_time`, with the labels of the result.
     Absent(Box<Vector>, Labels),
+    /// `histogram_quantile` or `histogram_fraction`.
     Histogram(HistogramFunction, Box<Vector>),
     /// `label_replace` or `label_join`, with the name of the label to set.
     Relabel(Box<Vector>, String, Relabelling),
@@ -95,6 +96,7 @@ impl Range {
 }
 
 pub(crate) enum Samples {
+    /// A selector, whose samples are read from storage.
     Stored(Vec<Matcher>),
     /// A subquery, with its step in milliseconds.
     Subquery(Box<Vector>, i64),
@@ -178,7 +180,8 @@ pub(crate) enum SetOperator {
     Unless,
 }
 
-/// An operation between two vectors.
+/// An operation between two vectors. Each series of `many` is combined with the series of `one` that agrees with it on
+/// the `matching` labels.
 pub(crate) struct Join {
     pub(crate) operation: Operation,
     pub(crate) matching: Grouping,

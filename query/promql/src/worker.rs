@@ -1,5 +1,4 @@
-//! The entry point through which a query worker, the process that runs queries for the server, evaluates PromQL
-//! requests.
+//! The entry point for PromQL requests in a query worker, a separate process that runs queries for the server.
 use crate::respond::respond;
 use crate::source::Source;
 use crate::storage::Storage;
@@ -7,11 +6,11 @@ use arrow::array::RecordBatch;
 use metlog_engine::output::MaybePartial;
 use metlog_engine::{Engine, Error, ErrorKind, Task};
 
-/// The [`metlog_engine::Evaluator`] for PromQL. This function blocks, and needs a runtime that other threads drive.
+/// The [`metlog_engine::Evaluator`] for PromQL. This function blocks its thread, so other threads must drive the
+/// current Tokio runtime.
 ///
-/// # Errors
-/// If the request is invalid, a limit is reached, or storage fails. A partial result is not an error: see
-/// [`MaybePartial::from_marked`].
+/// # Errors If the request is invalid, a limit is reached, or storage fails. If only some of the data can be read, the
+/// result is instead marked as partial. [`MaybePartial::from_marked`] reads that mark.
 pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let request =
         serde_json::from_str(&task.request).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
@@ -20,9 +19,9 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     // read is of the small metadata table, which is not worth waiting for another server.
     let source = Source::new(engine.with_cluster(None), task.permissions, task.deadline);
     let mut response = respond(&request, &source, &config, task.deadline);
-    // Timers are stored without bucket bounds, so each selector picks bounds for the values that it reads. An operator
-    // drops the buckets that only one side has. If the selectors picked different bounds, evaluate again with the
-    // bounds of all selectors.
+    // statsd timers are stored without bucket bounds, so each selector picks bounds for the values that it reads. A
+    // binary operator drops the buckets that only one side has. If the selectors picked different bounds, evaluate
+    // again with the bounds of all selectors.
     if source.needs_another_evaluation() {
         drop(response);
         response = respond(&request, &source, &config, task.deadline);

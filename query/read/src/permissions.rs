@@ -1,10 +1,10 @@
 //! Users, and which rows each user may see.
 //!
 //! [`Permissions`] travel with each query to the process that runs the query and builds its catalogue of tables. A
-//! reader can be restricted to some *loggers*, the names under which programs send their data. For such a reader, the
-//! catalogue has only tables that filter their rows (`query/engine/src/scan/restricted.rs`), so a plan never sees a
-//! hidden row. A table that does not declare who owns its rows ([`Definition::owner`]) is omitted from such a
-//! catalogue.
+//! reader can be restricted to some *loggers*, the names under which programs send their data. For such a reader, each
+//! table in the catalogue filters its own rows (`query/engine/src/scan/restricted.rs`), so a plan never sees a hidden
+//! row. A table that does not declare which columns name a row's logger ([`Definition::owner`]) cannot be filtered, and
+//! is left out.
 //!
 //! [`Definition::owner`]: metlog_model::table::Definition::owner
 use crate::error::{Error, ErrorKind};
@@ -34,7 +34,8 @@ pub struct Permissions {
     role: Role,
     /// `None` means all loggers.
     loggers: Option<BTreeSet<String>>,
-    /// Whether the user may save. This is a flag instead of a [`Role`], because programs match on roles exhaustively.
+    /// Whether the user may save reports and dashboards. This is not a [`Role`], because a new variant would break the
+    /// programs that use this library and match on all roles.
     #[serde(default)]
     can_edit: bool,
 }
@@ -123,8 +124,8 @@ impl Permissions {
         !self.is_restricted() || table.definition().owner.is_some()
     }
 
-    /// Returns the visible rows of a table. A message is visible if its logger or its service is permitted. `batch`
-    /// must have at least the columns that identify a row's owner.
+    /// Returns the visible rows of a table. A message is visible if the permitted loggers include either its logger or
+    /// the name of its [service]. `batch` must have at least the columns that identify a row's owner.
     ///
     /// # Errors
     /// If those columns are missing.
@@ -193,8 +194,8 @@ pub fn columns_of(table: Table, owner: Owner) -> Vec<&'static str> {
     }
 }
 
-/// Returns the service of each message. Without `fields`, the logger is used, which is safe because `fields` can only
-/// make more rows visible.
+/// Returns the service of each message. If the batch has no `fields` column, the logger stands in for the service. That
+/// is safe, because the service can only make more rows visible than the logger alone.
 fn services_of_messages(batch: &RecordBatch) -> Result<StringArray, ArrowError> {
     let loggers = text(batch, "logger")?;
     Ok(match batch.column_by_name("fields") {

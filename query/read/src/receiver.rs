@@ -1,4 +1,6 @@
-//! The configuration of alert receivers. The types are in this crate because programs that evaluate no alerts read the
+//! The configuration of alert *receivers*, the services to which alerts are sent.
+//!
+//! The types are in this crate, and not with the alerting code, because programs without that code must still parse the
 //! same configuration file.
 use serde::Serialize;
 use std::fmt;
@@ -10,13 +12,13 @@ pub const DEFAULT_RECEIVER: &str = "default";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ReceiverKind {
-    /// The JSON that Alertmanager sends to its own receivers.
+    /// The JSON that Alertmanager, Prometheus's service for routing alerts, sends to its own receivers.
     Webhook,
     /// Alertmanager's API.
     Alertmanager,
     /// A message for an incoming webhook of Slack.
     Slack,
-    /// An event for PagerDuty's Events API v2.
+    /// An event for the Events API v2 of PagerDuty, a service that pages the people on call.
     PagerDuty,
     /// An adaptive card for the webhook of a workflow in Microsoft Teams.
     Teams,

@@ -49,7 +49,7 @@ impl Cluster for Joined {
         let member = Member::new(Arc::clone(&self.process), loan.clone(), Arc::new(attempt));
         let ended = self.process.link.request(Request::Join { loan }, &[]);
         Box::pin(async move {
-            // An error means that the link has closed, which also ends the loan.
+            // An error means that the socket to this worker's server has closed, which also ends the loan.
             let _ = ended.await;
             member.leave();
         })
@@ -80,6 +80,7 @@ impl Coordination {
     }
 
     async fn borrow(&self) -> io::Result<Vec<Peer>> {
+        // The terms are the query's settings, which all workers must share.
         let terms = serde_json::to_vec(self.attempt.terms())?;
         let request = Request::Borrow { loan: self.member().loan.clone(), wait: self.attempt.patience() };
         self.ask_for_servers(request, &terms).await
@@ -87,9 +88,9 @@ impl Coordination {
 
     /// Returns the plan with its large scans distributed over the borrowed workers.
     ///
-    /// The plan stays on this server if the store could not be listed and the query uses an earlier listing. That
-    /// listing may name old versions of objects, which other servers may have cached with rows that have since been
-    /// erased.
+    /// The plan stays on this server if the store could not be listed and the query uses an earlier listing. Erasing
+    /// rows rewrites the stored files, so that listing may name old versions of them. Another server could still have
+    /// such a version in its cache, and would return the erased rows.
     async fn spread_plan(&self, plan: Plan) -> Result<Plan> {
         if !has_large_scan(&plan, self.thresholds) || !self.attempt.has_current_listings() {
             return Ok(plan);

@@ -1,4 +1,4 @@
-//! Runs one query on several servers, with the stages, workers and shuffle of `datafusion-distributed`, which the
+//! Runs one query on several servers. The pieces of the plan are executed by `datafusion-distributed`, which the
 //! comments in this crate call "the library".
 //!
 //! # An example
@@ -7,8 +7,8 @@
 //! select logger, count(*) from messages where payload like '%refused%' group by 1
 //! ```
 //!
-//! The worker process that gets this query is the *coordinator*. The coordinator takes the snapshot and lists the
-//! objects, as on a single server.
+//! A server executes SQL in separate processes, its *workers*. The worker that gets this query is the *coordinator*. As
+//! on a single server, it takes a snapshot of the recent rows, and lists the *objects*: the files in the warehouse.
 //!
 //! 1. The scan is large, so the coordinator *borrows* one worker from each other server that has one free. This *loan*
 //!    lasts until the run of the query ends.
@@ -18,8 +18,8 @@
 //! 3. `encoding` serializes the task of each borrowed worker, and `worker` streams the partial counts back.
 //! 4. The coordinator adds up the partial counts.
 //!
-//! Workers never connect to each other. Each worker has a `link` to its own server, whose [`Relay`] makes the signed
-//! calls:
+//! Workers never connect to each other. Each worker has a socket, the `link`, to its own server. That server's
+//! [`Relay`] signs the worker's calls and forwards them:
 //!
 //! ```text
 //! coordinator --link--> server --signed HTTP/2--> other server --link--> borrowed worker
@@ -28,9 +28,9 @@
 //! # Invariants
 //!
 //! - A plan node runs on another server only if the node survives encoding and decoding unchanged.
-//! - Only confined workers decode plans. A server never does.
+//! - Only workers, whose memory is limited, decode plans. A server never does.
 //! - No batch is dropped or repeated unnoticed. A failed call fails the *attempt* (one run of the query), and the
-//!   engine then starts over on the coordinator alone, unless the client has been sent rows.
+//!   engine then starts over on the coordinator alone, unless rows have already been sent to the client.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod coordinator;

@@ -1,8 +1,8 @@
 //! The *link*: a socket between a server and one of its workers (the processes that execute SQL), on which both sides
 //! make requests. Workers use it to reach the workers of other servers in a distributed query.
 //!
-//! The query's result does not travel on the link but on a separate channel. A client that reads the result slowly
-//! therefore cannot block the link, and hold up other servers.
+//! The query's result does not travel on the link but on a separate channel. Otherwise a client that reads the result
+//! slowly would block the link, and so hold up other servers.
 //!
 //! Most requests name a *loan*: the arrangement in which other servers lend workers for one run of a query. The field
 //! `loan` is its ID.
@@ -44,7 +44,8 @@ pub(crate) enum Request {
     Call { loan: String, server: String },
     /// Passes on a call from another server's worker.
     Deliver { loan: String },
-    /// Ends this worker's part in a loan. Reports how much the worker has read, and a coordinator's failure for the log.
+    /// Ends this worker's part in a loan. Reports how much the worker has read. The worker that borrowed the others
+    /// also reports any failure, for the log.
     Leave { loan: String, objects: u64, bytes: u64, failure: Option<String> },
 }
 

@@ -44,8 +44,8 @@ struct State {
 }
 
 struct Loan {
-    /// The link to this server's worker, or `None` until a lent worker has joined. Dropping the sender tells the
-    /// receivers that the loan has ended.
+    /// The link to this server's worker, or `None` until a lent worker has joined. Dropping this `Sender` tells the
+    /// tasks that watch it that the loan has ended.
     worker: watch::Sender<Option<Arc<Link>>>,
     /// The other servers' workers, if this server is the borrower.
     borrowed: Vec<Borrowed>,
@@ -57,7 +57,7 @@ impl Loan {
     }
 }
 
-/// A guard that ends the loan of this server's worker when dropped.
+/// A guard for a loan in which this server has lent a worker. Dropping it ends the loan.
 struct Lent {
     state: Arc<State>,
     loan: String,
@@ -220,7 +220,8 @@ fn ended() -> io::Error {
     io::Error::other("its worker has ended")
 }
 
-/// Returns a fingerprint of the executable and of the configured rules that assign rows to services.
+/// Returns a fingerprint of the executable, and of the configured rules that decide which service a row belongs to.
+/// Those rules affect the results of queries.
 ///
 /// Servers with equal fingerprints compute the same rows from the same plan. Version numbers do not tell builds apart,
 /// so the whole executable is read.

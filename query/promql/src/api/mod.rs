@@ -53,7 +53,7 @@ pub fn router(pool: Arc<Pool>) -> Router {
     routes.layer(axum::middleware::from_fn(compression::compress)).with_state(pool)
 }
 
-/// A request that a worker will answer.
+/// An HTTP request that a query worker will answer.
 struct Call {
     pool: Arc<Pool>,
     permissions: Permissions,
@@ -82,7 +82,8 @@ impl FromRequest<Arc<Pool>> for Call {
 }
 
 impl Call {
-    /// Runs the request in a worker. A partial result is an error if the request has `strict=true`.
+    /// Runs the request in a worker. If some of the data could not be read, the result is *partial*, which is an error
+    /// if the request has `strict=true`.
     async fn run(&self, request: Request) -> Result<Batches, Error> {
         let running = self.pool.query(Query::batches(request.encode(), &self.permissions).for_evaluator());
         let result = match self.parameters.duration("timeout")?.filter(|timeout| *timeout > 0) {
@@ -95,7 +96,7 @@ impl Call {
         };
         match self.parameters.get("strict") {
             Some("true") => result.complete(),
-            // The reason for a partial result is still available in `Batches::partial`.
+            // The callback can ignore the reason for a partial result: callers read it from `Batches::partial`.
             None | Some("false") => Ok(result.report(|_| ())),
             Some(_) => Err(Error::new(ErrorKind::Request, "invalid parameter \"strict\": must be true or false")),
         }
@@ -156,7 +157,8 @@ fn success(data: Value) -> Response {
     axum::Json(json!({ "status": "success", "data": data })).into_response()
 }
 
-/// Reports the version. The response must not have a `features` key, or Grafana would treat the server as Mimir.
+/// Reports the version. The response must not have a `features` key, or Grafana would take the server for Mimir,
+/// Grafana's own Prometheus-compatible database.
 async fn build_info(_: Permissions) -> Response {
     let revision = concat!("metlog ", env!("CARGO_PKG_VERSION"));
     success(json!({
@@ -164,12 +166,12 @@ async fn build_info(_: Permissions) -> Response {
     }))
 }
 
-/// Lists no rules, because Prometheus's rule files are evaluated by Prometheus itself.
+/// Lists no rules. The rules that metlog runs, including those from Prometheus's rule files, are under `/api/alerts`.
 async fn rules(_: Permissions) -> Response {
     without_own_alerts(json!({ "groups": [] }))
 }
 
-/// Lists no alerts, because the alerts of Prometheus's rules stay in Prometheus.
+/// Lists no alerts. The alerts that metlog raises are under `/api/alerts`.
 async fn alerts(_: Permissions) -> Response {
     without_own_alerts(json!({ "alerts": [] }))
 }
@@ -181,8 +183,8 @@ fn without_own_alerts(data: Value) -> Response {
     axum::Json(json!({ "status": "success", "data": data, "warnings": warnings })).into_response()
 }
 
-/// Returns an empty configuration. Clients look here for the scrape interval, which only the senders know, so the
-/// clients must fall back to their own defaults.
+/// Returns an empty configuration. Clients look here for the scrape interval, but each sender has its own, which this
+/// server does not know. The clients then fall back to their own defaults.
 async fn configuration(_: Permissions) -> Response {
     success(json!({ "yaml": "global: {}\n" }))
 }

@@ -104,7 +104,8 @@ impl Parameters {
     }
 }
 
-/// Decodes a label name from a URL path, in which Prometheus escapes `a.b_c` as `U__a_2e_b__c`.
+/// Decodes a label name from a URL path, where it may be escaped in Prometheus's way. For example, `U__a_2e_b__c`
+/// stands for `a.b_c`.
 pub(super) fn label_name(segment: &str) -> String {
     let unescape = |mut rest: &str| {
         let mut name = String::new();

@@ -72,6 +72,7 @@ impl Evaluator<'_> {
             _ => result,
         };
         let mut groups = self.grid(timing, (A::default(), 0_u32));
+        // The sum and the number of the histograms. The sum is an `f64` that refers to a histogram in `self.natives`.
         let mut histograms = self.grid(timing, (ABSENT, 0_u32));
         self.vector(input, timing, &mut |labels, values| {
             let group = grouping.of(&labels);

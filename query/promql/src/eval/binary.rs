@@ -22,7 +22,7 @@ use metlog_engine::Error;
 /// Stands in for a series index at a step that has no matching series.
 const NONE: u32 = u32::MAX;
 
-/// Sets the flags of the `marked` steps. Returns true if any flag was already set.
+/// Sets the flags of the `marked` steps. Returns true if any of those flags was already set.
 fn mark(steps: &mut [bool], marked: impl Iterator<Item = usize>) -> bool {
     let mut is_repeated = false;
     marked.for_each(|step| is_repeated |= std::mem::replace(&mut steps[step], true));
@@ -35,7 +35,8 @@ fn steps_of(values: &[f64]) -> impl Iterator<Item = usize> {
 
 impl Evaluator<'_> {
     /// Applies an operation to one value of a series (`own`) and the other operand. A comparison without `bool` is a
-    /// filter: if it is true, the result is `kept`, the operand that PromQL passes on, and otherwise `None`.
+    /// filter, which returns `kept` if the comparison holds, and otherwise `None`. The caller sets `kept` to the left
+    /// vector's value, or to the only vector's value if the other operand is a scalar.
     ///
     /// Either value can be a *handle*: a NaN that stands for a native histogram in `self.natives`. The histogram of
     /// `own` is consumed. That of `other` is copied, because `other` may be combined with several series.
@@ -88,8 +89,8 @@ impl Evaluator<'_> {
         emit: Emit<'_>,
     ) -> Result<(), Error> {
         let mut seen = self.grid(timing, false);
-        // Keeps the steps at which the other side has a matching series if `wanted`, and otherwise the steps without
-        // one.
+        // `seen` marks the steps at which the side evaluated first has a series with given matching labels. `keep`
+        // retains a series' values at the marked steps if `wanted` is true, and at the unmarked steps if it is false.
         let keep = |seen: &Grid<'_, bool>, labels: &Labels, values: &mut [f64], wanted: bool| {
             let steps = seen.get(&matching.of(labels));
             update(values, |step, value| (steps.is_some_and(|steps| steps[step]) == wanted).then_some(value));
@@ -118,9 +119,10 @@ impl Evaluator<'_> {
 
     /// Evaluates an operator between two vectors.
     ///
-    /// Each series of the `many` side is combined with its *partner*, the series of the `one` side that has the same
-    /// matching labels. The `one` side is the right operand, except with `group_right`. Series come and go, so the
-    /// partner is recorded for each step, and has to be unique only within a step.
+    /// Each series of the `many` side is combined with its *partner*, the series of the `one` side that agrees with it
+    /// on the *matching labels*, which `on` or `ignoring` chooses. The `one` side is the right operand, except with
+    /// `group_right`. Series come and go, so the partner is recorded for each step, and has to be unique only within a
+    /// step.
     pub(super) fn join(&self, join: &Join, timing: Timing, emit: Emit<'_>) -> Result<(), Error> {
         let ones = self.collect(&join.one, timing)?;
         let mut partners = self.grid(timing, NONE);
@@ -137,6 +139,7 @@ impl Evaluator<'_> {
             }
         }
         let mut results = self.grid(timing, ABSENT);
+        // The steps at which a partner is taken. Without `group_left` or `group_right`, it may be taken only once.
         let mut matched = self.grid(timing, false);
         let mut out = self.filled(timing, ABSENT)?;
         self.vector(&join.many, timing, &mut |labels, values| {

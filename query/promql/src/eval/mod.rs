@@ -14,7 +14,8 @@
 //! `select` turns samples into such arrays, and `aggregate`, `binary` and `histogram` combine the arrays. `natives`
 //! lets an array hold native histograms.
 //!
-//! **Invariant.** The series that a node emits have distinct labels.
+//! **Invariant.** Each node of the expression *emits* its series one by one to a callback, and no two of them have the
+//! same labels.
 mod aggregate;
 mod binary;
 mod histogram;
@@ -73,8 +74,8 @@ pub(crate) struct Notes {
     pub(crate) warnings: BTreeSet<String>,
     /// Less severe than warnings: an info may be a false alarm.
     pub(crate) infos: BTreeSet<String>,
-    /// The metric of each selector that matched no series, with the start and end of the time that the selector read.
-    /// The API does not return these.
+    /// The metric name of each selector that matched no series, with the start and end of the period that the selector
+    /// read. The API does not return these: they let an alert rule report a misspelt name.
     pub(crate) unmatched: BTreeMap<String, (i64, i64)>,
 }
 
@@ -198,6 +199,7 @@ impl<'e> Evaluator<'e> {
                     }
                     Ok(())
                 })?;
+                // `scalar()` is NaN unless exactly one series has a value. `ABSENT` is a special NaN, so make it plain.
                 only.values.iter_mut().filter(|value| value.is_nan()).for_each(|value| *value = f64::NAN);
                 Ok(only)
             }
@@ -313,8 +315,9 @@ impl<'e> Evaluator<'e> {
         })
     }
 
-    /// Emits the series of `source` without their metric names. If `may_mix_names`, two series can then have the same
-    /// labels, so all series are buffered and merged first. Otherwise they are streamed.
+    /// Emits the series of `source` without their metric names. `may_mix_names` says that the series may belong to
+    /// different metrics, like `a{x="1"}` and `b{x="1"}`. Those have the same labels once the names are gone, so all
+    /// series are buffered and merged first. Otherwise the series are streamed.
     fn without_names(
         &self,
         may_mix_names: bool,
@@ -327,7 +330,7 @@ impl<'e> Evaluator<'e> {
             source(&mut |labels, values| merged.merge(labels.without_name(), values))?;
             return merged.emit(emit);
         }
-        // Series with the same name can still collide, if they differ only in `__type__` or `__unit__`.
+        // `__type__` and `__unit__` are removed with the name, so series that differ only in those can still collide.
         let mut seen: HashSet<u64> = HashSet::new();
         source(&mut |labels, values| {
             let labels = labels.without_name();

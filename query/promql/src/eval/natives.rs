@@ -1,4 +1,4 @@
-//! Lets the `f64` array of a series hold native histograms.
+//! Lets the `f64` array of a series hold native histograms, which are samples that are a whole histogram each.
 //!
 //! The histogram itself is stored in [`Natives`]. The array holds a *handle*: a NaN whose low bits are the histogram's
 //! slot. Code that only moves values, such as matching and relabelling, needs no knowledge of histograms, and a float
@@ -86,8 +86,8 @@ impl<'l> Natives<'l> {
         memory.resize(*heap_bytes + size_of_val(slots.as_slice()))
     }
 
-    /// Takes the histograms among the samples, and builds a [`Track`] from them: the totals of one counter over time. A
-    /// falling count is a reset.
+    /// Takes the histograms among the samples, and returns them as a [`Track`], the history of one cumulative
+    /// histogram. A histogram with a lower count than the one before it is taken for a counter reset.
     pub(super) fn track(&self, times: &[i64], values: &[f64]) -> Track<Native> {
         let samples = times.iter().zip(values).filter_map(|(time, value)| Some((*time, self.take(*value)?)));
         let (times, values): (Vec<i64>, Vec<Native>) = samples.unzip();

@@ -3,8 +3,9 @@
 //! A selector such as `up` takes the latest sample at or before each step. A function such as `rate(up[5m])` is applied
 //! to each step's *window*: the samples of the five minutes up to that step.
 //!
-//! A counter that several processes sent at once arrives as several *tracks*, each a run of samples that can be read as
-//! one counter. Functions such as `rate` are applied to each track, and the results are added.
+//! Several processes may send a counter with the same labels, each with its own running total. Storage then returns the
+//! series as several *tracks*, so that those totals are not mixed. Functions such as `rate` are applied to each track,
+//! and the results are added.
 use super::series::{ABSENT, Emit, is_present, present};
 use super::{Evaluator, Limits};
 use crate::functions::native::Native;
@@ -55,7 +56,8 @@ impl Evaluator<'_> {
         Ok(())
     }
 
-    /// Evaluates an instant selector. Each step gets `pick(time, value)` of the latest sample within the lookback.
+    /// Evaluates an instant selector. Each step gets `pick(time, value)` of its latest sample, unless that sample is
+    /// `self.lookback` old or older.
     pub(super) fn latest(
         &self,
         matchers: &[Matcher],
@@ -88,7 +90,8 @@ impl Evaluator<'_> {
         })
     }
 
-    /// Visits the samples that the steps' windows cover, without staleness markers.
+    /// Visits the samples that the steps' windows cover. Staleness markers, the samples with which Prometheus marks the
+    /// end of a series, are left out. `function` names the function that the samples are for.
     pub(super) fn samples(
         &self,
         range: &Range,
@@ -166,8 +169,8 @@ impl Evaluator<'_> {
         timing: Timing,
         emit: Emit<'_>,
     ) -> Result<(), Error> {
-        // With `@`, all steps have the same window. Unless a scalar argument can vary from step to step, compute only
-        // the first step, and copy its result to the others.
+        // `@` pins the selector to a fixed time, so all steps have the same window. Unless a scalar argument can vary
+        // from step to step, compute only the first step, and copy its result to the others.
         let is_constant = range.shift.at.is_some() && arguments.is_none();
         let computed = if is_constant { 1 } else { timing.count() };
         let steps = Steps { limits: self.limits, range, arguments, timing, computed };
@@ -245,8 +248,9 @@ struct Steps<'s> {
 }
 
 impl Steps<'_> {
-    /// Visits each step whose window has samples. For samples that are increases rather than totals, `starts` has the
-    /// start of each sample's period. `visit` gets the step, the index of the window's first sample, and the window.
+    /// Visits each step whose window has samples. If each sample is the increase over a period, rather than a running
+    /// total, `starts` has the start of each period. `visit` gets the step, the index of the window's first sample, and
+    /// the window.
     fn each(
         &self,
         times: &[i64],

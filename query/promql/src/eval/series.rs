@@ -9,8 +9,8 @@ use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use metlog_engine::Error;
 
-/// Marks a step without a value. Prometheus's staleness marker, a special NaN, is safe to reuse for this, because it is
-/// never a value and no arithmetic produces it.
+/// Marks a step without a value. This is Prometheus's staleness marker, a special NaN that marks the end of a series.
+/// It is safe to reuse, because it is never a real value and no arithmetic produces it.
 pub(super) const ABSENT: f64 = STALE;
 
 pub(super) fn is_present(value: f64) -> bool {
@@ -64,8 +64,8 @@ impl<'l, T: Clone> Grid<'l, T> {
         Ok(&mut self.rows[place].1)
     }
 
-    /// Sorts the rows by labels, so that no result depends on the order of storage. This clears the index, so `get`
-    /// finds nothing afterwards.
+    /// Sorts the rows by labels, so that no result depends on the order of storage. Sorting invalidates the row numbers
+    /// in `places`, so they are cleared, and `get` finds nothing afterwards.
     pub(super) fn sorted(mut self) -> Self {
         self.places.clear();
         self.rows.sort_unstable_by(|a, b| a.0.cmp(&b.0));

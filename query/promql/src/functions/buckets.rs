@@ -1,5 +1,5 @@
-//! Estimates quantiles and fractions from a classic histogram, assuming that observations are spread evenly within each
-//! bucket.
+//! Estimates quantiles and fractions from a classic Prometheus histogram, which has one series for each bucket.
+//! Observations are assumed to be spread evenly within each bucket.
 //!
 //! For example, with 10 observations up to `le="1"` and all 30 up to `le="2"`, the median is the 15th observation. That
 //! is a quarter of the way through the second bucket, so the estimate is 1.25.
@@ -15,8 +15,8 @@ pub(crate) struct Bucket {
     pub(crate) count: f64,
 }
 
-/// Raises each count that is lower than the previous bucket's. Returns true if any correction was larger than a
-/// rounding error.
+/// Cumulative counts cannot fall, so this raises any count that is lower than the previous bucket's to that level.
+/// Returns true if any correction was larger than a rounding error.
 pub(crate) fn make_monotonic(buckets: &mut [Bucket]) -> bool {
     let mut was_wrong = false;
     for at in 1..buckets.len() {

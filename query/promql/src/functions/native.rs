@@ -12,6 +12,7 @@ pub(crate) struct Native {
     pub(crate) sum: f64,
     /// The resolution: each power of two is divided into `2^scale` buckets.
     scale: i32,
+    /// The number of observations in the zero bucket, which are all taken to be 0.
     zeros: f64,
     /// The count of each bucket, keyed by sign (true for negative) and index. Sorted by key, as in [`Buckets`].
     buckets: Vec<((bool, i32), f64)>,
@@ -109,8 +110,8 @@ impl Native {
         if let Some(result) = invalid_quantile(quantile) {
             return result;
         }
-        // As in Prometheus, search from the nearer end. The direction matters for a rank that falls between two
-        // buckets.
+        // As in Prometheus, search from the nearer end. The direction matters if the rank falls exactly between two
+        // buckets with empty ones in between: the result is the edge of the bucket that the search meets first.
         let is_from_top = quantile >= 0.5;
         let mut spans = self.spans();
         if is_from_top {
@@ -136,7 +137,8 @@ impl Native {
         }
         let spans = self.spans();
         let has_sign = |is_wanted: fn(f64) -> bool| spans.iter().any(|span| is_wanted(span.lower));
-        // Prometheus spreads the zeros closely around 0, on the sides that have other buckets.
+        // If a bound is exactly 0, some of the zeros may count as below it. As in Prometheus, the zeros lie just above
+        // 0 if all other buckets are positive, just below if all are negative, and otherwise half on each side.
         let zeros_below_zero = match (has_sign(|bound| bound < 0.0), has_sign(|bound| bound > 0.0)) {
             (false, true) => 0.0,
             (true, false) => self.zeros,

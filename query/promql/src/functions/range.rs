@@ -14,7 +14,8 @@ use crate::timing::seconds;
 /// A counter reset: the time of the first sample after the reset, and the last value before the reset.
 pub(crate) type Reset = (i64, f64);
 
-/// The samples of one series in the window of one step. There is at least one sample.
+/// The samples of one series in the window of one *step*, a time at which the query is evaluated. There is at least one
+/// sample.
 pub(crate) struct RangeSamples<'a> {
     pub(crate) times: &'a [i64],
     pub(crate) values: &'a [f64],
@@ -47,8 +48,8 @@ impl RangeSamples<'_> {
     /// window. It ends at the last sample if the next increment is probably still accumulating or in transit, because
     /// counting that time as idle would lower the rate.
     ///
-    /// The next increment is expected for twice the length of the last one. For example, if the last increment covers
-    /// 50 to 60 s, the period ends at 60 s for any window that ends before 80 s.
+    /// The next increment counts as on its way until twice the last increment's duration has passed. For example, if
+    /// the last increment covers 50 to 60 s, the period ends at 60 s for any window that ends before 80 s.
     fn seconds_of_increments(&self) -> f64 {
         let last = self.times[self.times.len() - 1];
         let since = self.starts[self.starts.len() - 1];
@@ -57,7 +58,7 @@ impl RangeSamples<'_> {
     }
 
     /// Returns the seconds between the last two samples, and whether the last value is itself the increase in that
-    /// time. It is for increments, and also after a reset, because the counter has then started again at 0.
+    /// time. That is true of an increment, and also of a total just after a reset, because the counter restarted at 0.
     fn last_interval(&self) -> Option<(f64, bool)> {
         let &[.., before, last] = self.times else { return None };
         let is_reset = resets(self).last().is_some_and(|(time, _)| *time == last);
@@ -83,7 +84,8 @@ pub(crate) struct RangeFunction {
     pub(crate) apply: Apply,
     pub(crate) of_histograms: OfHistograms,
     /// The position of the scalar argument, if there is one. A function without such an argument must not depend on
-    /// [`RangeSamples::now`], because it is evaluated just once under `@`.
+    /// [`RangeSamples::now`], because when `@` fixes the window, the function is evaluated once and its result is
+    /// copied to all steps.
     pub(crate) scalar_at: Option<usize>,
     pub(crate) keeps_name: bool,
     pub(crate) needs_resets: bool,
@@ -191,8 +193,9 @@ fn factor(window: &RangeSamples<'_>, change: f64, of: Change) -> Option<f64> {
     let first = window.values[0];
     let covered = seconds(last_time - first_time);
     let interval = covered / (window.times.len() - 1) as f64;
-    // Extrapolate across a gap of about one sample interval. A longer gap means that the series began or ended inside
-    // the window, which is assumed to have happened half an interval from the nearest sample.
+    // `gap` is the time between an end of the window and the nearest sample. Extrapolate across all of it if it is at
+    // most about one sample interval. A longer gap means that the series began or ended inside the window, which is
+    // assumed to have happened half an interval from the nearest sample.
     let reach = |gap: i64| if seconds(gap) < interval * 1.1 { seconds(gap) } else { interval / 2.0 };
     let mut before = reach(first_time - window.start);
     if of != Change::Delta && change > 0.0 && first >= 0.0 {
@@ -214,8 +217,8 @@ fn change(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
     Some(change * factor(window, change, of)?)
 }
 
-/// Returns a counter's increase or rate in the *bucket*: the last `argument` seconds of the window, such as the time of
-/// one bar in a chart.
+/// Computes `increase_within` or `rate_within`: a counter's increase or rate in the *bucket*. The bucket is the last
+/// `argument` seconds of the window, such as the time of one bar in a chart.
 ///
 /// The increase is counted from the last sample before the bucket, so the increases of adjacent buckets add up exactly.
 /// `increase` instead misses whatever happens between the last sample of one bucket and the first of the next.
@@ -257,8 +260,8 @@ fn change_of_histograms(window: &RangeSamples<'_>, all: &[Native], of: Change) -
 fn growth_of_histograms(window: &RangeSamples<'_>, all: &[Native]) -> Native {
     let resets = resets(window).iter().map(|(time, _)| window.times.partition_point(|other| other < time));
     let mut lasts = resets.chain([all.len()]).map(|after| after - 1);
-    // If a reset follows the first sample, that sample adds no growth. Skip it, because a sum of histograms gets the
-    // widest buckets of any of them, and this sample's may be wider than the others'.
+    // If a reset directly follows the first sample, that sample would be both added and subtracted. Skip it instead: a
+    // sum of histograms has the coarsest resolution of its terms, so the sample could only cost precision.
     let first_run = lasts.next().filter(|last| *last > 0);
     let mut growth = first_run.map(|last| difference(&all[last], &all[0])).unwrap_or_default();
     lasts.for_each(|last| growth.add(&all[last], 1.0));

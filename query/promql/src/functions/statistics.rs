@@ -14,7 +14,8 @@ pub(crate) trait Accumulator: Default + Clone {
     }
 }
 
-/// Neumaier's compensated sum, whose result hardly depends on the order of the values.
+/// Neumaier's compensated sum: `lost` collects the rounding errors of the plain sum `rounded`, and is added back at the
+/// end. The result therefore hardly depends on the order of the values.
 #[derive(Default, Clone)]
 pub(crate) struct Sum {
     rounded: f64,

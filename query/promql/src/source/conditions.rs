@@ -11,8 +11,8 @@ use crate::storage::Selection;
 use metlog_engine::Values;
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 
-/// The longest matcher that is used to skip rows. Each of a matcher's values is compared with every stored name and
-/// Parquet page, which would cost too much for a longer one.
+/// The longest matcher that is used to skip rows. A matcher such as `a|b|c` lists values, and the scan compares each
+/// with every stored name and Parquet page. For a longer list, that would cost too much.
 const MATCHER_BYTES_MAX: usize = 8 << 10;
 
 /// Converts an inclusive range of milliseconds to µs, clamped to the timestamps that rows can have.
@@ -58,8 +58,8 @@ fn alternative(pattern: &str) -> Option<Values> {
         };
         let Some(literal) = literal else {
             // The literal prefix ends here. Drop its last character, which may be optional: `ab*` requires only `a`.
-            // The `*` need not follow directly, as in `ab(?i)*`, so only a `.` or `[` proves that the character is
-            // required.
+            // Checking for a `*` is not enough, because the `*` can come later, as in `ab(?i)*`. So the character is
+            // kept only if `.` or `[` follows it.
             if letter != '.' && letter != '[' {
                 text.pop();
             }

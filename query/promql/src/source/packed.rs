@@ -89,7 +89,7 @@ impl Packed {
 }
 
 /// Sorts samples by time, and keeps one sample per time. The greatest value wins, and any value wins over a staleness
-/// marker. The result therefore does not depend on which listener or stored file is read first.
+/// marker. The result therefore does not depend on the order in which the samples were read.
 pub(super) fn put_in_order(times: &mut Vec<i64>, values: &mut Vec<f64>) {
     if times.is_sorted_by(|a, b| a < b) {
         return;

@@ -100,8 +100,8 @@ impl Arguments<'_> {
         self.given.as_slice().is_empty()
     }
 
-    /// Takes the next argument as a label name. Prometheus detects an invalid label or pattern only during evaluation,
-    /// so this error is an evaluation error too.
+    /// Takes the next argument as a label name. An empty name is reported as an evaluation error rather than a parse
+    /// error, to match Prometheus, which detects it only during evaluation.
     fn label(&mut self) -> Result<String, Error> {
         let invalid = unevaluable(format!("invalid label name \"\" in `{}`", self.name));
         Some(self.text()?).filter(|label| !label.is_empty()).ok_or(invalid)
@@ -198,7 +198,8 @@ impl Arguments<'_> {
 }
 
 /// Returns the labels that `absent` gives to its result: one for each `=` matcher, except on the metric name. A later
-/// matcher on the same label removes the label again.
+/// matcher on the same label removes the label again. For example, `absent(up{a="1", b="2", b="3"})` has only the label
+/// `a="1"`.
 fn implied(matchers: &[Matcher]) -> Labels {
     let mut has_equal = hashbrown::HashSet::new();
     Labels::new(matchers.iter().filter(|matcher| matcher.name != NAME).map(|matcher| {

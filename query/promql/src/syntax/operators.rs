@@ -10,7 +10,7 @@ pub(super) enum Infix {
     Set(SetOperator),
 }
 
-/// The precedence of `^`, the only operator that is right-associative and binds more tightly than a sign.
+/// The precedence of `^`. Unlike all other operators, `^` is right-associative and binds more tightly than a sign.
 pub(super) const POWER: u8 = 5;
 
 /// The binary operators, each with its precedence. Longer symbols come before their prefixes.
@@ -70,8 +70,8 @@ impl Parser<'_> {
             return Err(self.cursor.error(format!("the expression has more than {OPERATORS_MAX} operators")));
         }
         self.cursor = ahead;
-        // The right side takes only operators that bind more tightly, so `a - b - c` is `(a - b) - c`. The cap lets the
-        // right side of `^` take another `^`.
+        // The right side takes only operators that bind more tightly, so `a - b - c` is `(a - b) - c`. The exception is
+        // `^`: limiting the minimum to `POWER` makes `a ^ b ^ c` mean `a ^ (b ^ c)`.
         Ok(Some((infix, (precedence + 1).min(POWER))))
     }
 

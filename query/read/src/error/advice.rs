@@ -1,11 +1,12 @@
-//! Hints for the error of a failed query: a missing column may be a field or a function, and bad SQL may be PromQL.
+//! Adds hints to the error of a failed query. An unknown column may be meant as a key of a map such as `fields`, or as
+//! a value that a function computes. Text that does not parse as SQL may be PromQL.
 use super::Error;
 use metlog_model::sql;
 
-/// A column that the web UI and filters offer, but that SQL must compute with a function.
+/// A value that looks like a column in the web UI and its search filters, but that SQL must compute with a function.
 struct Computed {
     name: &'static str,
-    /// A real column that identifies the table for which the expression is meant.
+    /// A real column by which the table is recognised: `sql` is suggested only for a table that has this column.
     beside: &'static str,
     sql: &'static str,
 }

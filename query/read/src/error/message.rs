@@ -1,6 +1,6 @@
-//! Rephrases DataFusion's errors in the user's terms, so that a message says what is wrong with the query, not where
-//! the engine noticed. Prefixes for the kind of error, chains of causes, and requests to report a bug upstream are
-//! removed.
+//! Rephrases the errors of DataFusion, the SQL engine, in the user's terms, so that a message says what is wrong with
+//! the query, not where the engine noticed. Prefixes for the kind of error, chains of causes, and requests to report a
+//! bug upstream are removed.
 use crate::error::ErrorKind;
 use arrow::error::ArrowError;
 use datafusion_common::{DataFusionError, SchemaError};
@@ -30,7 +30,7 @@ const PREFIXES: [&str; 17] = [
     "Resources exhausted: ",
 ];
 
-/// Phrases that introduce engine internals, from which on a message is cut off.
+/// Phrases that introduce engine internals. A message is cut off where such a phrase begins.
 const TAILS: [&str; 5] = [
     "\n\nbacktrace:",
     "\nThis issue was likely caused by",
@@ -132,7 +132,8 @@ pub fn failed_cast(text: &str) -> Option<(&str, &str)> {
     Some((value, target.trim_end_matches(" type")))
 }
 
-/// Rephrases a failed cast to name the value and the remedy. The engine's `failed_cast.rs` adds the row.
+/// Rephrases a failed cast to name the value and the remedy. `failed_cast.rs` in `metlog-engine` later adds which row
+/// had the value.
 fn cast(text: &str) -> String {
     match failed_cast(text) {
         Some((value, kind)) => {
@@ -230,7 +231,7 @@ fn rephrased(text: &str) -> String {
     }
     match wrong_call(text) {
         Some(call) => format!("wrong arguments: {}", in_sql(&call)),
-        // We expose this function under a different name.
+        // Users know the function `json_as_text` as `json_get`.
         None => in_sql(&text.replace("'json_as_text'", "'json_get'")),
     }
 }
@@ -251,7 +252,7 @@ pub fn wrong_call(text: &str) -> Option<String> {
 fn plain(text: &str) -> String {
     let mut text = text;
     for tail in TAILS {
-        // The suggestion to cast may be followed by the function's signatures.
+        // Do not cut if the function's signatures follow, as they may after the suggestion to cast.
         if let Some((head, rest)) = text.split_once(tail)
             && !rest.contains("Candidate functions")
         {

@@ -26,13 +26,13 @@ pub enum ErrorKind {
     ReadOnly,
     /// The user is not allowed to see what was asked for.
     Forbidden,
-    /// The request around the SQL is wrong.
+    /// Something other than the SQL is wrong in the request, such as a parameter.
     Request,
     /// The query must ask for less: it has too many rows, needs too much memory, or is too long.
     Limit,
     /// The query took too long. Ask for less, or retry later.
     Timeout,
-    /// An object or journal segment could not be read; retry.
+    /// A file of rows could not be read, either from the object store or from a server's local disk; retry.
     Storage,
     /// A bug on our side.
     Internal,

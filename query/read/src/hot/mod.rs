@@ -1,8 +1,8 @@
-//! Reads *hot* rows: the rows that a listener has received, but not yet stored in the warehouse.
+//! Reads *hot* rows: the rows that have been received, but are not yet in the warehouse, the long-term store.
 //!
-//! A listener writes what it receives to its *journal*, a series of local files called *segments*. Most hot rows are
-//! also in the listener's memory, where `search` filters them. A *cold* segment is one that is only in the journal, so
-//! a query has to decode it first.
+//! A *listener* is the process that receives rows. It writes them to its *journal*, a series of local files called
+//! *segments*. Most hot rows are also in the listener's memory, where `search` filters them. A *cold* segment is one
+//! that is only in the journal, so a query has to decode it first.
 pub mod pushdown;
 mod search;
 mod text_set;
@@ -26,8 +26,8 @@ pub trait Hot: Send + Sync + 'static {
     /// The `senders` table: one row for each program that sends to the listener, with how much of its data was lost.
     /// `senders_schema` in the listener defines the columns.
     fn senders(&self) -> Result<RecordBatch, ArrowError>;
-    /// Describes what the listener has not read yet, of an input that queries are meant to see in full, such as a file.
-    /// Results are partial until this method returns `None`.
+    /// Queries are meant to see some inputs in full, such as the files given to `metlog open`. While the listener is
+    /// still reading such an input, this returns a message that says so, and results are marked as partial.
     fn backlog(&self) -> Option<String> {
         None
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-/// A [`Pushdown`] is applied only up to this many tests. Further tests keep every row.
+/// Only this many tests of a [`Pushdown`] are applied. Every row passes the further ones.
 pub const TESTS_MAX: usize = 64;
 
 /// The part of a table's rows that a scan needs. The default is all rows with all fields.
@@ -38,11 +38,11 @@ pub enum Condition {
 pub enum Operand {
     /// The value of the column with this name.
     Column(String),
-    /// The value in the named column of maps for the given key.
+    /// A value in a map, given the column's name and the key, as in `fields['user']`.
     Entry(String, String),
-    /// Any item of a list, any value of a map, or any attribute's value in a list of events or links.
+    /// Any item of a list, any value of a map, or any attribute's value in a span's list of events or links.
     AnyItem(String),
-    /// The text of the exception in a column of maps.
+    /// The text of a logged exception, taken from the named column of maps.
     Exception(String),
 }
 
@@ -115,7 +115,7 @@ pub enum Number {
 /// A cast of a text to the type of a [`Number`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cast {
-    /// True for an integer of 32 bits.
+    /// True if the cast is to a 32-bit integer, rather than a 64-bit one.
     pub is_short: bool,
     /// True if a text that is not a number makes the query fail, so that the row must be kept. False if the cast gives
     /// null.

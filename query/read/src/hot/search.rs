@@ -1,11 +1,12 @@
-//! Applies a [`Pushdown`], the conditions and wanted fields that a query sends to a listener, to the batches in that
-//! listener's memory.
+//! Filters the batches in the memory of a *listener*, the process that receives rows, by a query's [`Pushdown`]: its
+//! conditions and the fields that it wants.
 //!
 //! *Compact* batches are searched without expanding them first. A compact batch holds the fields that many rows share
 //! only once, and the rows that share them form a *stream*.
 //!
 //! Rows are selected with bit masks. A field that the rows of a stream share is tested once for each batch, not for
-//! each row. A condition on a column that is missing, or of an unexpected type, keeps every row.
+//! each row. A condition on a column that is missing, or of an unexpected type, keeps every row. Keeping too many is
+//! safe, because the query applies its conditions again.
 use super::pushdown::{Condition, Operand, Pushdown, TESTS_MAX};
 use super::values::{CompiledTest, text_at};
 use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray, StringBuilder, StructArray};
@@ -25,7 +26,7 @@ use std::sync::Arc;
 const FEW_ROWS_NTH: usize = 8;
 /// The column that [`Pushdown::keys`] is about.
 const FIELDS: &str = "fields";
-/// The name of the map inside an event or a link.
+/// The name of the map inside each of a span's events and links.
 const ATTRIBUTES: &str = "attributes";
 
 /// A [`Pushdown`] with its patterns compiled.
@@ -221,6 +222,7 @@ struct Fields<'a, T> {
 }
 
 impl<'a, T> Fields<'a, T> {
+    /// Calls `judge` for each stream, with the maps of all streams and the stream's index.
     fn new(column: &'a dyn Array, judge: impl Fn(Maps<'a>, usize) -> T) -> Option<Fields<'a, T>> {
         let FieldsColumn { own, shared } = FieldsColumn::of(column)?;
         let own = Maps::new(own)?;
@@ -247,7 +249,7 @@ fn of_entry(column: &dyn Array, key: &str, test: &CompiledTest, rows: &BooleanBu
     }))
 }
 
-/// Keeps every row that has an exception field, without testing the text, since such rows are few.
+/// Keeps every row that has a field about a logged exception. Such rows are few, so their text is not tested.
 ///
 /// The other rows have an empty exception text, and are dropped. That is right only if the empty text fails the test.
 /// If it passes, the function returns `None`, and the caller keeps every row.
@@ -257,8 +259,8 @@ fn of_exception(column: &dyn Array, test: &CompiledTest, rows: &BooleanBuffer) -
     Some(keep(rows, |row| fields.of_stream(row) == Some(&true) || has_one(fields.own, row)))
 }
 
-/// Returns the mask of the `rows` in which any item passes: of a list, of a map's values, or of the attributes in a
-/// list of events or links.
+/// Returns the mask of the `rows` in which any item passes. The items are the elements of a list, the values of a map,
+/// or the attribute values in a list of events or links.
 fn of_items(column: &dyn Array, test: &CompiledTest, rows: &BooleanBuffer) -> Option<BooleanBuffer> {
     let of_children = |offsets: &[i32], items: &dyn Array| {
         let items_of = |row: usize| offsets[row] as usize..offsets[row + 1] as usize;

@@ -1,4 +1,8 @@
-//! A [`Test`] with its patterns compiled, which can test single values or search a whole array of texts at once.
+//! Compiles a [`Test`], one of a query's conditions, so that it can check single values or search a whole array of
+//! texts at once.
+//!
+//! These tests only discard rows early, and the query applies its conditions again. A value therefore passes whenever a
+//! test is in doubt.
 use super::pushdown::{Cast, Number, Order, Test, TextTest};
 use super::text_set::TextSet;
 use crate::filter::PATTERN_MEMORY_BYTES_MAX;
@@ -18,6 +22,7 @@ pub(super) enum CompiledTest {
     IsNotNull,
     Text {
         property: Property,
+        /// True if texts with the property pass, and false if texts without it pass.
         is_wanted: bool,
         /// A search for a substring that every passing text has, which finds candidates quickly.
         finder: Option<bytes::Regex>,
@@ -151,7 +156,7 @@ impl Property {
     }
 }
 
-/// Compares doubles. NaN and a zero of the other sign always pass, so that the query decides how they compare.
+/// Compares doubles. A comparison with NaN, or of 0.0 with -0.0, always passes, which leaves the decision to the query.
 #[inline]
 fn doubles(value: f64, order: Order, constant: Number) -> bool {
     let Number::Double(bits) = constant else { return true };

@@ -1,4 +1,7 @@
-//! The unstored rows of other listeners, or *peers*: the interface between a query and the code that fetches the rows.
+//! The interface through which a query fetches recent rows from other hosts.
+//!
+//! A *listener* is a process that receives rows, and holds them until it has stored them in the shared warehouse. The
+//! other listeners of the same warehouse are its *peers*. A query must ask them for the rows that are still *unstored*.
 mod portion;
 mod selection;
 
@@ -15,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The table of senders and how much of their data was lost, which only running listeners have.
+/// The name of the table that lists the sending programs, and how much of their data was lost. It is never stored, so
+/// only running listeners have it.
 pub const SENDERS: &str = "senders";
 
 /// The other listeners of a warehouse. A peer that fails is reported in the result, not as an error.
@@ -27,8 +31,8 @@ pub trait Peers: Send + Sync + 'static {
     fn snapshot(&self, latest: i64, permissions: Permissions) -> BoxFuture<'_, Result<PeerSnapshot, ArrowError>>;
     /// The state of every listener, including this one.
     fn status(&self) -> BoxFuture<'_, Result<FleetStatus, ArrowError>>;
-    /// Some listeners' rows are visible only once stored. Returns the time, in µs since 1970, up to which all such
-    /// listeners have stored what they received; `None` if none is behind.
+    /// Some listeners cannot be called from here, so their rows are visible only once stored. Returns the time, in µs
+    /// since 1970, up to which all such listeners have stored what they received; `None` if none is behind.
     fn stored_until(&self) -> BoxFuture<'_, Option<i64>> {
         Box::pin(async { None })
     }
@@ -46,8 +50,8 @@ pub struct PeerSnapshot {
 /// Which rows come from peers, and which are missing.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Coverage {
-    /// For each peer that responded, the number of the first *segment* (file of the peer's journal) whose rows are in
-    /// the snapshot. The rows of earlier segments are in the warehouse.
+    /// A peer writes its rows to numbered local files, or *segments*. For each peer that responded, this has the first
+    /// segment whose rows are in the snapshot. The rows of earlier segments are in the warehouse.
     pub first_segments: BTreeMap<String, u64>,
     /// The tables of which any peer may have rows.
     pub tables: BTreeSet<String>,
@@ -55,9 +59,8 @@ pub struct Coverage {
     pub missing: BTreeMap<String, String>,
     /// The error that kept the peers from being discovered, in which case some may be unknown.
     pub discovery_error: Option<String>,
-    /// A number that changes when a listener that has no snapshot here is known to have stored rows. A query can see
-    /// that listener's rows only in the warehouse. So after a change, an earlier listing of the warehouse's files may
-    /// lack them.
+    /// A hash of how far the peers without a snapshot have stored their rows. A query can see such a peer's rows only
+    /// in the warehouse. If the hash changes, the warehouse has new files, and a cached listing of it is out of date.
     pub others: u64,
 }
 

@@ -1,12 +1,14 @@
-//! How a *peer*, another listener with unstored rows, divides the selected rows for a query that wants only the newest.
+//! Divides a peer's rows into the newest and the rest. A *peer* is another metlog process, which has received rows and
+//! not yet stored them.
 //!
 //! A query such as `ORDER BY timestamp DESC LIMIT 100` first asks each peer for its newest rows, and asks for the rest
 //! only if too few of these pass the query's conditions.
 use arrow::array::BooleanArray;
 use serde::{Deserialize, Serialize};
 
-/// Some of the rows of a [`Selection`](super::Selection). With the same limit, `Newest` and `Rest` together have each
-/// row of a snapshot exactly once, even if `Rest` is selected with a later start time.
+/// Some of the rows of a [`Selection`](super::Selection). Given the same limit and the same snapshot of the peer's
+/// rows, `Newest` and `Rest` together have each row exactly once. That holds even if the query narrows its time range
+/// to a later start before it asks for `Rest`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Portion {
@@ -24,7 +26,8 @@ pub enum Portion {
 pub struct Limit {
     /// The number of rows.
     pub rows: usize,
-    /// True if all rows with the time of the last one count too, because the query sorts them by other columns.
+    /// True if the rows that have the same time as the oldest of these count too. That is needed if the query breaks
+    /// such ties by other columns.
     pub has_ties: bool,
 }
 
@@ -38,7 +41,8 @@ impl Portion {
         };
         let mut all = times.concat();
         let place = all.len().checked_sub(limit.rows.max(1));
-        // The time of the oldest row that is among the newest. Later rows all count, and `ties_left` of that very time.
+        // The time of the oldest row that is among the newest. All later rows are among the newest, and so are
+        // `ties_left` rows with exactly this time.
         let last = place.map_or(i64::MIN, |place| *all.select_nth_unstable(place).1);
         let newer = all.iter().filter(|time| **time > last).count();
         let mut ties_left = if limit.has_ties { usize::MAX } else { limit.rows - newer };

@@ -1,5 +1,5 @@
-//! What a scan requests from a *peer*, another listener with unstored rows, and how the peer applies that request to
-//! its rows.
+//! What a scan requests from a peer, and how the peer applies that request to its rows. A *peer* is another metlog
+//! process, which has received rows and not yet stored them.
 use super::SENDERS;
 use crate::filter::Filter;
 use crate::hot::CompiledPushdown;
@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 /// The prefix of an entry in [`Selection::filters`] that is not a filter, but a [`Pushdown`] in JSON.
 ///
 /// A pushdown is a newer form of a query's conditions, which also lists the wanted fields. No valid filter begins with
-/// `and`, so a peer of a release without pushdowns fails to parse the entry, and ignores it.
+/// `and`, so a peer that is too old to know pushdowns fails to parse the entry, and ignores it.
 const PUSHDOWN_PREFIX: &str = "and ";
 
-/// Rows and columns of a table. The conditions only save transfer: the query applies them again.
+/// Rows and columns of a table. The conditions only reduce what is sent: the query applies them again.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Selection {
@@ -69,7 +69,7 @@ impl Selector {
         self.table
     }
 
-    /// True if the senders are selected.
+    /// True if the selected table is [`SENDERS`], the list of the programs that send data.
     pub fn is_of_senders(&self) -> bool {
         self.selection.table == SENDERS
     }
@@ -100,7 +100,7 @@ impl Selector {
 
     /// Returns a batch from which some unwanted rows may have been removed, and the mask of that batch's selected rows.
     fn search(&self, table: Table, batch: &RecordBatch) -> Result<(RecordBatch, BooleanArray), ArrowError> {
-        // Remove hidden rows first, so that the time which the conditions take reveals nothing about them.
+        // First remove the rows that the user may not see, so that the search's duration reveals nothing about them.
         let is_restricted = self.permissions.is_restricted();
         let batch = if is_restricted { self.permissions.filter(table, &expand(batch)?)? } else { batch.clone() };
         let mut mask = BooleanArray::new(self.compiled.select(&batch), None);

@@ -1,5 +1,5 @@
-//! Builds the responses of Jaeger's v1 API. Most results, and all errors, are wrapped in an *envelope*: a JSON object
-//! with the members `data`, `total`, `limit`, `offset` and `errors`.
+//! Builds the responses for the v1 API of Jaeger, the tracing system. Most results, and all errors, are wrapped in an
+//! *envelope*: a JSON object with the members `data`, `total`, `limit`, `offset` and `errors`.
 use super::parameters::Parameters;
 use crate::error::{Error, ErrorKind};
 use crate::output::MaybePartial;
@@ -42,7 +42,8 @@ impl<D: Serialize> Envelope<D> {
     }
 }
 
-/// Writes a response. A partial result is marked twice: by the first entry in `errors`, and by a header.
+/// Writes a response. If some of the data could not be read, the response says so twice: by the first entry in
+/// `errors`, and by a header.
 pub(super) fn marked<D: Serialize>(result: MaybePartial<Envelope<D>>, parameters: &Parameters) -> Response {
     let write = |mut envelope: Envelope<D>, reason: Option<&str>| {
         if let Some(reason) = reason {
@@ -89,7 +90,7 @@ pub(crate) fn status_of(kind: ErrorKind) -> StatusCode {
     }
 }
 
-/// Like Go's `http.Error`, sends the body as plain text even though it is JSON.
+/// Labels the body as plain text even though it is JSON, because Jaeger does so through Go's `http.Error`.
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let problem = Problem { code: Some(self.status.as_u16()), msg: self.message, trace_id: None };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// The largest integer that is written as a JSON number, because JavaScript clients would round anything larger.
 const INTEGER_MAX: i64 = (1 << 53) - 1;
 
-/// The link attribute that marks an additional parent.
+/// The link attribute that holds the kind of reference. The value `child_of` marks an additional parent.
 const REF_TYPE: &str = "opentracing.ref_type";
 
 /// A trace in the form that Jaeger's v1 API serialises.
@@ -74,8 +74,9 @@ struct Process {
 
 /// Converts a trace to v1 JSON with the given warnings. Spans with equal resources share one process entry.
 pub fn trace(trace: &Trace, warnings: Vec<String>) -> TraceJson {
-    // A *process* is Jaeger's term for a resource. Cache its ID by the resource's address, so that a resource that many
-    // spans share is converted and compared only once.
+    // A *process* is Jaeger's term for a resource, the attributes of the program that sent a span. Cache the process's
+    // ID by the resource's address in memory, so that a resource that many spans share is converted and compared only
+    // once.
     let mut ids: HashMap<*const Resource, String> = HashMap::new();
     let mut processes: Vec<Process> = Vec::new();
     let mut spans = Vec::with_capacity(trace.spans.len());

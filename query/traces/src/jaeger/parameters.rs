@@ -1,4 +1,4 @@
-//! Parses a request's parameters in the same way as Jaeger's v1 API.
+//! Parses a request's parameters in the same way as the v1 API of Jaeger, the tracing system.
 use super::envelope::ApiError;
 use super::texts;
 use crate::filter::Filter;
@@ -90,6 +90,7 @@ impl Parameters {
         Ok(chosen.unwrap_or(Adjustments::JAEGER))
     }
 
+    /// Parses a duration such as `1.5ms` into nanoseconds. Zero and negative durations count as absent.
     fn positive(&self, name: &str) -> Result<Option<u64>, ApiError> {
         let nanos = self.read(name, texts::duration)?;
         Ok(nanos.map(|nanos| u64::try_from(nanos).unwrap_or_default()).filter(|nanos| *nanos > 0))

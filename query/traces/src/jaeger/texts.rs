@@ -1,7 +1,8 @@
-//! Parses numbers, durations and times as Go does, with Go's error messages, because clients display them.
+//! Parses numbers, durations and times as Go does, because Jaeger, whose API is imitated here, is written in Go. The
+//! error messages are Go's too, because Jaeger's clients display them.
 use chrono::DateTime;
 
-/// The v1 and v3 message for a missing trace.
+/// The message for a missing trace in both versions of Jaeger's HTTP API.
 pub(super) const TRACE_NOT_FOUND: &str = "trace not found";
 
 /// A parse error, worded like the error of the Go function that Jaeger uses for that type.

@@ -31,7 +31,7 @@ pub(super) async fn trace(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let id = trace_id(&id)?;
-    // The times are only optimisation hints for Jaeger's stores, but must still be valid.
+    // Jaeger takes these times as hints for where to look. They are not used here, but must still be valid.
     parameters.moment("start", 1_000)?;
     parameters.moment("end", 1_000)?;
     let adjustments = parameters.adjustments()?;
@@ -42,8 +42,7 @@ pub(super) async fn trace(
         envelope(found, adjustments)
     });
     if is_missing {
-        // After a partial read, the trace could be in the part that could not be read, so fail instead of reporting
-        // 404.
+        // If some data could not be read, the trace may be in that data, so fail instead of reporting 404.
         found.complete()?;
         return Err(ApiError::not_found());
     }
@@ -158,6 +157,7 @@ pub(super) async fn operations_of_service(
     Ok(marked(service.traces(permissions).allow_partial(list).await?, &parameters))
 }
 
+/// Converts uploaded OTLP traces to Jaeger's JSON, without storing them.
 pub(super) async fn transform(
     State(service): State<Service>,
     _: Permissions,

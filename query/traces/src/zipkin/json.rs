@@ -1,7 +1,9 @@
-//! Writes spans as Zipkin v2 JSON, which has lower-case names, times in microseconds and string tags.
+//! Writes spans in the v2 JSON of Zipkin, the tracing system. That format has lower-case names, times in microseconds
+//! and string tags.
 //!
 //! Apart from the case of names, spans from Zipkin clients are shown as sent: with Zipkin's own flags, and without the
-//! attributes that were derived from the remote endpoint.
+//! attributes that metlog derived from the remote endpoint when it stored the span. An *endpoint* is a service's name
+//! and address.
 //!
 //! To make that possible, a span from a Zipkin client is stored with *extras*: values that OpenTelemetry's model has no
 //! field for, such as the original endpoints in `zipkin.local` and `zipkin.remote`. For other spans, the endpoints and

@@ -1,4 +1,5 @@
-//! The handlers of Zipkin's read API: names, trace search, lookup by id, dependencies and autocompletion.
+//! The handlers for the read API of Zipkin, the tracing system: names, trace search, lookup by id, dependencies and
+//! autocompletion.
 use super::json;
 use crate::error::Error;
 use crate::jaeger::envelope::status_of;
@@ -57,8 +58,8 @@ fn written(body: &impl Serialize) -> Response {
     axum::Json(body).into_response()
 }
 
-/// Responds with a list of names. With many services, the names rarely change, so the response allows browsers to cache
-/// the list for five minutes.
+/// Responds with a list of names. Browsers may cache the list for five minutes, unless there are only a few services.
+/// Few services suggest a new installation, whose names are still changing.
 fn names(names: BTreeSet<String>, services: usize) -> Response {
     let mut response = written(&json!(names));
     if services > SERVICES_FEW {
@@ -188,7 +189,7 @@ pub(super) async fn traces(
 }
 
 /// Translates an `annotationQuery` such as `error and http.method=GET` into SQL conditions. A term with a value matches
-/// a tag. A term without a value matches an annotation, or a tag with any value.
+/// a tag. A term without a value matches an annotation (Zipkin's word for a span's event), or a tag with any value.
 fn annotations(query: &str) -> Vec<String> {
     let terms = query.split(" and ").map(str::trim).filter(|term| !term.is_empty());
     let condition = |term: &str| match term.split_once('=') {

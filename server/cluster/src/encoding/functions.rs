@@ -1,7 +1,8 @@
-//! Encodes the scalar and aggregate functions of a plan, so that the receiver finds exactly the same functions.
+//! Encodes the scalar and aggregate functions of a plan, so that the server that receives the plan finds exactly the
+//! same functions.
 //!
-//! A name is not enough. The engine replaces some of DataFusion's functions with guarded versions of the same name, and
-//! creates other functions for a single query.
+//! A name is not enough. metlog's engine replaces some of DataFusion's functions with its own versions of the same
+//! name, and creates other functions for a single query.
 use super::{CONVERTER, Codec, decode_message, decode_schema, encode_schema};
 use crate::packet::{pack, unpack};
 use arrow::datatypes::{Field, Schema};
@@ -23,7 +24,8 @@ enum Scalar {
     Listed,
     /// A function that only the optimiser or an operator puts into plans, by its index in [`unlisted_functions`].
     Unlisted(usize),
-    /// An expression that the engine has *sealed*, that is, wrapped in a function. A [`SealedBody`] follows.
+    /// An expression that the engine has *sealed*: disguised as a function call, so that DataFusion does not rewrite
+    /// it. A [`SealedBody`] follows.
     Sealed(SealedOutline),
 }
 
@@ -70,8 +72,8 @@ impl Codec {
             returns: encode_schema(&Schema::new(vec![Field::new("", parts.returns, true)]))?,
         };
         let body = body.encode_to_vec();
-        // Check that the receiver will get the same expression. The protobuf drops some details, which sealing
-        // restores. So decode and seal the expression as the receiver will, and only then compare.
+        // Check that the receiver will get the same expression. Encoding drops some details, but the receiver restores
+        // them when it seals the expression again. So compare only after both decoding and sealing.
         let received = SealedParts::from_function(&self.decode_sealed(parts.outline.clone(), &body)?);
         if !received.is_some_and(|received| super::comparison::is_same(&parts.body, &received.body)) {
             return not_impl_err!("{} would change on its way", parts.body);

@@ -1,9 +1,9 @@
 //! Encodes and decodes physical plans, so that other servers can run them. DataFusion's protobuf covers the built-in
 //! operators and expressions, and the [`Codec`] adds metlog's.
 //!
-//! The protobuf silently drops some details, such as whether arithmetic fails on overflow, and finds functions by name
-//! alone. Before a node is sent, it is therefore encoded and decoded as a trial, and [compared](comparison) with the
-//! original. A node that comes back changed is not distributed.
+//! The protobuf silently drops some details, such as whether arithmetic fails on overflow. It also identifies functions
+//! by name alone. Before a node is sent, it is therefore encoded and decoded as a trial, and [compared](comparison)
+//! with the original. A node that comes back changed is not distributed.
 mod comparison;
 mod functions;
 mod scan;
@@ -35,15 +35,16 @@ use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// Decodes an expression that two nodes share as one object again. A sort or an aggregate can share a *dynamic filter*
-/// with the scan below, and tightens that filter as it runs so that the scan skips rows. With two separate copies, the
-/// scan would never see the updates.
+/// Makes an expression that two nodes shared before encoding a single object again after decoding. A sort or an
+/// aggregate can share a *dynamic filter* with the scan below, and tightens that filter as it runs so that the scan
+/// skips rows. With two separate copies, the scan would never see the updates.
 const CONVERTER: DeduplicatingProtoConverter = DeduplicatingProtoConverter {};
 
 /// The kinds of nodes that DataFusion cannot encode itself.
 #[derive(Serialize, Deserialize)]
 enum OwnNode {
     Scan,
+    /// A node of `datafusion-distributed` that moves rows between servers.
     NetworkBoundary,
 }
 
@@ -66,7 +67,8 @@ impl Codec {
         physical_plan_from_bytes_with_proto_converter(bytes, &self.context, self, &CONVERTER)
     }
 
-    /// Returns true if the node survives encoding unchanged. The node's inputs, and a scan's objects, are not checked.
+    /// Returns true if the node survives encoding unchanged. The check leaves out the node's inputs, and a scan's list
+    /// of files.
     pub(crate) fn can_send(&self, node: &Plan) -> bool {
         self.check(node).is_ok()
     }

@@ -88,13 +88,14 @@ fn is_unknown(key: &Arc<dyn PhysicalExpr>) -> bool {
     key.is::<UnKnownColumn>() || key.children().into_iter().any(is_unknown)
 }
 
-/// Returns the rows of a distributed plan. The tasks are sent only when the first row is requested, because by then a
-/// join above knows the keys that can narrow the scans.
+/// Returns the rows of a distributed plan. The tasks are sent only when the first row is requested. By then, a join
+/// above has read its other input, and the tasks can carry a filter that skips the rows without a matching key.
 fn rows_of(member: Arc<Member>, distributed: Plan) -> Rows {
     let started = async move {
         let rows = execute_stream(distributed, member.coordinator_context()?)?;
-        // If a task cannot be sent, the library reports that only after the last row, which then never comes. The
-        // member records such a failure at once, so wait for either the next batch or a failure.
+        // If a task cannot be sent, the library reports that only after the last row, which then never comes. `member`,
+        // this worker's state in the query, records such a failure at once. So wait for either the next batch or a
+        // failure.
         let next = |(mut rows, member): (SendableRecordBatchStream, Arc<Member>)| async move {
             let batch = tokio::select! {
                 batch = rows.try_next() => batch?,

@@ -14,7 +14,8 @@
 //!                                             scan          of the server's own share
 //! ```
 //!
-//! A large final aggregate or sort-merge join is distributed too, with inputs that are shuffled between the servers.
+//! A large final aggregate or sort-merge join is distributed too. Its inputs are then *shuffled*: redistributed between
+//! the servers by a hash of the key.
 //!
 //! The *coordinator* is the worker that received the query. Only it has the *hot rows*, which are not stored in the
 //! warehouse yet. A *stage* is a part of the plan that every server runs, and "the library" is
@@ -55,6 +56,7 @@ enum Placed {
 
 /// Decides where each node of one plan runs.
 pub(crate) struct Planner<'p> {
+    /// The coordinator's state in this run of the query.
     member: &'p Arc<Member>,
     /// The coordinator's server comes first.
     servers: &'p [Peer],
@@ -81,6 +83,7 @@ impl<'p> Planner<'p> {
         }
     }
 
+    /// Returns a plan that gives all rows on the coordinator, partitioned and sorted as the node `like` is.
     fn gathered(&self, placed: Placed, like: &Plan) -> Result<Plan> {
         match placed {
             Placed::Here(plan) => Ok(plan),
@@ -96,8 +99,9 @@ impl<'p> Planner<'p> {
             Placed::Here(plan) => {
                 let others = self.servers.iter().skip(1).map(|_| empty_like(&plan));
                 let variants: Vec<Plan> = [Arc::clone(&plan)].into_iter().chain(others).collect();
-                // Only the variants run, so pass an empty node as the original. The library treats the original as a
-                // leaf, and would panic on the statistics of a node with inputs.
+                // `DistributedLeafExec` takes an original plan and one variant for each server, but runs only the
+                // variants. Pass an empty node as the original: the library treats the original as a leaf, and would
+                // panic when it asks a node with inputs for statistics.
                 Ok(Arc::new(DistributedLeafExec::try_new(empty_like(&plan), variants)?))
             }
         }

@@ -4,8 +4,8 @@
 //! coordinator, the worker that received the query. An operator that needs all rows with the same key can run after a
 //! *shuffle*, which redistributes the rows between the servers by a hash of the key.
 //!
-//! The functions list the operators that are known to be safe, so an operator that is new to DataFusion or to the
-//! engine stays on the coordinator.
+//! The functions here accept only operators that are known to be safe. An operator that DataFusion or metlog adds later
+//! therefore stays on the coordinator.
 use crate::nodes::{Plan, with_inputs};
 use datafusion::error::Result;
 use datafusion::physical_expr::AcrossPartitions;
@@ -58,8 +58,9 @@ pub(super) fn works_on_shares(node: &Plan) -> bool {
     is_row_by_row(node) || node.is::<UnionExec>() || node.is::<LocalLimitExec>() || node.is::<CoalescePartitionsExec>()
 }
 
-/// Returns the hash repartition below each input of a final aggregate or a sort-merge join, which process each hash
-/// partition independently. Returns `None` for other operators, and if an input cannot be shuffled.
+/// Returns the hash repartition below each input of a final aggregate or a sort-merge join. These two operators process
+/// each hash partition independently, so the partitions can be on different servers. Returns `None` for other
+/// operators, and if an input cannot be shuffled.
 pub(super) fn repartitions_below(node: &Plan) -> Option<Vec<Plan>> {
     let works_by_key = aggregate_mode(node) == Some(AggregateMode::FinalPartitioned) || node.is::<SortMergeJoinExec>();
     if !works_by_key {

@@ -1,4 +1,4 @@
-//! Decides which scans are worth distributing, and which server reads which object.
+//! Decides which scans are worth distributing, and which server reads which *object*, or stored file.
 //!
 //! The objects that one server reads are its *share* of the scan. The *coordinator* is the worker that received the
 //! query. To *shuffle* an aggregate or a join is to redistribute its input between the servers by key, so that it runs
@@ -17,7 +17,8 @@ const SHUFFLE_FACTOR: u64 = 8;
 /// The sizes from which the parts of a query are distributed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Thresholds {
-    /// The cost, in bytes, from which a scan is distributed. At 0, the coordinator reads no object itself.
+    /// A scan is distributed if it costs at least this many bytes: the size of its objects, plus a fixed amount for
+    /// opening each. At 0, every scan qualifies, and the coordinator leaves all objects to the other servers.
     pub(crate) scan_bytes: u64,
     /// The stored bytes that a final aggregate or a join must read to be shuffled.
     pub(crate) shuffle_bytes: u64,
@@ -44,8 +45,8 @@ impl Thresholds {
         limit.filter(|_| !scan.is_filtered()).map(|limit| format!("it stops after {limit} rows"))
     }
 
-    /// Returns true if an aggregate or a join reads enough stored bytes to be shuffled. The number of groups would be a
-    /// better guide and is unknown, but a small input cannot have many groups.
+    /// Returns true if an aggregate or a join reads enough stored bytes to be shuffled. What really matters is the
+    /// number of groups, which is unknown. But a small input cannot have many groups.
     pub(super) fn is_worth_shuffling(self, plan: &Plan) -> bool {
         stored_bytes(plan) >= self.shuffle_bytes
     }

@@ -9,7 +9,7 @@
 //!
 //! The library's traits are implemented without `#[async_trait]`, to save compile time. rustc takes seconds to prove
 //! that a `Member` is `Send`, and repeats that proof in every function with lifetime bounds. The trait methods have
-//! such bounds, so each method only calls a function without bounds.
+//! such bounds, so they contain no async code that would need the proof. Each only calls a function without bounds.
 use super::outlet::read_chunk;
 use super::protocol::{Call, Task};
 use super::{Member, Rows};
@@ -34,7 +34,8 @@ pub(super) fn url_of(server: &str) -> Result<Url> {
     Url::parse(&format!("metlog://{server}")).map_err(|error| internal_datafusion_err!("a server's ID: {error}"))
 }
 
-/// Finds the channel to a server. The reference is weak because the member owns the sessions that own the resolver.
+/// Finds the channel to a server. The reference is weak to avoid a cycle: the member owns DataFusion sessions, and each
+/// session owns a resolver.
 pub(super) struct Resolver(pub(super) Weak<Member>);
 
 impl Resolver {

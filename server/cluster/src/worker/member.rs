@@ -1,8 +1,9 @@
 //! One worker's part in an *attempt* (one run of a query). A [`Member`] runs the worker's tasks, calls the other
 //! workers, and answers calls from them.
 //!
-//! The worker either coordinates the attempt, or was lent to the coordinator by another server. The *loan* of workers
-//! lasts as long as the attempt. Tasks are executed by `datafusion-distributed`, called "the library" below.
+//! A *worker* is a process that executes SQL for a server. It is either the *coordinator*, which received the query, or
+//! was lent to the coordinator by another server. This *loan* of workers lasts as long as the attempt. Tasks are
+//! executed by `datafusion-distributed`, called "the library" below.
 //!
 //! The query's plan is cut into *stages*, such as a scan with a filter and a partial count. A *task* is one stage's
 //! work on one server, and its output has several partitions, which other workers fetch chunk by chunk.
@@ -67,6 +68,7 @@ pub(crate) struct Member {
 /// The state that must end with the attempt. Some of the state holds references to the member, so `Member::leave` drops
 /// the state explicitly to break the cycle.
 struct Running {
+    /// The library's executor of tasks.
     worker: Worker,
     /// The library keeps a task until the task's message stream ends. Dropping a sender ends one such stream.
     open_tasks: Vec<oneshot::Sender<()>>,
@@ -244,13 +246,14 @@ impl Member {
         self.error()
     }
 
-    /// Fails the attempt if the coordinator has waited for another server `patience` longer than it would have needed
-    /// to do all the work alone. The query can then start over without the other servers.
+    /// Fails the attempt if another server lags. That is when the coordinator's wait for that server exceeds, by
+    /// `patience`, the time that the coordinator would have needed to do all the work alone. The query can then start
+    /// over without the other servers.
     pub(crate) fn fail_if_lagging(&self, patience: Duration) {
         let Some(servers) = self.servers.get() else { return };
         // Being slower does not prove that another server lags: this server's share of the scan may just have been
-        // small or cached. So also require that the other server has read fewer bytes than this one has fetched from
-        // the store. With a `patience` of zero, being slower is enough.
+        // small or cached. So also require that the other server has read fewer bytes in all than this one has read
+        // without help from its cache. With a `patience` of zero, being slower is enough.
         let uncached = self.scanned_here().bytes.min(self.attempt.fetched_bytes());
         let read_by = |server: &Peer| self.scanned_by_others.lock().get(&server.id).map_or(0, |read| read.bytes);
         for place in self.pace.lock().lagging(servers.len(), patience) {

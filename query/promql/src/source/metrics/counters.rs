@@ -1,13 +1,13 @@
-//! Collects the rows of a counter or histogram during a scan, and turns them into *tracks*. A track is a run of samples
-//! that can be read as one counter: see [`Track`].
+//! Collects the rows of a counter or histogram during a scan, and turns them into *tracks*. Several processes may send
+//! the same series, each counting on its own. A [`Track`] is a sequence of samples in which such counts are not mixed.
 //!
 //! An *increment* is the amount that was added during one period. statsd and OTLP's delta points provide increments, as
 //! do the OTLP rows that earlier releases stored without totals. `windows` puts the increments on one track. A
 //! cumulative *point* is an OTLP measurement that reports a running total, although its row usually stores only the
-//! increment. `writers` adds such rows up again, to the totals that each sender had.
+//! increment. `writers` adds up such rows to recover each sender's totals.
 //!
-//! Functions such as `rate` use the tracks separately. Everything else sees one series, the sum of the tracks. Here a
-//! track of increments, which add up to 1, 3 and 3, is summed with a track of totals:
+//! Functions such as `rate` use the tracks separately. Everything else sees one series, the sum of the tracks. In this
+//! example, the increments give the running totals 1, 3 and 3, which are added to a track of totals:
 //!
 //! ```text
 //! time          10    20    30
@@ -128,8 +128,8 @@ impl<T> Counter<T> {
 }
 
 impl<T: Amount> Counter<T> {
-    /// Builds the counter's tracks. `pace` has the query's settings, such as when an idle series ends. Unless
-    /// `pace.wants_tracks`, the tracks are summed into a single track of totals.
+    /// Builds the counter's tracks. `pace` has the query's settings, such as how long a series lasts without a row.
+    /// Unless `pace.wants_tracks`, the tracks are summed into a single track of totals.
     pub(super) fn tracks(mut self, pace: Pace) -> Tracks<T> {
         self.sort();
         let ends = self.points.iter().filter(|point| point.link == Link::End);
@@ -149,8 +149,8 @@ impl<T: Amount> Counter<T> {
 }
 
 /// Sums tracks into one track of totals. Whenever any track has a sample, the result has the sum of each track's latest
-/// total. A track counts until it ends, or until its latest sample is [`LOOKBACK`] old. If `marks_ends`, the result
-/// gets a staleness marker where no track is left.
+/// total. A track is included until it ends, or until its latest sample is [`LOOKBACK`] old. If `marks_ends`, the
+/// result gets a staleness marker where no track is left.
 fn added_up<T: Amount>(mut all: Vec<Ending<T>>, marks_ends: bool) -> Track<T> {
     // A track with `starts` holds increments. Turn these into running totals first.
     for (track, _) in all.iter_mut().filter(|(track, _)| !track.starts.is_empty()) {

@@ -1,5 +1,6 @@
-//! Guesses how *older rows*, which earlier releases stored, were sent. Unlike newer rows, these do not record whether
-//! they came from statsd or OTLP, or which tags belong to the resource.
+//! Guesses the protocol and the units of *older rows*: the metric rows that earlier releases of metlog stored. Unlike
+//! newer rows, these do not record whether they came from statsd or OTLP. Nor do they record which tags belong to the
+//! OTLP resource, which describes the sending process.
 //!
 //! Earlier releases named every series by such guesses. This file also computes these *former* names and labels, so
 //! that a selector that uses them keeps working. For example, the OTLP counter `total.drops` with the unit `1/s` is
@@ -10,8 +11,8 @@ use metlog_model::sent::{Description, MetricType, Origin, TagSource};
 use std::collections::BTreeMap;
 
 impl Stored<'_> {
-    /// Returns whether the series looks like OTLP. SDKs name their service and scope, whereas a statsd row always has
-    /// the listener's host name.
+    /// Returns whether the series looks like OTLP. OpenTelemetry's SDKs name their service and scope. A row without a
+    /// host name cannot be statsd's, because metlog adds the receiving host's name to every statsd row.
     fn resembles_otlp(&self) -> bool {
         self.hostname.is_empty() || ["service.name", "otel.scope.name"].iter().any(|key| !self.tag(key).is_empty())
     }
@@ -26,14 +27,16 @@ impl Stored<'_> {
     }
 
     /// Guesses the OTLP description (the metric's type, and the origin of each tag) of a row that has none. Returns
-    /// `None` if the row seems to be from statsd.
+    /// `None` if the row seems to be from statsd. `has_statsd_times` is one sign of that: the row's period is aligned
+    /// to the clock, for example.
     pub(super) fn guess_description(&self, has_statsd_times: bool) -> Option<Description> {
         let has_statsd_tags = !self.hostname.is_empty() && self.tag("otel.scope.name").is_empty();
         if !self.resembles_otlp() || (has_statsd_times && has_statsd_tags) {
             return None;
         }
         let unit_key = self.unit_key();
-        // If a point and its resource have the same key, the resource's tag is the one with a number, as in `key#2`.
+        // If a data point and its resource have an attribute with the same key, the resource's tag is the one with a
+        // number, as in `key#2`.
         let source = |(key, _): &(&str, &str)| {
             let is_numbered = key.rsplit_once('#').is_some_and(|(first, _)| !self.tag(first).is_empty());
             let origin = match key {
@@ -57,8 +60,8 @@ impl Stored<'_> {
     /// Guesses the divisor that converts a statsd timer's values to seconds, for a row that does not record the type.
     pub(super) fn guess_divisor(&self) -> f64 {
         match self.tag("unit") {
-            // These timers do not hold milliseconds: sizes are sent as timers too, and OpenStack's oslo.metrics sends
-            // seconds.
+            // These timers do not hold milliseconds. Sizes in bytes are often sent as timers, and oslo.metrics, the
+            // metrics library of the OpenStack cloud platform, sends seconds.
             "" if self.name.ends_with("bytes") || self.name.starts_with("oslo_") => 1.0,
             "" | "ms" | "milliseconds" => 1e3,
             "us" => 1e6,

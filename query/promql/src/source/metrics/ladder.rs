@@ -1,9 +1,9 @@
-//! Chooses the bucket bounds for timers that are stored as sketches. A sketch is a compact summary of the values, which
-//! has no bounds of its own.
+//! Chooses the bucket bounds for timers that are stored as sketches. A sketch is a compact summary of a timer's values.
+//! Unlike a Prometheus histogram, it comes with no bucket bounds.
 //!
 //! The *ladder* is a fixed list of candidate bounds, and a *step* is an index into that list. A query gets only the
-//! buckets in which one of its series has values, and the bound below each. For example, values of 42 ms and 250 ms
-//! give buckets with `le` at 0.04, 0.044, 0.24, 0.25 and `+Inf`.
+//! bounds just above and just below the values in its series. For example, values of 42 ms and 250 ms give buckets with
+//! `le` at 0.04, 0.044, 0.24, 0.25 and `+Inf`.
 use crate::labels::{BOUND, Comparison};
 use crate::number;
 use crate::storage::Selection;
@@ -33,10 +33,11 @@ pub(super) struct Ladder {
     used: BTreeSet<usize>,
 }
 
-/// The default bounds that a query's selectors have used so far.
+/// The default bounds that a query's selectors have used so far, as indexes into the ladder.
 ///
-/// A binary operator drops the buckets that only one side has. If a later selector adds bounds that an earlier one
-/// lacked, the query is therefore evaluated again with all of them.
+/// A binary operator drops the buckets that only one side has, so all selectors need the same bounds. But a selector's
+/// bounds are known only once its rows are read. If a later selector adds bounds that an earlier one lacked, the query
+/// is evaluated again with all of them.
 #[derive(Debug, Default)]
 pub(in crate::source) struct SharedSteps {
     used: BTreeSet<usize>,
@@ -78,7 +79,8 @@ impl Ladder {
     /// Creates the ladder for a selection. A sketch can be divided into buckets at any bounds, so a selector gets
     /// whichever bounds it names.
     pub(super) fn new(selection: &Selection<'_>) -> Ladder {
-        // Both operands are exact, so each bound is the double closest to its decimal digits.
+        // The digits and the power of ten are both exact as `f64`, so only the result is rounded. A bound such as 0.3
+        // is then the same `f64` that parsing `0.3` gives.
         let bound = |digits: u8, power: i32| match power < 0 {
             true => f64::from(digits) / 10_u64.pow(power.unsigned_abs()) as f64,
             false => f64::from(digits) * 10_u64.pow(power.unsigned_abs()) as f64,
@@ -93,8 +95,8 @@ impl Ladder {
         Ladder { used: (0..bounds.len()).collect(), bounds, written }
     }
 
-    /// Adds this selector's bounds to those of the query's other selectors in `shared`, unless `shared` is frozen, and
-    /// then adopts all the shared bounds. Does nothing if this selector has named its own bounds.
+    /// Gives this selector the same bounds as the query's other selectors. Its own bounds are first added to `shared`,
+    /// unless `shared` is frozen. Does nothing if this selector has named its own bounds.
     pub(super) fn share(&mut self, shared: &mut SharedSteps) {
         if !self.written.is_empty() {
             return;

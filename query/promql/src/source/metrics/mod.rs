@@ -2,12 +2,12 @@
 //!
 //! | sent | becomes |
 //! |---|---|
-//! | gauge, set, sum that may fall | a gauge |
+//! | gauge, statsd set, OTLP sum that may fall | a gauge |
 //! | counter | a counter |
 //! | timer, histogram | the counters `_count`, `_sum` and `_bucket`; from statsd, also gauges with `quantile` |
 //! | exponential histogram | the same three counters, and a native histogram |
 //! | summary | `_count`, `_sum`, and gauges with `quantile` |
-//! | resource | `target_info` |
+//! | OTLP resource (the sender's attributes) | `target_info` |
 //!
 //! A *stored series* is the rows with the same name, kind, host and tags. When one is first seen, `routes` decides
 //! which Prometheus series its rows go to, and `output` then collects the rows under these series. Stored series that
@@ -70,7 +70,8 @@ impl Reading<'_> {
         self.accepts_label(NAME, &Labels::new([(NAME, TARGET_INFO)]))
     }
 
-    /// Returns the earliest millisecond at which a row can still keep its series alive at the start of the selection.
+    /// A series continues for a while after its last row. Returns the earliest time, in ms, that such a row can have if
+    /// its series is to reach the selected range. If no samples are needed, this is the start of the range.
     fn first_alive(&self) -> i64 {
         self.selection.start.saturating_sub(if self.has_values { self.idle_after.max(LOOKBACK) } else { 0 })
     }
@@ -78,7 +79,8 @@ impl Reading<'_> {
     /// Returns the scan for the selection. If samples are needed, the scan starts before the selected range, for two
     /// reasons:
     ///
-    /// - A series that is idle during the range still has samples there, which come from its last earlier row.
+    /// - A series without a row in the range can still have samples there, which are derived from its last row before
+    ///   the range.
     /// - Most rows of a cumulative OTLP series hold only the increase since the previous row. The sender's running
     ///   total is stored once in each `TOTALS_PERIOD`, so the scan must go back to the start of such a period.
     pub(super) fn scan(&self) -> SeriesScan {
@@ -103,7 +105,7 @@ impl Reading<'_> {
 pub(super) struct Metrics<'s> {
     reading: Reading<'s>,
     /// Maps a 128-bit hash of each stored series to an index in `routes`, or to `None` if the series is not selected.
-    /// With the full name and tags as the key, rejected series could use up the query's memory.
+    /// The key is a hash because the full names and tags of the unselected series could use up the query's memory.
     known: HashMap<[u64; 2], Option<usize>>,
     /// Two hashers with different seeds, each of which gives half of a key of `known`.
     hashers: [DefaultHashBuilder; 2],

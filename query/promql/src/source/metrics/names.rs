@@ -1,7 +1,8 @@
 //! Gives Prometheus names and labels to statsd and OTLP series.
 //!
-//! statsd series are named as by statsd_exporter without mappings. OTLP series are named as by Prometheus's own OTLP
-//! receiver, when that receiver is set to turn the attributes of resources and scopes into labels.
+//! statsd series are named as by statsd_exporter, Prometheus's bridge for statsd, when it has no mapping rules. OTLP
+//! series are named as by Prometheus's own OTLP receiver, when that receiver is set to turn the attributes of resources
+//! and scopes into labels.
 //!
 //! | sent | name |
 //! |---|---|
@@ -16,7 +17,7 @@ use metlog_model::sent::{Description, MetricType, Origin};
 use metlog_runtime::exposition::underscored;
 use std::collections::BTreeMap;
 
-/// The name of the series that carries a resource's attributes.
+/// The name of the series that carries the attributes of an OTLP *resource*, the process or host that sends metrics.
 pub(super) const TARGET_INFO: &str = "target_info";
 /// The attributes of a resource that become `job` and `instance`.
 pub(super) const IDENTIFYING: [&str; 3] = ["service.name", "service.namespace", "service.instance.id"];
@@ -58,8 +59,8 @@ pub(super) fn join(labels: &mut BTreeMap<String, String>, name: String, value: &
     *known = if known.is_empty() { value.to_owned() } else { format!("{known};{value}") };
 }
 
-/// Sets a target label such as `job` or `instance`. As in a scrape, an existing label of that name is renamed to
-/// `exported_<name>`.
+/// Sets a label that identifies the sender, such as `job` or `instance`. As in a Prometheus scrape, an existing label
+/// of that name is renamed to `exported_<name>`.
 pub(super) fn set_of_target(labels: &mut BTreeMap<String, String>, name: &str, value: &str) {
     if !value.is_empty()
         && let Some(tag) = labels.insert(name.to_owned(), value.to_owned())
@@ -119,8 +120,9 @@ impl<'a> Stored<'a> {
         Labels::new(labels)
     }
 
-    /// Returns the labels of the resource's [`TARGET_INFO`] series. Returns `None` if there is no `job` or `instance`
-    /// to join on, or no other attribute.
+    /// Returns the labels of the resource's [`TARGET_INFO`] series. Queries join on `job` and `instance` to get the
+    /// other attributes from that series. So this returns `None` if both labels are missing, or if there is no other
+    /// attribute.
     pub(super) fn target_labels(&self, description: &Description) -> Option<Labels> {
         let (mut labels, target) = self.resource(description);
         if labels.is_empty() || target.iter().all(|(_, value)| value.is_empty()) {
@@ -172,8 +174,8 @@ impl<'a> Stored<'a> {
         // A name that is empty or begins with a digit is invalid in Prometheus, and gets a leading `_`.
         //
         // So does a name that was stored with leading punctuation, such as `.a`, which OpenTelemetry forbids. If `.a`
-        // became `a`, no query would find it: for the selector `a`, `condition` skips the stored names that start with
-        // `.`. For the selector `_a`, it skips nothing.
+        // became `a`, no query would find it: for the selector `a`, the function `condition` below makes the scan skip
+        // stored names that start with `.`. For the selector `_a`, nothing is skipped.
         let has_odd_start = self.name.starts_with(|first: char| !is_of_word(first) && first != '_');
         let needs_start = has_odd_start || !name.starts_with(|first: char| !first.is_ascii_digit());
         if needs_start { format!("_{name}") } else { name }

@@ -22,7 +22,7 @@ use metlog_engine::Error;
 use metlog_model::sent::Link;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a statsd row can still arrive after the end of its *window*, the period that the row sums up. In ms.
+/// How late a statsd row can arrive, measured from the end of its *window*: the period that the row sums up.
 const CLOSING_MILLISECONDS: i64 = 2_000;
 
 /// What a series was sent as. If statsd metrics of several kinds share a name, only the first kind in this order is
@@ -99,7 +99,8 @@ impl Cells {
 pub(super) enum Bounds {
     /// At the bounds that the sender declared, and at infinity.
     Declared(Vec<f64>),
-    /// At bounds chosen from the [`Ladder`], the list of candidates for histograms that declare no bounds.
+    /// For histograms that declare no bounds, such as statsd timers: at bounds from the [`Ladder`], a fixed list of
+    /// candidates.
     Any,
     /// For the rows of earlier releases, which did not store the bounds: at the bounds that newer rows with the same
     /// name declare, or else at the bounds of the [`Ladder`].
@@ -110,7 +111,7 @@ pub(super) enum Bounds {
 /// sender changed the bounds.
 pub(super) type Histogram = Vec<(Bounds, Counter<Cells>)>;
 
-/// The period that a row covers, from `since` to `end` in µs, and the row's place among its sender's running totals.
+/// The period that a row covers, from `since` to `end` in µs, and how the row relates to its sender's running total.
 #[derive(Clone, Copy)]
 pub(super) struct Stamp {
     pub(super) since: i64,
@@ -123,8 +124,8 @@ pub(super) struct Stamp {
 
 impl Stamp {
     /// Adds the row to a counter, and returns how many bytes the counter grew by. `value` is the increase during the
-    /// row's period, and `total` is the running total if the row stores one. Unless `has_values`, only the first row is
-    /// kept, which is enough to show that the counter exists.
+    /// row's period, and `total` is the running total if the row stores one. If the query needs only labels
+    /// (`has_values` is false), only the first row is kept, which shows that the counter exists.
     pub(super) fn add_to<T>(self, counter: &mut Counter<T>, has_values: bool, value: T, total: T) -> usize {
         let before = counter.memory_bytes();
         let increment = Increment { since: self.since, end: self.end, value };
@@ -260,8 +261,9 @@ impl Visitor<'_, '_> {
         if self.is_selected(times) { (self.visit)(labels, SeriesSamples::Floats(times, values)) } else { Ok(()) }
     }
 
-    /// Builds a counter's tracks (runs of samples that can each be read as one counter), and records any warnings.
-    /// Returns `None` if no sample is in the selected range.
+    /// Builds a counter's *tracks*, and records any warnings. A track is a sequence of samples, and processes that
+    /// count at the same time get separate tracks, so that their totals are not mixed. Returns `None` if no sample is
+    /// in the selected range.
     fn tracks<T: Amount>(&mut self, counter: Counter<T>, pace: Pace) -> Option<Vec<Track<T>>> {
         if !self.reading.has_values {
             return Some(Vec::new());
@@ -321,8 +323,8 @@ impl Visitor<'_, '_> {
             histogram.iter_mut().for_each(|(_, rows)| rows.sort());
             let of_name = declared.get(labels.get(NAME));
             // For each bucket and layer: the bucket's `le`, the layer's rows, and the bound up to which each row's
-            // cells are counted. The two bounds differ only for `Bounds::Lost`, whose cells lie at the ladder's bounds,
-            // so that a borrowed bound must be rounded up to one of those.
+            // cells are counted. The two bounds differ only for `Bounds::Lost`. Its `le` is borrowed from newer rows,
+            // but its cells lie at the ladder's bounds, so they are counted up to the next ladder bound.
             let mut cuts: Vec<(f64, &Counter<Cells>, f64)> = Vec::new();
             for (bounds, rows) in histogram.iter().filter(|(_, rows)| !rows.is_empty()) {
                 match (bounds, of_name) {

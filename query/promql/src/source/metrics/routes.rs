@@ -36,12 +36,12 @@ use metlog_model::sent::{Buckets, Description, Layout, Link, MetricType, TimerTy
 use std::hash::BuildHasher;
 
 const QUANTILE: &str = "quantile";
-/// statsd_exporter's default quantiles.
+/// The quantiles of a statsd timer. These are the defaults of statsd_exporter, Prometheus's bridge for statsd.
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 /// The label with which a selector chooses among statsd metrics of the same name. The label is not shown in results.
 const TYPE: &str = "__type__";
-/// The scale at which the sketch of a [`Form::Older`] row becomes a native histogram. This is the finest scale whose
-/// buckets are still wider than the sketch's bins.
+/// The scale (resolution) of the native histogram that is made from the sketch of a [`Form::Older`] row. This is the
+/// finest scale whose buckets are still wider than the sketch's bins.
 const SKETCH_SCALE: i32 = 5;
 /// The tolerance for matching a quantile's rank, because a stored rank has only ten digits.
 const RANK_TOLERANCE: f64 = 1e-10;
@@ -68,8 +68,8 @@ pub(super) struct Routes {
     gauge: Option<usize>,
     count: Option<usize>,
     sum: Option<usize>,
-    /// The index of the histogram behind the `_bucket` series, and of that histogram's *layer*: its rows that have the
-    /// same bucket bounds as this stored series.
+    /// The index of the histogram behind the `_bucket` series, and the index of a *layer* within it. A histogram has
+    /// one layer of rows for each set of bucket bounds.
     buckets: Option<(usize, usize)>,
     native: Option<usize>,
     /// The `target_info` series, whose labels are the attributes of the sender's OTLP resource.
@@ -313,11 +313,12 @@ impl Metrics<'_> {
             _ => {
                 // Cut the row's sketch into buckets at the bounds of the *ladder*, a fixed list of candidate bounds.
                 //
-                // Clear the stamp's `point` unless the row ends the series, so that the row counts only by its
-                // increase. An exponential histogram's totals are unusable here: when its scale changes, values that
-                // were already counted would move to other buckets.
+                // Unless the row ends the series, clear the stamp's `point`, so that only the row's increase is used.
+                // An exponential histogram's totals are unusable here: when its scale changes, values that were already
+                // counted would move to other buckets.
                 stamp.point = stamp.point.filter(|(_, link)| *link == Link::End);
-                // A sketch's weights are whole numbers, so rescale them to make the `+Inf` bucket equal `_count`.
+                // The counts in a sketch's bins are whole numbers, whereas the row's count can be fractional if the
+                // client sampled. Rescale the bins, so that the `+Inf` bucket equals `_count`.
                 let weight = count / self.bins.count();
                 let ladder = self.output.ladder.get_or_insert_with(|| Ladder::new(&self.reading.selection));
                 let bins = self.bins.bins.iter().map(|(value, count)| (ladder.admit(value / divisor), count * weight));
@@ -376,7 +377,8 @@ impl Metrics<'_> {
 }
 
 impl Form {
-    /// Returns the time of a row's gauge sample, and the length of the row's window. Both are in milliseconds.
+    /// Returns the time of a row's gauge sample, and the length of the period that a statsd row sums up (0 for OTLP).
+    /// Both are in milliseconds.
     fn time_and_length(&self, row: &Row<'_>) -> (i64, i64) {
         match self {
             Form::Statsd(_) => (windows::milliseconds(row.end), (row.end - row.since) / 1_000),

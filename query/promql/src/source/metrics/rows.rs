@@ -64,7 +64,8 @@ pub(super) struct Row<'b> {
     pub(super) sent: Sent,
     /// The statsd types (`ms`, `h` or `d`) with which a timer's values were sent. Only `ms` implies a unit.
     pub(super) timer_types: TimerTypes,
-    /// True if the times look like statsd's: a window aligned to the clock, or a value sent with its own timestamp.
+    /// True if the row has no description and its times look like statsd's: either its period is aligned to the clock,
+    /// or it is a value that was sent with its own timestamp.
     pub(super) has_statsd_times: bool,
     percentiles: (&'b StringArray, &'b Float64Array, Range<usize>),
 }
@@ -120,6 +121,7 @@ impl<'b> Columns<'b> {
         let (percentiles, keys, values) = self.percentiles;
         let entries = entries(percentiles, at);
         let (description, sent) = Sent::read(entries.clone().map(|it| (keys.value(it), values.value(it)))).unzip();
+        // Apart from timers, only values that were sent with their own timestamp fill the `samples` column.
         let is_timestamped = samples.is_some() && self.kinds.value(at) != "timer";
         Row {
             since: end.saturating_sub(length),

@@ -1,5 +1,5 @@
-//! Builds `target_info`: one series per OTLP resource, with the resource's attributes as labels, and a sample at each
-//! time at which the resource sent a point.
+//! Builds `target_info`: one series for each OTLP *resource*, the process or host that sends metrics. The labels are
+//! the resource's attributes, and there is a sample for each time at which the resource sent a measurement.
 //!
 //! A *target* is a pair of `job` and `instance`. *Older rows* were stored by earlier releases, which did not mark the
 //! tags that belong to the resource.
@@ -14,10 +14,10 @@ const TIME_BYTES: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Resources {
-    /// Maps a resource's labels to an index in `list`. The key's `bool` is true for the resource of older rows, which
-    /// is keyed by only its target.
+    /// Maps a resource's labels to an index in `list`. For older rows, the key's `bool` is true, and its labels are
+    /// only those of the target.
     places: HashMap<(Labels, bool), usize>,
-    /// Each resource's labels, and the times in milliseconds at which it sent a point, which is one measurement.
+    /// Each resource's labels, and the times in milliseconds at which it sent a measurement.
     list: Vec<(Labels, BTreeSet<i64>)>,
     pub(super) bytes: usize,
 }
@@ -51,7 +51,7 @@ impl Resources {
         })
     }
 
-    /// Records the time of a resource's point, in milliseconds.
+    /// Records the time of a resource's measurement, in milliseconds.
     pub(super) fn add(&mut self, place: usize, time: i64) {
         self.bytes += TIME_BYTES * usize::from(self.list[place].1.insert(time));
     }

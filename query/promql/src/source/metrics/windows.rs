@@ -17,7 +17,8 @@ use crate::storage::{STALE, Track};
 
 /// The minimum time between the samples of an idle series.
 const STEP_MIN: i64 = 1_000;
-/// The maximum time between the samples of an idle gauge, so that a selector's lookback always finds a sample.
+/// The maximum time between the samples of an idle gauge, because a selector looks back only a few minutes for a
+/// sample.
 const GAUGE_STEP_MAX: i64 = 60_000;
 /// The time between the samples of an idle gauge whose values have their own timestamps, and so no window.
 const GAUGE_STEP_USUAL: i64 = 10_000;
@@ -35,9 +36,10 @@ pub(super) struct Pace {
     pub(super) idle: i64,
     /// True if the next row can be late by up to a window, as an OTLP export can be.
     pub(super) may_be_late: bool,
-    /// True to return each [`Track`] of a counter separately, and false to return their sum.
+    /// A counter that several processes send can have several [`Track`]s, or sequences of samples. True to return these
+    /// separately, and false to return their sum.
     pub(super) wants_tracks: bool,
-    /// True to put a staleness marker where a total ends.
+    /// True to add a staleness marker, which tells PromQL that a series has ended, where that sum ends.
     pub(super) marks_ends: bool,
 }
 
@@ -89,12 +91,13 @@ pub(super) fn track<T: Amount>(increments: &[Increment<T>], ends: &[i64], pace: 
 
         let expiry = end.saturating_add(pace.idle);
         let next = windows.peek().map(|rows| start_of(rows, Some(end)));
+        // The last millisecond before the sender's next end marker.
         let announced = ends.get(ends.partition_point(|time| *time < end)).map_or(i64::MAX, |time| time - 1);
         // Add zeros until the next window starts, the series expires, or the sender marks the series as ended.
         let until = next.map_or(pace.last, |next| next - 1).min(expiry).min(announced);
         let step = (end - start).max(STEP_MIN);
-        // After the last row, the next one may only be late. So leave out the first zero, which would make the rate
-        // dip, and let the second zero cover both windows.
+        // After the last row, the counter may not be idle at all: its next row may just be late. So leave out the first
+        // zero, which would make the rate dip, and let the second zero cover both windows.
         let is_awaited = next.is_none() && pace.may_be_late;
         for time in pace.idle_times(end, until, step, i64::from(is_awaited)) {
             push(if is_awaited && time == end + 2 * step { end } else { time - step }, time, T::default());

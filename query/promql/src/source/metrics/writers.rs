@@ -5,8 +5,9 @@
 //! only the increase since the writer's previous row. The totals are therefore found by adding up a *chain* of rows,
 //! which begins with a row whose total is known.
 //!
-//! Writers that follow each other share a *track*, which then holds the samples that Prometheus would have. Writers
-//! that overlap, which Prometheus would mix up, get a track each:
+//! A *track* is a sequence of totals that functions such as `rate` can read as one counter. Writers that follow each
+//! other share a track, as they would share a series in Prometheus. Writers that overlap get a track each, whereas
+//! Prometheus would mix their totals:
 //!
 //! ```text
 //! time        10         20         30           40
@@ -38,8 +39,9 @@ struct Sample<T> {
 #[derive(Default)]
 struct Writer<T> {
     samples: Vec<Sample<T>>,
-    /// The indexes of the *tips*: the last samples of chains, which a later row can continue. Each listener that
-    /// receives the writer's points stores its own chain of rows, and so has its own tip.
+    /// The indexes of the *tips*: the last samples of chains, which a later row can continue. There can be several,
+    /// because the writer's points may reach several listeners (metlog's receiving processes), and each stores its own
+    /// chain.
     chain_tips: Vec<usize>,
     /// The times, in ms, at which the sender marked the series as ended.
     end_times: Vec<i64>,
@@ -108,10 +110,10 @@ impl<T: Amount> Writers<T> {
 /// Builds the tracks of a series from its `points`, which must be sorted by time. Also returns whether any point in the
 /// selected time range has an unknown total.
 ///
-/// `increments` holds the series' rows that have only an increase. Points that precede the first known total have only
-/// an increase too, and are moved there. All increments before that total are then taken out again, and become samples
-/// of the first writer. Their totals are found by subtracting backwards: if the first known total is 10 with an
-/// increase of 3, the row before it gets the total 7.
+/// `increments` holds the series' rows that have only an increase. Those that precede the first known total are removed
+/// from it, and become samples of the first writer. So do the points that precede that total. Their totals are found by
+/// subtracting backwards. For example, if the first known total is 10 with an increase of 3, the row before it gets the
+/// total 7.
 pub(super) fn tracks<T: Amount>(
     mut points: Vec<Point<T>>,
     increments: &mut Vec<Increment<T>>,
@@ -139,8 +141,8 @@ pub(super) fn tracks<T: Amount>(
     if let Some((writer, increase)) = writers.list.first_mut().zip(first_increase) {
         let mut history = history(&writer.samples[0], &increase, increments);
         // Subtracting backwards gives a negative total if the counter was reset, at a time that the rows do not reveal.
-        // Drop such samples, unless the query computes only growth (`wants_tracks`), which needs only the differences
-        // between totals.
+        // Drop such samples, unless the query's function is one such as `rate` (`wants_tracks`), which uses only the
+        // differences between totals.
         history.retain(|sample| pace.wants_tracks || sample.total.count() >= 0.0);
         writer.samples.splice(..0, history);
     }
@@ -196,8 +198,8 @@ fn append<T: Amount>(track: &mut Track<T>, samples: Vec<Sample<T>>) {
     let mut previous_time = None;
     for Sample { since, time, total, is_restart } in samples {
         let has_fallen = track.values.last().is_some_and(|last| total.count() < last.count());
-        // A total that decreases within an unbroken chain is not a reset, because a sum decreases if an observation is
-        // negative.
+        // A total that decreases within an unbroken chain is not a reset. For example, a histogram's `_sum` decreases
+        // if an observation is negative.
         let is_continued = !is_restart && since < time && previous_time == Some(since);
         // A new process counts from 0, so its first sample is a reset even if it exceeds the track's last total.
         let is_reset = (has_fallen && !is_continued) || (is_restart && previous_time.is_none());

@@ -1,8 +1,7 @@
 //! Reads series from the `samples` table, which holds the data from Prometheus's remote write.
 //!
-//! Stored rows come in long *runs* of one series, so labels are compared row by row but looked up only once per run.
-//! Apart from a bounded cache, memory use depends on the series that a selection accepts, however many other series the
-//! scan passes over.
+//! Stored rows come in long *runs* of one series, so the series is looked up only once per run. Apart from a bounded
+//! cache, only the series that the selector accepts take up memory.
 mod keys;
 mod replicas;
 
@@ -27,8 +26,8 @@ const SERIES_BYTES: usize = 128;
 const RUN_ROWS_MIN: usize = 32;
 /// The cache `Samples::settled` is cleared when it exceeds the query's memory limit divided by this number.
 ///
-/// The cache saves parsing a series' labels for each of its runs. That matters for the recent rows in a listener's
-/// memory, which alternate between series, so that their runs are very short.
+/// The cache saves parsing a series' labels for each of its runs. That matters for recent rows, which are still in the
+/// memory of the process that received them. Those rows alternate between series, so their runs are very short.
 const SETTLED_FRACTION: usize = 16;
 
 /// What the caller needs from the selected series.
@@ -59,7 +58,8 @@ pub(super) struct Samples<'s> {
     wanted: Wanted<'s>,
     /// The metric name, if the selection accepts only one. The `name` column is then not read.
     name: Option<String>,
-    /// Series that differ only in this label come from Prometheus replicas, and are merged into one.
+    /// Series that differ only in this label come from *replicas*, Prometheus servers that scrape the same targets, and
+    /// are merged into one.
     replica_label: Option<String>,
     /// Maps the *key* of each accepted series, which is its name and its labels as JSON, to an index in `samples`.
     known: HashMap<Box<[u8]>, usize>,
@@ -100,8 +100,8 @@ impl Series {
     }
 }
 
-/// Returns the length of the first run, given each row's index into the dictionary of the `labels` column. Whole chunks
-/// are compared, which is many times faster than comparing single indexes.
+/// Returns the length of the first run, given each row's index into the dictionary of the `labels` column. The indexes
+/// are compared in chunks, which is many times faster than one by one.
 fn run_length(keys: &[i32]) -> usize {
     let Some(first) = keys.first() else { return 0 };
     let same = [*first; RUN_ROWS_MIN];
@@ -161,8 +161,8 @@ impl<'s> Samples<'s> {
         let replica_label = self.replica_label.as_deref();
         let split = |(key, at)| keys::split_replica(key, replica_label).map(|(key, replica)| (key, replica, at));
         let mut all = self.known.into_iter().map(split).collect::<Result<Vec<_>, _>>()?;
-        // Sort the series, because sums of floats depend on the order, which must not vary with how the stored files
-        // were compacted.
+        // Sort the series, because a sum of floats depends on their order. Otherwise a result could change when stored
+        // files are merged.
         all.sort_unstable();
         let mut series = Replica::default();
         for copies in all.chunk_by(|a, b| a.0 == b.0) {
@@ -232,7 +232,8 @@ impl<'s> Samples<'s> {
         let names = self.name.is_none().then(|| column::<StringArray>(rows, "name")).transpose()?;
         let times = column::<TimestampMicrosecondArray>(rows, "timestamp")?.values();
         let values = column::<Float64Array>(rows, "value").ok();
-        // A slice keeps the whole batch in memory, so the first slice is charged for all of the batch.
+        // A slice keeps the whole batch in memory, so all of the batch's bytes are counted when the first slice is
+        // kept.
         let mut unpaid_bytes = times.inner().capacity() + values.map_or(0, |it| it.values().inner().capacity());
         // The first run may be only the short end of a long one, so judge the batch by its first two runs.
         let first_run = run_length(keys);
@@ -251,7 +252,7 @@ impl<'s> Samples<'s> {
                 let Series { runs, packed } = &mut self.samples[place];
                 let count = end - start;
                 // A short run at either end of a batch probably continues in another batch. Keep such a run as a slice
-                // too, so that the series stays in order.
+                // too, because packed samples are appended after all slices, and the series would then need sorting.
                 let is_long = count >= RUN_ROWS_MIN || ((start == 0 || end == keys.len()) && has_long_runs);
                 if is_long && values.null_count() == 0 && unpaid_bytes <= self.spare_bytes {
                     self.spare_bytes -= unpaid_bytes;

@@ -1,4 +1,5 @@
-//! Merges the copies of a series that several Prometheus replicas have scraped, each at slightly different times.
+//! Merges the copies of a series from several *replicas*: Prometheus servers that scrape the same targets, each at
+//! slightly different times.
 //!
 //! All values of the first replica are kept. A later replica only fills the gaps that the earlier ones leave:
 //!
@@ -8,8 +9,8 @@
 //! merged    0         13      23     30
 //! ```
 //!
-//! The choice depends only on nearby samples, so all servers agree, whichever listeners received the samples and in
-//! whatever order.
+//! Whether a sample is kept depends only on the stored samples near it, and not on where or in which order they
+//! arrived. All metlog servers therefore give the same result.
 use crate::storage::{STALE, is_stale};
 
 /// How many ms are read beyond either end of a range, to find the gaps that reach into the range.
@@ -58,9 +59,9 @@ impl Replica {
 
     /// Adds this replica's samples to the gaps in `merged`.
     ///
-    /// Each sample in `merged` covers half an interval on either side. A sample of this replica is added only outside
-    /// these stretches. A gap therefore gets as many samples as it lacks, and a small difference between the replicas'
-    /// clocks does not look like a counter reset.
+    /// A sample is added only if it is at least half an interval from its neighbours in `merged`. A gap therefore gets
+    /// as many samples as it lacks. The distance also prevents false counter resets: if the replicas' clocks differ
+    /// slightly, two samples that are close together could be in the wrong order, and the counter would seem to fall.
     fn fill(&self, merged: &mut Vec<Sample>) {
         let Some((_, (first, _))) = self.samples().next() else { return };
         let last = self.samples().next_back().map_or(first, |(_, (time, _))| time);
@@ -74,7 +75,8 @@ impl Replica {
             let after = merged[..known].get(next).map(|(time, _)| *time);
             let is_gap = match (before, after) {
                 (Some(before), Some(after)) => 2 * (after - before) > 3 * interval,
-                // One replica is always a little ahead of the other, so a gap at either end must be a whole interval.
+                // One replica is always a little ahead of the other, so at either end of `merged`, this replica must
+                // reach a whole interval further before that counts as a gap.
                 (Some(before), None) => last - before >= interval,
                 (None, Some(after)) => after - first >= interval,
                 (None, None) => true,
@@ -89,8 +91,8 @@ impl Replica {
     }
 }
 
-/// Merges replicas, giving priority to earlier ones in the list. A staleness marker is kept only if no replica still
-/// has the series, because a failed scrape also writes such markers.
+/// Merges replicas, giving priority to earlier ones in the list. A staleness marker, which ends a series, is kept only
+/// if no replica still has the series. One replica's marker may only mean that its scrape failed.
 pub(super) fn merge(replicas: &[Replica]) -> Replica {
     let mut merged = Vec::new();
     replicas.iter().for_each(|replica| replica.fill(&mut merged));
