@@ -167,8 +167,10 @@ fn resolve_positions(select: &mut Select) -> Result<(), Error> {
     Ok(())
 }
 
-/// Rewrites `SELECT 2 AS step … GROUP BY step` to select `2 + 0`. DataFusion substitutes the selected value for the key
-/// `step`. It would take a plain `2` for a position, and group by the second column.
+/// Rewrites `SELECT 2 AS step … GROUP BY step` to select `2 + 0`.
+///
+/// DataFusion replaces the key `step` with the selected value. It would take a plain `2` for a position, and group by
+/// the second column.
 fn keep_constant_keys(select: &mut Select) {
     let GroupByExpr::Expressions(keys, _) = &select.group_by else { return };
     for item in &mut select.projection {
