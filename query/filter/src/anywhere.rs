@@ -1,5 +1,5 @@
-//! The two terms that search several columns at once. `text` searches a row's text and exception, ignoring case.
-//! `any_field` finds a value under any key of the row's maps.
+//! The two filter terms that search several columns at once. `text=timeout` searches a row's text and exception,
+//! ignoring case. `any_field=42` finds that value under any key of the row's map columns.
 use super::column::{self, Column, ColumnType};
 use arrow::array::{Array, AsArray, BooleanArray, RecordBatch, StringArray};
 use arrow::buffer::BooleanBuffer;
@@ -37,8 +37,8 @@ pub(super) enum Kind {
     Field,
 }
 
-/// A column to search, and which part: the text itself, the exception text in it, or the values of a map. Only
-/// non-nullable columns are used, so the SQL needs no null checks.
+/// A column to search, and which part of it: the whole text (`Text`), the text of its exceptions (`Exceptions`), or the
+/// values of a map (`Values`). Only non-nullable columns are used, so the SQL needs no null checks.
 #[derive(Debug, Clone)]
 enum Source {
     Text(String),
@@ -68,8 +68,8 @@ impl Anywhere {
         self.sources.iter().any(|source| matches!(source, Source::Text(name) if name == column)).then_some(pattern)
     }
 
-    /// Returns the term as SQL, negated unless `is_wanted`. The SQL uses only forms that scans can look up in the
-    /// search index.
+    /// Returns the term as SQL, negated unless `is_wanted`. The SQL uses only operators and functions for which the
+    /// search index can skip rows.
     pub(super) fn sql(&self, is_wanted: bool) -> String {
         let (not, operator, with) = if is_wanted { ("", "~", " or ") } else { ("not ", "!~", " and ") };
         let of_source = |source: &Source| {

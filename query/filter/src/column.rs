@@ -6,9 +6,10 @@ use metlog_model::table::Table;
 /// A computed column: the pattern of a message's payload, which is the payload with its variable parts masked.
 pub(super) const PATTERN: &str = "pattern";
 
-/// A computed column of messages and metrics: see [`crate::service`].
+/// A computed column of messages and metrics: the service that a row belongs to. See [`crate::service`].
 pub(super) const SERVICE: &str = "service";
-/// A computed column of messages: see [`crate::exception`].
+/// A computed column of messages: the exception that a message reports, such as `KeyError at cart.py:17`. See
+/// [`crate::exception`].
 pub(super) const EXCEPTION: &str = "exception";
 
 /// Where a value is found in a row.
@@ -20,8 +21,8 @@ pub(super) struct Column {
     pub(super) kind: ColumnType,
     /// True if a row may have no value.
     pub(super) is_nullable: bool,
-    /// True for [`EXCEPTION`] and [`SERVICE`] where they are computed from other columns. Both are text for a message,
-    /// while a metric series has a list of services.
+    /// True for [`EXCEPTION`] and [`SERVICE`] in the tables that compute them from other columns. Both are text for a
+    /// message, while a metric series has a list of services.
     pub(super) is_derived: bool,
 }
 

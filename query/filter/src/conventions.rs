@@ -1,7 +1,7 @@
 //! Naming conventions that identify request metrics, and the tags that mark a request as failed.
 //!
-//! Incident detection and the service pages share these tables. The names are OpenTelemetry's. Prometheus has the same
-//! names with `_` for each dot.
+//! Incident detection and the service pages share these tables. The *standard* names are those that OpenTelemetry
+//! defines. In Prometheus, the metrics system, they have `_` for each dot.
 use crate::service::entries;
 use arrow::array::{ArrayRef, BooleanArray, StringArray};
 use arrow::error::ArrowError;
@@ -45,7 +45,8 @@ pub const COUNTERS: [&str; 4] = [
 /// A timer or counter with a non-standard name is taken to measure requests if the name contains one of these words,
 /// unless the name indicates outgoing calls.
 const WORDS: [&str; 2] = ["request", "response"];
-/// A name with one of these parts measures a service's outgoing calls, rather than the requests that it serves.
+/// A name's *parts* are separated by `.` or `_`. A name with one of these parts measures a service's outgoing calls,
+/// rather than the requests that it serves.
 const OF_CALLEES: [&str; 7] = ["cache", "client", "db", "outgoing", "redis", "sql", "upstream"];
 /// The start of the names of OpenTelemetry's metrics of outgoing requests.
 const OF_CLIENTS: &str = "http.client.";
@@ -114,8 +115,9 @@ pub static HISTOGRAMS: LazyLock<Vec<String>> = LazyLock::new(|| {
 
 /// Returns the SQL for the name of a span's *callee*, the system that the span calls.
 ///
-/// Each of the `parts` stands for some attributes that can name a callee, such as those with a URL. The SQL gives the
-/// first of these attributes that the span has, or else the empty string. Of a URL, only the host and port count.
+/// Each of the `parts` is a group of attributes that can name a callee. For example, `Callee::Url` is the attributes
+/// that hold a URL. The SQL gives the value of the first such attribute that the span has, or else the empty string. Of
+/// a URL, only the host and port count.
 pub fn callee_sql(parts: &[Callee]) -> String {
     let mut values = String::new();
     for part in parts {
@@ -141,7 +143,7 @@ fn standard_names() -> String {
 /// Returns whether a name begins with a word for outgoing calls, as `redis.request` does.
 ///
 /// Such a name is ambiguous. It can measure calls to Redis, or the requests of a service that is itself named `redis`.
-/// So the name counts as outgoing calls, unless a service of that name is known.
+/// It is taken to measure outgoing calls, unless a service of that name is known.
 pub fn may_be_callee(name: &str) -> bool {
     name.split(['.', '_']).next().is_some_and(|part| OF_CALLEES.contains(&part))
 }
@@ -194,8 +196,9 @@ pub fn have_failed(names: &StringArray, tags: &ArrayRef) -> Result<BooleanArray,
 
 /// Returns whether the requests of a series failed. Returns `None` if that is unknown.
 ///
-/// A standard histogram tags its failures, so there a missing status tag means success. For any other series without a
-/// status tag, the status is taken from the end of the name, as in `response.503`.
+/// A standard histogram always has a status tag for failed requests, so a series of it without such a tag means
+/// success. For any other series without a status tag, the status is taken from the end of the name, as in
+/// `response.503`.
 fn series_has_failed<'t>(name: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> Option<bool> {
     let statuses = tags
         .filter(|(_, value)| !value.is_empty())

@@ -1,4 +1,4 @@
-//! A filter's syntax tree.
+//! The syntax tree of a filter, such as `severity<=3 payload~timeout`.
 use super::anywhere::Anywhere;
 use super::column::Column;
 use regex::Regex;
@@ -12,7 +12,9 @@ pub(super) enum Expression {
     /// At least one part must match. The list is never empty.
     Or(Vec<Expression>),
     Not(Box<Expression>),
+    /// A test of one column.
     Is(Column, Test),
+    /// A `text` or `any_field` term, which searches several columns.
     Anywhere(Anywhere),
     /// `logger=name`, where `name` could be the name of a rotated log file, such as `app.log.1`. `meaning` is the
     /// condition that the `rotation` module expands the term to.
@@ -100,7 +102,8 @@ pub(super) enum Literal {
     Whole(i64),
     /// A finite number, so neither NaN nor an infinity.
     Number(f64),
-    /// An integer that is too large for a double to hold exactly, used as a bound for a map's values.
+    /// An integer that is too large for a double to hold exactly. Used only when a map's values are compared by order,
+    /// as in `fields.id>9007199254740993`.
     Long(i128),
     /// Microseconds since 1970.
     Time(i64),

@@ -1,7 +1,8 @@
 //! Translates a filter on `metrics` into conditions on the labels of Prometheus's series.
 //!
-//! Metrics from statsd and OTLP have tags, which a filter can test. Series from Prometheus have labels instead. With
-//! this translation, one search selects both:
+//! Metrics that arrive by the protocols statsd and OTLP have tags, which a filter can test. Series from Prometheus, a
+//! monitoring system, have labels instead. With this translation, one search selects both. For example, the filter on
+//! the left becomes the condition on the right:
 //!
 //! ```text
 //! tags.mode!=idle service=shop    mode!=idle and (service=shop or (service="" and service_name=shop) or job=shop)
@@ -12,8 +13,8 @@ use metlog_model::table::Table;
 
 /// The labels that can name a series' service, with the preferred one first.
 const OF_SERVICE: [&str; 3] = ["service", "service_name", "job"];
-/// The labels that can name a series' host. If a listener scrapes a target on the loopback address, `instance` does not
-/// tell the host, but `scraped_by` has the name of that listener.
+/// The labels that can name a series' host. `scraped_by` names the *listener*, the metlog process that fetched the
+/// series. If that fetched it from `localhost`, `instance` does not tell the host, but the listener's name does.
 const OF_HOST: [&str; 4] = ["instance", "hostname", "host_name", "scraped_by"];
 
 /// A condition on the labels of a series.
@@ -43,7 +44,8 @@ impl Matcher {
     fn pattern(&self) -> Option<String> {
         match self.operator {
             "=" => Some(format!("^{}$", regex::escape(&self.value))),
-            // The parentheses keep a flag such as `(?i)` from affecting the next alternative.
+            // `merged` joins patterns with `|`. The parentheses keep a flag such as `(?i)` from affecting the next
+            // pattern.
             "~" if self.value.contains("(?") => Some(format!("({})", self.value)),
             "~" => Some(self.value.clone()),
             _ => None,
@@ -122,7 +124,7 @@ fn stated(expression: &Expression) -> Option<Condition> {
                     ("~", format!("^({}|{listener})(:[0-9]+)?$", regex::escape(host)))
                 }
                 Test::Equal(Literal::Text(value)) => ("=", value.clone()),
-                // `mode:*` asks for the series that have the label.
+                // An empty pattern, as in `tags.mode~""`, asks for the series that have the label.
                 Test::Matches(pattern) if pattern.as_str().is_empty() => ("!=", String::new()),
                 Test::Matches(pattern) => ("~", pattern.to_string()),
                 _ => return None,

@@ -1,8 +1,8 @@
-//! Compares a field's text with an integer that a double would round, such as a time in nanoseconds or a Snowflake ID.
+//! Compares a field's text with an integer that a double would round, such as a time in nanoseconds or a 64-bit ID.
 //!
-//! Both sides are first compared as doubles, like any other numbers, because indexes can answer that comparison. A tie
-//! is broken by comparing them as decimals. A text that SQL cannot cast to a decimal, such as `1.7e18`, then counts as
-//! equal.
+//! Both sides are first compared as doubles, like any other numbers, because indexes can answer that comparison. If the
+//! doubles are equal, both sides are compared again, as SQL's exact decimals. If SQL cannot cast the text to a decimal,
+//! as with `1.7e18`, the two count as equal.
 //!
 //! For example, `9007199254740993` and `9007199254740992` round to the same double, so only the second step finds that
 //! the first is greater.

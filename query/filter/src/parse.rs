@@ -1,4 +1,7 @@
-//! Parses a filter's words into a tree, resolving each name in the table's definition.
+//! Parses a filter such as `type=login and severity<=4` into a tree, and looks up each name among the table's columns.
+//!
+//! Users save filters, so a text that is valid today must keep its meaning. That is why some texts that look like
+//! comparisons are searched for as plain words.
 use super::anywhere::{ANY_FIELD, Anywhere, Kind, TEXT};
 use super::column::{self, Column, ColumnType};
 use super::error::FilterError;
@@ -27,7 +30,8 @@ pub(super) fn parse(table: Table, text: &str) -> Result<Option<Expression>, Filt
     let end = text.chars().count();
     let mut parser = Parser { table, pieces: &pieces, at: 0, end, depth: 0, terms: 0 };
     let wanted = parser.any()?;
-    // No pieces are left over: only a `)` ends `any` early, and `cut` produces one only inside an open group.
+    // There is no need to check for leftover input. `any` stops early only at a `)`, and `cut` makes a `)` a separate
+    // piece only after a `(`, whose group then consumes it.
     Ok(Some(wanted))
 }
 

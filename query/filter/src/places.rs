@@ -19,9 +19,11 @@ use metlog_model::table::Table;
 
 /// The names that mean the same in every table, besides `service`, which every table has as a column.
 pub const STANDARD: [&str; 3] = ["host", "version", "environment"];
-/// The maximum number of known fields that the end of a name, such as `route`, is expanded to.
+/// A name such as `route` also stands for the known fields that end in it, such as `http.route`, but for at most this
+/// many.
 pub(crate) const LONGER_NAMES_MAX: usize = 5;
-/// The prefixes of OpenTelemetry's resource attributes. A message stores these attributes as `fields.resource.…`.
+/// How the names of OpenTelemetry's *resource attributes*, which describe the sender, begin. A message stores these
+/// attributes as `fields.resource.…`.
 const OF_RESOURCE: [&str; 9] =
     ["service.", "deployment.", "host.", "k8s.", "container.", "cloud.", "process.", "os.", "telemetry."];
 
@@ -70,7 +72,8 @@ fn standard(name: &str) -> &'static [&'static str] {
     }
 }
 
-/// Returns the places of a name that is no column and has no prefix. A field with that very name comes first.
+/// Returns the places of a name such as `user`, which is not a column and has no prefix. The field with exactly that
+/// name comes first.
 pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
     // Look in the table's first two map columns. Spans have a third, with the attributes of the instrumentation
     // library, which is left out.
@@ -91,8 +94,8 @@ pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
         places.extend(usual.into_iter().filter(is_there));
         return places;
     }
-    // Otherwise add the known fields that end in the name, such as `http.route` for `route`, or that spell it as a
-    // Prometheus label. If there are none either, add all standard places.
+    // Otherwise add the known fields that end in the name, such as `http.route` for `route`, or that spell it with `_`
+    // for each dot, as Prometheus does. If there are no such fields, add all standard places.
     let ending = format!(".{name}");
     let as_label = format!("tags.{}", name.replace('.', "_"));
     // Do not expand `version` to the version of the SDK, runtime or OS. `telemetry.sdk.version` is on most rows from
@@ -132,7 +135,7 @@ pub fn full_name(table: Table, name: &str, known: &[String]) -> Option<String> {
     longer.or(ours.map(str::to_owned).filter(is_there))
 }
 
-/// Returns the name that was probably meant by one that the rows lack.
+/// Given a name that the rows lack, returns the name that the user probably meant.
 pub fn suggestion(table: Table, name: &str, known: &[String]) -> Option<String> {
     let key = key_of(table, name);
     let short = key.as_deref().unwrap_or(name);

@@ -33,11 +33,10 @@ pub struct Row<'a> {
     pub env_version: &'a str,
     /// The message's own fields, which come first in the `fields` column. A key may be repeated.
     pub own: Vec<Pair<'a>>,
-    /// The fields that many messages from one source have in common, and that are therefore held only once. These
-    /// follow `own`.
+    /// The fields that many messages from one sender have in common. They are held only once. These follow `own`.
     pub shared: Cow<'a, [Pair<'a>]>,
-    /// *Constant fields*: configured values that all messages of an input get. These come last, and each applies only
-    /// if `own` and `shared` lack the key.
+    /// *Constant fields*: values that the configuration adds to all messages of an input. These come last, and each
+    /// applies only if `own` and `shared` lack the key.
     pub constants: &'a [(String, String)],
 }
 
@@ -92,8 +91,8 @@ impl<'a> Row<'a> {
         sent.chain(constants.filter(move |(key, _)| has.clone().all(|(known, _)| known != *key)))
     }
 
-    /// Looks up a key such as `tag#2`. That is the stored name of the second field called `tag`. Repeated keys are
-    /// numbered only when a stored row is built, so this function builds one.
+    /// Looks up a key such as `tag#2`. That is the stored name of the second field called `tag`. The numbers are
+    /// assigned by the code that builds rows for storage, so this function builds such a row.
     #[cold]
     fn numbered_field(&self, key: &str) -> Option<&'a str> {
         let mut rows = MessageRows::default();
@@ -113,16 +112,20 @@ enum Node {
     And(Vec<Node>),
     Or(Vec<Node>),
     Not(Box<Node>),
-    /// A test of a numeric column, with the function that reads the column. `Text` is the same for text.
+    /// A test of a numeric column, with the function that reads the column.
     Number(fn(&Row<'_>) -> i64, Test),
+    /// Like `Number`, for a text column.
     Text(for<'a> fn(&Row<'a>) -> &'a str, Test),
     Field(String, Test),
     /// A test of a repeated field, by a key such as `tag#2`.
     NumberedField(String, Test),
     Token(Test),
+    /// A test of the payload's *pattern*: the payload with its variable parts masked.
     Pattern(Test),
     Exception(Test),
+    /// A `text` term, which searches the payload and the fields that describe an exception.
     AnyText(Regex),
+    /// An `any_field` term: some field has this value.
     AnyField(String),
 }
 

@@ -14,8 +14,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-/// The field that names a message's service, as in OpenTelemetry and the Elastic Common Schema. A field called `service`
-/// often names the service that was called, so it must not decide who may read the message.
+/// The field that names a message's service, as in the logging conventions of OpenTelemetry and Elastic.
+///
+/// A field called just `service` is ignored, because it often names the service that was called. Permissions depend on
+/// a message's service, so using that field would let the wrong people read the message.
 pub const FIELD: &str = "service.name";
 
 /// The SQL expression for a message's service.
@@ -86,8 +88,8 @@ impl Rules {
         add(&mut self.metrics, parts, service)
     }
 
-    /// Installs the rules for this process and the query workers that it starts. Later calls are ignored, because
-    /// cached aggregates depend on the rules.
+    /// Installs the rules for this process and the query processes that it starts. Later calls are ignored, because
+    /// query results that were cached under the first rules would become wrong.
     pub fn install(self) {
         INSTALLED.get_or_init(|| self);
     }

@@ -13,8 +13,8 @@ use super::long_integer;
 use metlog_model::sql;
 use metlog_model::time::rfc3339;
 
-/// Longer chains of `and` or `or` are split into two halves in parentheses. Otherwise each term would add a level to
-/// the SQL syntax tree.
+/// A chain of `and` or `or` with more terms than this is split into two halves in parentheses. In a plain chain, each
+/// term adds a level to the SQL syntax tree, and a deep tree needs deep recursion.
 const CHAIN_MAX: usize = 8;
 
 pub(super) fn condition(expression: &Expression) -> String {
@@ -39,8 +39,11 @@ fn stated(expression: &Expression, is_wanted: bool) -> String {
     }
 }
 
-/// Writes a test of a message's service as separate tests of the field and of the logger. The search index and the
-/// columns' dictionaries can answer a test of one column, but not a function of both.
+/// Writes a test of a message's service, which is the field `service.name` if that is set, and otherwise comes from the
+/// logger.
+///
+/// The field and the logger are tested separately. The search index and the columns' dictionaries can rule out rows for
+/// a test of one column, but not for a function of two.
 fn of_service(column: &Column, test: &Test, is_wanted: bool) -> String {
     let field = format!("coalesce(fields[{}], '')", sql::string(crate::service::FIELD));
     let [of_field, of_logger] = [field.as_str(), "service_of(logger, '')"].map(|value| {

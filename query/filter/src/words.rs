@@ -1,8 +1,8 @@
 //! Splits a filter into words at whitespace and grouping parentheses, except within double quotes.
 //!
-//! Quotes may enclose a word or part of one, and are removed; within them `\"` is a quote and every other backslash is
-//! literal, as regular expressions require. A parenthesis within a word, as in `payload~(a|b)`, belongs to the word as
-//! long as it is closed there.
+//! Quotes may enclose a word or part of one, and are removed. Within them, `\"` is a quote. Every other backslash is
+//! kept, because regular expressions need it. Parentheses that open within a word, as in `payload~(a|b)`, belong to the
+//! word.
 use super::error::FilterError;
 
 /// A character of a word.
@@ -44,7 +44,8 @@ pub(super) fn cut(text: &str) -> Result<Vec<(usize, Piece)>, FilterError> {
     cut_before_groups(text, &["not", "and", "or"])
 }
 
-/// Like [`cut`], with a custom list of the keywords that a `(` may follow without a space, as in `not(…)`.
+/// Like [`cut`], with a custom list of keywords. A `(` directly after a keyword, as in `not(a or b)`, opens a group
+/// instead of continuing the word.
 pub(super) fn cut_before_groups(
     text: &str,
     keywords: &'static [&'static str],

@@ -1,4 +1,5 @@
-//! Aggregates values, some of which may be missing, as graphite-web does.
+//! Aggregates values, some of which may be missing, with the same results as graphite-web, the original implementation
+//! of Graphite's API.
 
 /// The aggregation names that `aggregate` and similar functions accept.
 pub const NAMES: [&str; 16] = [
@@ -10,11 +11,13 @@ pub const NAMES: [&str; 16] = [
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Aggregation {
     Average,
+    /// The average, with missing values counted as zero.
     AverageZero,
     Median,
     Sum,
     Min,
     Max,
+    /// The first value minus all others.
     Diff,
     Stddev,
     Count,

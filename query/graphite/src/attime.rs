@@ -158,8 +158,8 @@ fn day_of(day: &str, today: NaiveDate, reference: &str) -> Result<NaiveDate, Tim
     Err(TimeError::UnknownDay { reference: reference.to_owned() })
 }
 
-/// Converts a local time to an instant. A time that occurs twice, when daylight saving ends, is read as the later
-/// instant, and a time in a daylight saving gap uses the UTC offset from before the gap.
+/// Converts a local time to an instant. When daylight saving ends, a time that occurs twice is read as the later
+/// instant. When it begins, a time that is skipped gets the UTC offset from before the change.
 pub fn localize(local: NaiveDateTime, zone: Tz) -> DateTime<Tz> {
     match zone.from_local_datetime(&local) {
         LocalResult::Single(at) => at,

@@ -1,4 +1,5 @@
-//! Limits the memory and work of one request, because functions can produce far more data than was fetched.
+//! Limits the memory and work of one Graphite request, because its functions can produce far more data than was
+//! fetched.
 //!
 //! Sizes are measured in *points*, the values of a series, which take 16 bytes each. Names and tags count as the number
 //! of points that would fill their bytes.
@@ -17,9 +18,10 @@ use super::fetch::POINTS_MAX;
 use super::series::Series;
 use metlog_read::error::{Error, ErrorKind};
 
-/// The maximum number of points in memory at once: five times the largest fetch. A function such as `timeShift` fetches
-/// its series over two ranges. Each fetch is in memory twice, in the cache and as an argument, and the result is the
-/// fifth copy.
+/// The maximum number of points in memory at once: five times the largest fetch.
+///
+/// That is what a function such as `timeShift` needs. It fetches its series over two time ranges, and each fetch is in
+/// memory twice, in the cache and as an argument. That makes four copies, and the result is the fifth.
 const HELD_MAX: usize = 5 * POINTS_MAX as usize;
 /// The maximum number of points in all the intermediate results of a request, including those already freed.
 const COMPUTED_MAX: usize = 25 * POINTS_MAX as usize;
@@ -65,7 +67,7 @@ impl Budget {
 
     /// Checks that there is room for a call to lengthen the names of `series` series by `bytes` each.
     pub fn check_text(&self, series: usize, bytes: usize) -> Result<(), Error> {
-        // The text is stored three times: in the name, the expression and a tag.
+        // A series stores the text three times: in its `name`, in its `expression` and in a tag.
         self.check_room(series.saturating_mul(3 * bytes / POINT_BYTES))
     }
 

@@ -1,6 +1,6 @@
-//! Evaluates *targets*, Graphite's expressions such as `sumSeries(a.*)`, into series. The evaluator looks up the names,
-//! fetches the points of the requested range together, and calls the functions innermost first. Some functions cause
-//! further fetches, for example of an earlier range.
+//! Evaluates *targets*, Graphite's expressions such as `sumSeries(a.*)`, into series. The evaluator finds the series
+//! that paths such as `a.*` match, fetches all their points in one query, and calls the functions innermost first. Some
+//! functions cause further fetches, for example of an earlier range.
 use super::budget::Budget;
 use super::events;
 use super::fetch::{Points, Span, fetch};
@@ -39,7 +39,8 @@ struct State {
     /// How many extra reads have been made, of at most [`READS_MAX`].
     reads: usize,
     budget: Budget,
-    /// What functions remember between calls, such as the totals of `stacked`. It is lent to each call in turn.
+    /// What Graphite's functions remember between calls, such as the running totals of the function `stacked`. It is
+    /// moved into each call's `Args`, and back afterwards.
     request: RequestState,
 }
 
@@ -56,7 +57,8 @@ struct Scope<'s> {
 pub struct Evaluator<'r> {
     pub(super) rows: &'r dyn MetricSource,
     pub(super) names: &'r Names,
-    /// For how many seconds a series continues after its last row: see [`Span::idle_after`].
+    /// For how many seconds after its last row a series still gets points, such as zeros for a counter: see
+    /// [`Span::idle_after`].
     pub(super) idle_after: i64,
     /// The request's values for template variables.
     pub(super) templates: Vec<(String, String)>,
@@ -113,7 +115,8 @@ impl<'r> Evaluator<'r> {
             return Ok(());
         }
         // Look for names before the range too, because a series still has points for `idle_after` after its last row.
-        // To keep series without values, look for names as far as a name search does, on both sides of the range.
+        // If series without values in the range are to be kept, their names can only be found outside it. Then look
+        // `FIND_HOURS` before and after the range, which is as far as `/metrics/find` looks by default.
         let remembered = if context.keeps_empty { self.idle_after.max(FIND_HOURS * 3_600) } else { self.idle_after };
         let first = (context.from - remembered).max(context.until - RENDER_HOURS_MAX * 3_600);
         let last = if context.keeps_empty { context.now.min(context.until + remembered) } else { context.until };
@@ -249,7 +252,8 @@ impl<'r> Evaluator<'r> {
         Ok(Value::Series(result))
     }
 
-    /// Rejects a call in advance if its result could exceed the budget by padding series or lengthening names.
+    /// Rejects a call in advance if its result could exceed the memory budget. A result grows when the function pads
+    /// all series to the length of the longest, or adds its arguments to each series' name.
     fn check_room(&self, spec: &Spec, args: &Args) -> Result<(), Error> {
         let state = self.state.lock();
         let count = args.all_series().count();

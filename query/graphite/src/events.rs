@@ -1,8 +1,9 @@
-//! Serves `/events/get_data`, which returns log messages as chart annotations, and counts such messages for the
-//! function `events`.
+//! Serves Graphite's `/events/get_data`, which returns log messages as chart annotations. Also counts such messages for
+//! the Graphite function `events`.
 //!
-//! With `tags`, a message must have every tag (or any tag, with `set=union`) in its `tokens` column, or as its `type`.
-//! Without `tags`, the messages of type `event` are returned, such as DogStatsD events.
+//! A message has a *tag* if that is in its `tokens` column or is its `type`. If the request lists `tags`, a message
+//! must have all of them, or any of them with `set=union`. Otherwise the messages of type `event` are returned, such as
+//! the events of DogStatsD, Datadog's variant of statsd.
 use super::request::{ApiError, Parameters, json};
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::series::Series;

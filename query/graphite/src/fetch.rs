@@ -1,8 +1,10 @@
-//! Fetches the points of series. One query serves all the series that are needed over one time range.
+//! Fetches the points of series for Graphite's API. One query serves all the series that are needed over one time
+//! range.
 //!
 //! A row of the `metrics` table sums up one *window* of time, and an idle series has no rows. The rows are turned into
-//! points, and idle periods are filled with the values that metlog's Graphite sink would send to carbon, Graphite's
-//! storage daemon.
+//! points. metlog can also forward metrics to carbon, Graphite's storage daemon, and this *Graphite sink* keeps sending
+//! an idle series for the time `idle_after`. Idle periods are filled here with the same values, so that charts look the
+//! same.
 //!
 //! For example, with 10 s windows and `idle_after` at 30 s, a series that has a single row at 20 s gets these points:
 //!
@@ -13,12 +15,13 @@
 //! | a timer's mean | null | 2 | null | null | null |
 //!
 //! The *step*, the time between points, is the series' own window length, or coarser for long ranges
-//! ([`Span::coarse_step`]), as in carbon's archives.
+//! ([`Span::coarse_step`]), as in carbon, which keeps old data at a lower resolution.
 //!
 //! Rows from several hosts, and windows shorter than the step, merge into one point. Counts and sums add up, the lowest
-//! minimum and the highest maximum are kept, and a mean covers all samples. A gauge takes the last value, by time and
-//! then by host. For a long range, each host's gauge values within a step are averaged first. The median, and the means
-//! and bounds within percentiles, cannot be merged exactly: see `docs/reference/graphite.md`.
+//! minimum and the highest maximum are kept, and a mean covers all samples. A gauge takes the latest value; in a tie,
+//! the host whose name sorts last wins. For a long range, each host's gauge values within a step are averaged first.
+//! The median and percentile statistics, such as `mean_90` and `upper_90`, cannot be merged exactly: see
+//! `docs/reference/graphite.md`.
 //!
 //! Different series can get the same Graphite path, as `a..b` and `a.b` do. Their rows merge in the same way, except
 //! that the values of different gauges add up. The Graphite sink does the same.
@@ -38,7 +41,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The maximum number of points across all series of one fetch.
 pub const POINTS_MAX: i64 = 8_000_000;
-/// Maximum names that a query lists individually. With more, the query selects the range from the first to the last.
+/// The most metric names that a query lists individually. With more, it selects all names from the alphabetically first
+/// to the last.
 const NAMES_MAX: usize = 500;
 
 /// The points of a [`Leaf`], which is one statistic of one series: the start time, the step in seconds, and the values.
@@ -53,7 +57,7 @@ pub struct Span {
     pub until: i64,
     /// The time of the request. No point is later than this.
     pub now: i64,
-    /// How long the listener keeps sending an idle series to carbon, as zeros or as the last gauge value.
+    /// How long the Graphite sink keeps sending an idle series to carbon, as zeros or as the last gauge value.
     pub idle_after: i64,
     /// If set, the step is chosen as for a range of this length, instead of `until - from`.
     pub step_range: Option<i64>,
@@ -83,8 +87,8 @@ impl Span {
         Some((first, step, vec![None; ((end - first) / step).max(0) as usize]))
     }
 
-    /// Returns the first point's time and the exclusive end, aligned as by whisper, carbon's storage. Returns `None` if
-    /// the whole range is in the future.
+    /// Returns the first point's time and the exclusive end, both rounded to multiples of `step` in the same way as
+    /// carbon does. Returns `None` if the whole range is in the future.
     pub fn bounds(&self, step: i64) -> Option<(i64, i64)> {
         if self.from > self.now {
             return None;
@@ -317,7 +321,8 @@ impl Plan {
     /// Merges the leaves that share a path into one list of points. Usually there is just one leaf.
     fn points_of_path(&self, leaves: &[Leaf], gathered: &HashMap<&str, Gathered>) -> Option<Points> {
         let coarsest = leaves.iter().max_by_key(|leaf| self.span.step(leaf))?;
-        // Pool the rows of each statistic. Gauges stay separate, because each repeats its own last value while idle.
+        // Put the rows of all leaves with the same statistic into one pool. Each gauge gets a pool of its own, because
+        // it repeats its own last value while idle. The points of the pools are then added up.
         let mut pools: BTreeMap<_, (&Leaf, Cow<'_, Gathered>)> = BTreeMap::new();
         for leaf in leaves {
             let rows = gathered.get(leaf.series.key.as_str())?;
@@ -358,7 +363,8 @@ impl Plan {
             rows.sort_by(|a, b| key(*a).cmp(&key(*b)));
             let is_one = rows.len() == 1 && self.span.coarse_step().is_none();
             let seconds = rows.iter().map(|row| gathered.at[*row].1).fold(0.0, f64::max);
-            // A point that was sent with its own timestamp may have a window length of zero. The step is used then.
+            // A rate is divided by the window length. A metric that was sent with its own timestamp may have a window
+            // length of zero, and is then divided by the step.
             combined(
                 &leaf.wanted,
                 &rows,

@@ -1,5 +1,5 @@
-//! The routes with which a client such as Grafana discovers series and functions: `/metrics/find`, `/metrics/expand`,
-//! `/metrics/index.json`, `/functions` and `/version`.
+//! The routes of Graphite's API with which a client, such as the dashboard tool Grafana, discovers series and
+//! functions: `/metrics/find`, `/metrics/expand`, `/metrics/index.json`, `/functions` and `/version`.
 //!
 //! Series are browsed as a tree of dotted paths. In `stats.gauges.load`, each part is a *node*: `stats` and `gauges`
 //! are *branches*, and `load`, which has values, is a *leaf*.
@@ -19,7 +19,7 @@ use std::sync::Arc;
 const FOUND_MAX: usize = 100_000;
 /// Formats of `/metrics/find`.
 const FORMATS: [&str; 4] = ["treejson", "json", "nodelist", "completer"];
-/// The version of graphite-web whose API is implemented, as `/version` reports it.
+/// What `/version` reports: the release of graphite-web, Graphite's own API server, that this API imitates.
 const VERSION: &str = "1.1.10";
 
 /// Returns the tree of the series that have values in the requested time range.

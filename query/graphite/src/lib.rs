@@ -1,9 +1,11 @@
-//! Graphite's HTTP API over the `metrics` table: `/render`, `/metrics/find`, `/tags`, `/functions` and whatever else
-//! Grafana's Graphite data source requests, so that dashboards built on carbon, Graphite's storage daemon, keep
-//! working.
+//! Serves the `metrics` table through the HTTP API of Graphite, a metrics system, so that dashboards built for Graphite
+//! keep working.
 //!
-//! Series have the names that the Graphite sink sends (`metlog_model::carbon`). A request for `/render` runs in a query
-//! worker (`worker`), in four steps:
+//! The routes are `/render`, `/metrics/find`, `/tags`, `/functions` and the others that the dashboard tool Grafana
+//! requests. Graphite itself consists of *carbon*, which stores metrics, and *graphite-web*, which serves this API.
+//!
+//! Series have the same names as in metlog's *Graphite sink*, the output that forwards metrics to carbon
+//! (`metlog_model::carbon`). A request for `/render` runs in a separate query process (`worker`), in four steps:
 //!
 //! 1. Parse the *targets*, which are expressions such as `sumSeries(a.*)` (`target`).
 //! 2. Look up the paths in an index of names (`names`, `tree`, `tags`).
@@ -17,8 +19,8 @@
 //! - Everything that a request can inflate is bounded: targets, depth, names, points, and the further ranges that
 //!   functions fetch.
 //! - An unsupported function or format is an explicit error, rather than an empty result.
-//! - A partial read is an error unless the request allows it, because Graphite's clients would draw and alert on
-//!   partial data as if it were complete.
+//! - If some rows cannot be read, the request fails unless it allows a partial result, because Graphite's clients would
+//!   draw and alert on partial data as if it were complete.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod aggregate;
@@ -60,12 +62,13 @@ use rows::{MetricSource, OfPool};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The settings that make the API show the same series as a carbon server that the Graphite sink feeds.
+/// The settings that make the API show the same series as carbon would, if the Graphite sink sent to it.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// How a metric's Graphite paths are built. This should equal the Graphite sink's setting.
     pub naming: Naming,
-    /// How long a series continues after its last value: the listener's `statsd.idle_after`.
+    /// For how long after its last value a series is filled with zeros, or with that value for a gauge. This should
+    /// equal the setting `statsd.idle_after`.
     pub idle_after: Duration,
 }
 

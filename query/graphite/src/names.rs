@@ -4,9 +4,9 @@
 //! The index records which series have values in each hour, and hours are numbered from 1970. A search uses a [`Tree`],
 //! which arranges the series of the searched hours by the dotted parts of their Graphite paths.
 //!
-//! An hour is loaded with an SQL query. That is cheap once the hour's files have been compacted, because the query
-//! engine then answers from a stored summary of the series. Files can arrive late, so an hour is loaded again once its
-//! entry expires ([`is_fresh`]):
+//! An hour is loaded with an SQL query. That is cheap once the hour's stored files have been *compacted* (merged),
+//! because the query engine then answers from a stored summary of the series. Files can arrive late, so an hour is
+//! loaded again once its entry expires ([`is_fresh`]):
 //!
 //! | the hour ended | the entry expires after |
 //! |---|---|
@@ -14,7 +14,7 @@
 //! | less than 26 hours ago | 10 minutes |
 //! | earlier | 6 hours |
 //!
-//! A name search covers [`FIND_HOURS`] hours unless the request gives a range. Fetching points uses names from at most
+//! A name search covers [`FIND_HOURS`] hours unless the request gives a range. No request looks for names in more than
 //! [`RENDER_HOURS_MAX`] hours.
 use super::rows::{MetricSource, list_of, text_of};
 use super::tree::{Identity, Tree};
@@ -38,8 +38,8 @@ pub const RENDER_HOURS_MAX: i64 = 31 * 24;
 pub const SERIES_MAX: usize = 1_000_000;
 /// The server's index holds at most one series per this many bytes of the memory budget.
 const BUDGET_BYTES_PER_SERIES: u64 = 4 << 10;
-/// Hours that the first query reads, while the number of series is unknown. This covers the default range of a day, and
-/// the partial hours at both ends.
+/// How many hours a search loads with its first query, while the number of series is unknown. This covers a chart's
+/// default range of a day, and the partial hours at both ends.
 const HOURS_AT_FIRST: i64 = 26;
 /// Each later query reads as many hours as are expected to return this many rows.
 const ROWS_AT_ONCE: i64 = 100_000;
@@ -100,7 +100,7 @@ pub struct Names {
 }
 
 /// Returns whether an hour that was read at `read_at` is still up to date. Recent hours expire sooner, because they
-/// still receive rows, and files from other listeners may arrive late.
+/// still receive rows, and other servers may store their files late.
 fn is_fresh(hour: i64, read_at: i64, now: i64) -> bool {
     let age = now - (hour + 1) * 3_600;
     let wait = match age {
@@ -139,7 +139,8 @@ impl Names {
             let mut hours = HOURS_AT_FIRST;
             while let Some((begin, end)) = self.missing(rows.reader(), first, newest, now, hours) {
                 let found = rows.rows(query(begin, end)).await?;
-                // Give a partial read the time 0, so that it has already expired and no other request relies on it.
+                // If some rows could not be read, record the time 0. These hours have then already expired, and the
+                // next request loads them again.
                 let read_at = if found.reason().is_some() { 0 } else { now };
                 let found = found.complete_unless_allowed()?;
                 self.keep(rows, begin, end, &found, read_at)?;
@@ -165,8 +166,8 @@ impl Names {
     /// Like [`Names::tree`], but reads only as many hours as are needed to resolve `paths`.
     ///
     /// A path without wildcards usually names a series that is still active, and then the range's last hour is enough.
-    /// So older hours are skipped if no path has a wildcard, every path is found in that hour, and no older series can
-    /// have one of the same paths.
+    /// So older hours are skipped if no path has a wildcard, every path is found in that hour, and no other series in
+    /// the older hours can have one of these paths.
     ///
     /// # Errors
     /// Query errors, and [`ErrorKind::Limit`] if there are more than [`SERIES_MAX`] series.
@@ -193,14 +194,14 @@ impl Names {
     }
 
     /// Returns whether an untagged series in the hours `first..=last` could have the same path as a different, known
-    /// series. The points of such series are merged, so these hours could then not be skipped.
+    /// series. A path shows the merged points of all its series, so skipping these hours could then lose points.
     async fn may_share_paths(&self, rows: &dyn MetricSource, first: i64, last: i64, now: i64) -> Result<bool, Error> {
-        // With these settings, the counter `gauges.a` can get the same path as the gauge `a`, and the host `a.b` the
-        // same as the host `a_b`.
+        // With `legacy_namespace`, the counter `gauges.a` can get the same path as the gauge `a`. With hosts in the
+        // paths, the hosts `a.b` and `a_b` get the same path.
         if self.naming.legacy_namespace || self.naming.names_hosts() {
             return Ok(true);
         }
-        // Otherwise only names with an empty node can collide: `a..b` has the same path as `a.b`.
+        // Otherwise only names with an empty part between dots can collide: `a..b` has the same path as `a.b`.
         let unchecked: Vec<i64> = match self.known.lock().get(rows.reader()) {
             Some(known) if !known.series.iter().any(|series| series.name.split('.').any(str::is_empty)) => {
                 let is_checked = |hour: i64| known.regular_hours.get(&hour).is_some_and(|at| is_fresh(hour, *at, now));
@@ -321,7 +322,8 @@ impl Names {
                 ((known.series.len() - 1) as u32, hour)
             });
             let identity = known.series.get_mut(*place as usize)?;
-            // Hours are read in any order, but the window length must come from the latest one.
+            // `seconds` is the length of time that each row of the series sums up, which can change. Use the value from
+            // the latest hour, in whatever order the hours are read.
             let seconds = match hour.cmp(latest) {
                 Ordering::Less => identity.seconds,
                 Ordering::Equal => identity.seconds.max(seconds.value(row)),
@@ -329,8 +331,8 @@ impl Names {
             };
             *latest = hour.max(*latest);
             let mut percentiles = parts.texts(row);
-            // An OTLP row also uses the `percentiles` map for details of how it was sent. Those keys are not
-            // statistics.
+            // A metric from OpenTelemetry also uses the `percentiles` map for details of how it was sent. Those keys
+            // are not statistics.
             percentiles.retain(|key| !key.starts_with(metlog_model::sent::PREFIX));
             if identity.seconds != seconds || percentiles.iter().any(|p| !identity.percentiles.contains(p)) {
                 known.version += 1;

@@ -1,5 +1,5 @@
-//! Formats and rounds numbers as Python does. graphite-web is written in Python and puts numbers into the names of
-//! series, as in `scale(a.b,1e+06)`, and dashboards rely on these exact names.
+//! Formats and rounds numbers as Python does. Graphite's own API server, graphite-web, is written in Python and puts
+//! numbers into the names of series, as in `scale(a.b,1e+06)`, and dashboards rely on these exact names.
 use regex::Regex;
 use std::sync::LazyLock;
 

@@ -1,5 +1,5 @@
-//! Patterns for the *nodes* of a path, which are the parts between its dots. The wildcards are `*`, `?`, `[a-z]`,
-//! `[!a]` and `{a,b}`, none of which matches a dot.
+//! Matches patterns such as `web*.cpu.{user,idle}` against the *nodes* of a Graphite path, which are the parts between
+//! its dots. The wildcards are `*`, `?`, `[a-z]`, `[!a]` and `{a,b}`, none of which matches a dot.
 use std::collections::BTreeSet;
 
 /// Maximum number of patterns that braces may expand to.
@@ -70,9 +70,9 @@ pub fn nodes(path: &str) -> Result<Vec<Pattern>, TooManyVariants> {
 fn variants(text: &str) -> Result<Vec<String>, TooManyVariants> {
     let mut open = BTreeSet::from([text.to_owned()]);
     let mut done = BTreeSet::new();
-    // Each round expands one pair of braces in every pattern, and merges equal patterns at once. If they were merged
-    // only at the end, each `{a,a}` would double the work, while the number of distinct patterns would never reach the
-    // limit.
+    // Each round expands one pair of braces in every pattern, and merges equal patterns at once. Merging only at the
+    // end would let `{a,a}{a,a}…` take exponential time: each pair would double the work, but with only one distinct
+    // pattern, the limit would never be reached.
     while !open.is_empty() {
         for text in std::mem::take(&mut open) {
             let braces = text.find('}').and_then(|close| Some((text[..close].rfind('{')?, close)));
@@ -140,8 +140,8 @@ fn class(characters: &[char]) -> Option<(Part, usize)> {
     Some((Part::Class(ranges, is_not), end + 1))
 }
 
-/// Matches a node by backtracking only to the last `*`. The time is at most proportional to the product of the two
-/// lengths, for any pattern.
+/// Matches a node by backtracking only to the last `*`. For any pattern, the time is at most proportional to the
+/// pattern's length times the node's.
 fn is_match(parts: &[Part], node: &str) -> bool {
     let characters: Vec<char> = node.chars().collect();
     let mut part = 0;

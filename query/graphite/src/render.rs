@@ -1,4 +1,5 @@
-//! The parameters of `/render`, and its result as JSON, CSV or raw lines. Images are not supported.
+//! Parses the parameters of `/render`, the Graphite route that returns series, and writes its result as JSON, CSV or
+//! raw lines. Images are not supported.
 use super::functions::Context;
 use super::number::shortest;
 use super::request::{ApiError, Parameters};
@@ -153,8 +154,8 @@ fn number(value: Option<f64>) -> String {
     }
 }
 
-/// Limits each series to about `most` points. The points are aligned, so that their times stay the same when a
-/// dashboard refreshes.
+/// Limits each series to about `most` points. Each point starts at a multiple of its length, so that the same values
+/// are combined when a dashboard refreshes with a later range.
 fn consolidate(series: &mut [Series], most: i64) {
     let start = series.iter().map(|series| series.start).min().unwrap_or_default();
     let end = series.iter().map(|series| series.end).max().unwrap_or_default();
@@ -173,8 +174,8 @@ fn consolidate(series: &mut [Series], most: i64) {
         // Move the start forward to the next boundary of the wider points, which are `seconds` long.
         let nudge = seconds + each.start.rem_euclid(each.step) - each.start.rem_euclid(seconds);
         each.start += nudge;
-        // The start has moved forward by `nudge / step` values, but one value fewer is dropped. graphite-web does the
-        // same, and the results must match.
+        // The start has moved forward by `nudge / step` values, but one value fewer is dropped. Graphite's own
+        // implementation does the same, and the results must match.
         let lost = (nudge / each.step - 1).clamp(0, each.values.len() as i64) as usize;
         each.values.drain(..lost);
         each.per_point = per_point.max(1) as usize;

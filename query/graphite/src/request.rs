@@ -1,4 +1,5 @@
-//! Reads request parameters from the URL and the form, and builds responses. Errors are plain text, as in Graphite.
+//! Reads the parameters of a request to the Graphite API from the URL and from a form in the body, and builds
+//! responses. Errors are plain text, as in Graphite.
 use super::attime;
 use arrow::array::timezone::Tz;
 use axum::extract::{FromRequest, Request};

@@ -1,5 +1,6 @@
-//! Runs the SQL behind a request with the user's permissions, either through the pool of query workers or inside a
-//! worker. This file also has helpers that read the result's columns.
+//! Runs the SQL behind a Graphite request with the user's permissions. Queries run in separate *worker* processes: the
+//! server sends them there ([`OfPool`]), and code that is already in a worker runs them directly ([`OfEngine`]). This
+//! file also has helpers that read the result's columns.
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, StringArray};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -29,7 +30,7 @@ pub trait MetricSource: Send + Sync {
 ///
 /// When servers share the work of a query, a slow server elsewhere may have caused the timeout. The query engine then
 /// reruns the query alone, but only within the time that the query was given. All queries of a Graphite request share
-/// one time limit, so a late query may have no time left for that rerun. The caller therefore makes its own.
+/// one time limit, so a late query may have no time left for that rerun. The caller therefore does the rerun itself.
 pub(crate) fn deserves_run_alone<T>(pool: &Pool, result: &Result<T, Error>) -> bool {
     pool.is_distributed() && result.as_ref().is_err_and(|error| error.kind == ErrorKind::Timeout)
 }
@@ -112,7 +113,8 @@ impl MetricSource for OfEngine {
     }
 }
 
-/// Returns the key for [`MetricSource::reader`]. Which metrics a user may see depends only on the permitted loggers.
+/// Returns the key for [`MetricSource::reader`]. The key is the list of loggers that the user is permitted, since that
+/// alone decides which metrics the user may see.
 fn reader(permissions: &Permissions) -> String {
     format!("{:?}", permissions.loggers())
 }

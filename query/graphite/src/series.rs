@@ -1,9 +1,9 @@
-//! A series of points at a fixed step, and normalisation of several series to a common step.
+//! A series of values with a fixed *step*, the time between them. [`normalize`] gives several series a common step.
 //!
-//! As in graphite-web, *consolidation*, which combines neighbouring values to get a longer step, is lazy. A series
-//! keeps its raw *values*, and [`Series::points`] combines every `per_point` of them into one *point*. Some functions
-//! read the raw values, and others read the points. With `per_point` at 2 and the default consolidation, which is the
-//! average:
+//! *Consolidation* combines neighbouring values to get a longer step. As in Graphite's own implementation, it is done
+//! only when needed. A series keeps its raw *values*, and [`Series::points`] combines every `per_point` of them into
+//! one *point*. Some functions read the raw values, and others read the points. With `per_point` at 2 and the default
+//! consolidation, which is the average:
 //!
 //! ```text
 //! values   1  2   3  4   5

@@ -1,5 +1,5 @@
-//! Joins span *halves*. With the tracers Milo and Zipkin, client and server each report their side of a call under the
-//! same span id, and users should see a single span.
+//! Joins span *halves*. In the tracing systems Milo and Zipkin, client and server each report their side of a call
+//! under the same span id, and users should see a single span.
 //!
 //! | | id | service | kind | times |
 //! |---|---|---|---|---|
@@ -17,9 +17,9 @@ const PIECES_MAX: usize = 16;
 /// Joins the spans for which `is_half` holds and that have the same id and parent. A client span is not joined to
 /// another client span, nor a server span to another server span.
 ///
-/// The joined span takes the client's times if there are any, the service of the server, which did the work, and
-/// everything that either half reported. A span without a kind or a duration, such as a root from Milo, is stretched to
-/// cover its children.
+/// The joined span has the client's times, if there are any, and the server's service, since the server did the work.
+/// It has the attributes, events and links of both halves. A span without a kind or a duration, such as a root from
+/// Milo, is stretched to cover its children.
 pub fn join(trace: &mut Trace, is_half: impl Fn(&Span) -> bool) {
     // For each span id, the index of the joined span in `whole`, and how many rows have been joined into it.
     let mut places: HashMap<SpanId, (usize, usize)> = HashMap::new();
@@ -45,8 +45,8 @@ pub fn join(trace: &mut Trace, is_half: impl Fn(&Span) -> bool) {
     trace.spans = whole;
 }
 
-/// Gives each *untimed* span the time range of its children. Such a span has no duration and is neither a client's nor
-/// a server's, and its only time is that at which it was received.
+/// Gives each *untimed* span the time range of its children. An untimed span has no duration, and is neither a client's
+/// nor a server's. Its start says only when it was received.
 fn cover_children(spans: &mut [Span], places: &HashMap<SpanId, (usize, usize)>) {
     let mut covered: HashMap<usize, Range<u64>> = HashMap::new();
     for child in spans.iter().filter(|span| !is_untimed(span)) {
@@ -74,7 +74,7 @@ fn is_untimed(span: &Span) -> bool {
 /// the server. Two equally reliable halves give the range that covers both. The times of client and server are never
 /// mixed, because the hosts' clocks differ.
 ///
-/// Searches rank traces without loading them, so `joined_summaries` in `find/sql.rs` has this rule in SQL.
+/// `joined_summaries` in `find/sql.rs` repeats this rule in SQL, because searches rank traces without loading them.
 fn times(one: &Span, other: &Span) -> Range<u64> {
     let rank = |span: &Span| (span.duration() > 0, span.kind == SpanKind::Client, span.kind == SpanKind::Server);
     match rank(one).cmp(&rank(other)) {

@@ -31,8 +31,8 @@ impl fmt::Display for SpanId {
 }
 
 impl TraceId {
-    /// Parses up to 32 hexadecimal digits, or up to 24 base64 characters (either alphabet, padded or not) that encode 8
-    /// or 16 bytes.
+    /// Parses up to 32 hexadecimal digits, or up to 24 base64 characters (standard or URL-safe, padded or not) that
+    /// encode 8 or 16 bytes.
     pub fn parse(text: &str) -> Option<TraceId> {
         let is_hex = (1..=TRACE_DIGITS_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         if is_hex {
@@ -45,7 +45,8 @@ impl TraceId {
         matches!(bytes.len(), 8 | 16).then(|| TraceId(number(&bytes)))
     }
 
-    /// Formats the id as Jaeger and Zipkin do: 16 digits if the high half is zero, and otherwise 32.
+    /// Formats the id as the tracing systems Jaeger and Zipkin do: 16 digits if the high half is zero, and otherwise
+    /// 32.
     pub fn short(self) -> String {
         match u64::try_from(self.0) {
             Ok(low) => format!("{low:016x}"),
@@ -79,7 +80,7 @@ fn number(bytes: &[u8]) -> u128 {
 const LENIENT: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
 
-/// Decodes base64 in either alphabet, padded or not.
+/// Decodes base64 in the standard or the URL-safe alphabet, padded or not.
 pub fn from_base64(text: &str) -> Option<Vec<u8>> {
     let alphabet = if text.contains(['-', '_']) { URL_SAFE } else { STANDARD };
     GeneralPurpose::new(&alphabet, LENIENT).decode(text).ok()

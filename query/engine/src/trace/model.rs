@@ -1,4 +1,5 @@
-//! The span model that all interfaces share: the OpenTelemetry data model, plus warnings for the user.
+//! The span model that all trace APIs and pages share: the data model of OpenTelemetry and its protocol OTLP, plus
+//! warnings for the user.
 use super::ids::{SpanId, TraceId, to_base64};
 pub use metlog_model::wire::span::{SpanKind, Status};
 use std::sync::Arc;
@@ -52,8 +53,8 @@ pub fn value_of<'a>(attributes: &'a [Attribute], key: &str) -> Option<&'a Value>
 }
 
 impl Value {
-    /// Returns the text form that search and the map columns use: strings verbatim, numbers in decimal, bytes in
-    /// base64, and lists and maps as JSON.
+    /// Returns the value as the text that is stored in the attribute columns of `spans`, and that searches compare:
+    /// strings verbatim, numbers in decimal, bytes in base64, and lists and maps as JSON.
     pub fn to_text(&self) -> String {
         match self {
             Value::Empty => String::new(),
@@ -231,9 +232,9 @@ pub struct Span {
     pub resource: Arc<Resource>,
     /// The instrumentation library that created the span.
     pub scope: Arc<Scope>,
-    /// The format in which the span arrived, as in the `source` column.
+    /// The format in which the span arrived, such as `otlp` or `zipkin`.
     pub source: String,
-    /// Format-specific data, as in the `extras` column.
+    /// Data from that format that has no place in the other fields, as keys and values.
     pub extras: Vec<(String, String)>,
     /// Warnings for the user about faults in the span, such as clock skew, and whether they were corrected.
     pub warnings: Vec<String>,

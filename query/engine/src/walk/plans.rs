@@ -1,4 +1,7 @@
-//! Walks over DataFusion's trees: logical and physical plans, and their expressions.
+//! Walks over the trees of DataFusion, the query engine: logical and physical plans, and their expressions.
+//!
+//! The methods wrap DataFusion's own, and pass the callback as a trait object. Each walker is then compiled once,
+//! instead of once for every closure.
 use datafusion::common::DFSchema;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -10,7 +13,7 @@ use datafusion::optimizer::AnalyzerRule;
 
 /// A callback that looks at a node, and says whether the walk goes on.
 type Look<'f, 'n, T> = &'f mut dyn FnMut(&'n T) -> Result<TreeNodeRecursion>;
-/// Like [`Look`], where the node may be a temporary value.
+/// Like [`Look`], but the callback cannot keep a reference to the node, which may be a temporary value.
 type LookBriefly<'f, T> = &'f mut dyn FnMut(&T) -> Result<TreeNodeRecursion>;
 /// A callback that may replace a node.
 type Rewrite<'f, T> = &'f mut dyn FnMut(T) -> Result<Transformed<T>>;
@@ -128,7 +131,8 @@ impl WalkPlan for LogicalPlan {
     }
 }
 
-/// A named rule of the analyzer that rewrites each node after the node's inputs and subqueries.
+/// A rule for DataFusion's analyzer, made of a name and a function. The function rewrites each node of a plan, after
+/// the node's inputs and subqueries.
 #[derive(Debug)]
 pub(crate) struct Pass(pub(crate) &'static str, pub(crate) fn(LogicalPlan) -> Result<Transformed<LogicalPlan>>);
 
@@ -173,7 +177,7 @@ pub(crate) fn map_expressions(
     let mut named = |expr: Expr| {
         let name = names.save(&expr);
         let rewritten = rewrite(expr, &schema)?;
-        // Restore only changed expressions, since building a name prints the whole expression, which is slow.
+        // Restore the name only if the expression has changed. Restoring prints the whole expression, which is slow.
         Ok(if rewritten.transformed { rewritten.update_data(|expr| name.restore(expr)) } else { rewritten })
     };
     node.rewrite_expressions(|expr| {

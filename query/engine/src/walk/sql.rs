@@ -1,8 +1,8 @@
-//! Walks over sqlparser's syntax trees.
+//! Walks over the syntax trees of sqlparser, the library that parses SQL.
 //!
-//! A visitor passes through two adapters. [`Recording`] keeps the value with which the visitor stops, so that all
-//! visitors stop with `()`. [`Dynamic`] then hides the visitor's type, so that sqlparser's walker is compiled for only
-//! one type.
+//! sqlparser's walker is large, and would be compiled again for every type of visitor. So two adapters give all
+//! visitors the same type. Visitors stop a walk with values of different types: [`Recording`] stores that value, and
+//! stops with `()` instead. [`Dynamic`] then wraps the result as a trait object.
 use datafusion::sql::sqlparser::ast::{
     Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visit, VisitMut, Visitor, VisitorMut,
 };
@@ -58,8 +58,8 @@ struct Recording<'v, V, B> {
 
 struct Dynamic<'v, V: ?Sized>(&'v mut V);
 
-/// Implements one of sqlparser's two traits for both adapters. The list of methods must be complete, or a visitor's
-/// own method would never be called.
+/// Implements `Visitor` or `VisitorMut` for both adapters. The list of methods must be complete: for a missing method,
+/// the adapter would use the trait's empty default, and never call the visitor.
 macro_rules! forward_visitor {
     ($visitor:ident, $($mutable:tt)?) => {
         forward_visitor! {

@@ -1,4 +1,4 @@
-//! Chooses the worker for a query.
+//! Chooses the worker process for a query.
 //!
 //! Each worker has separate caches, so a repeated query should go to the worker that ran the query before. If that
 //! worker is busy, the query waits, but no longer than the query's slowest run on that worker, and no longer than
@@ -16,7 +16,8 @@ use tokio::time::{Instant, timeout_at};
 const REMEMBERED: usize = 128;
 /// The longest wait for a busy worker.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// How long a query waits for a worker that has just sent its whole result, before a new worker is started.
+/// If no worker is idle, but one has just sent its whole result, a query waits this long for that worker before a new
+/// one is started.
 const RETURN_WAIT: Duration = Duration::from_millis(20);
 
 /// Matches a date with a time, or a number with enough digits to be a Unix timestamp.
@@ -85,7 +86,8 @@ impl Busy {
         Lease { busy: self.clone(), number, template, start: Instant::now() }
     }
 
-    /// Waits until `idle` reports a worker that has run the template, or until no busy worker is worth waiting for.
+    /// Waits until `idle` reports that a worker that has run the template is idle, or until no busy worker is worth
+    /// waiting for.
     pub(crate) async fn wait(&self, template: Template, idle: impl Fn() -> Idle) {
         let start = Instant::now();
         let mut changes = self.0.subscribe();
@@ -111,6 +113,7 @@ impl Busy {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Idle {
     None,
+    /// Some worker is idle, but no idle worker has run the query's template.
     Other,
     /// An idle worker has run the query's template before.
     Knowing,

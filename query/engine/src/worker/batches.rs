@@ -1,5 +1,5 @@
-//! Delivers results as Arrow batches in the server process, for interfaces that build their own responses, such as the
-//! web UI and the Jaeger and Graphite APIs.
+//! Decodes a worker process's query result into Arrow batches in the server process. This is for interfaces that build
+//! their own responses, such as the web UI and the APIs for traces (Jaeger) and metrics (Graphite).
 //!
 //! **Invariant.** A result that is buffered in full is bounded by the pool's row limit and by [`BYTES_MAX`]. Callers
 //! that need more must request less at a time.
@@ -25,8 +25,8 @@ use tokio::sync::watch;
 /// Maximum result size in Arrow's stream format.
 pub const BYTES_MAX: usize = 64 << 20;
 
-/// The most rows in a buffered result if the pool has no row limit. A limit is needed because callers turn each row
-/// into a larger value.
+/// The most rows in a buffered result if the pool has no row limit. [`BYTES_MAX`] alone is not enough, because callers
+/// convert each row into a value that takes more memory than it does in Arrow.
 const ROWS_MAX: usize = 1_000_000;
 
 /// A result that is read batch by batch. Dropping the result cancels the query.
@@ -38,7 +38,9 @@ pub struct Streamed {
     pub schema: SchemaRef,
     /// Why the result is partial, or `None` if everything could be read.
     pub partial: Option<String>,
+    /// A batch that was decoded together with the schema, and that `next` has yet to return.
     first: Option<RecordBatch>,
+    /// The bytes received from the worker so far.
     bytes: usize,
     /// The most rows that `collect` accepts.
     rows_max: usize,
@@ -172,7 +174,8 @@ fn unreadable(error: &ArrowError) -> Error {
 
 impl SpanSource for Arc<Pool> {
     fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
-        // Ignoring the reason here is safe: `Batches::partial` keeps the reason, and `Traces` checks that field.
+        // `report` says why a result is partial. Ignoring that here is safe: `Batches::partial` has the same reason,
+        // and the caller, `Traces`, checks that field.
         async move { Ok(self.query(Query::batches(sql, &permissions)).await?.report(|_| ())) }.boxed()
     }
 

@@ -1,8 +1,9 @@
-//! Confines a worker process at start-up: closes inherited files, limits memory, and raises the OOM score.
+//! Confines a *worker*, a process that runs queries for the server, at start-up: closes inherited files, limits memory,
+//! and makes it the first choice of the kernel's out-of-memory (OOM) killer.
 //!
-//! Memory is limited by `RLIMIT_DATA`. `RLIMIT_AS` would also count address space that the allocator reserves and never
-//! touches, and an allocator that counts bytes would miss thread stacks. Such an allocator would also slow the
-//! receiving of data, since server and worker are the same program.
+//! Memory is limited by `RLIMIT_DATA`. The alternatives are worse. `RLIMIT_AS` would also count address space that the
+//! allocator reserves and never touches. An allocator that counts bytes would miss thread stacks. And since server and
+//! worker are the same program, the server would have that allocator too, and would receive data more slowly.
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;
@@ -16,11 +17,13 @@ pub(crate) const STACK_BYTES: usize = 16 << 20;
 /// Maximum blocking threads in a worker, for files and decoding.
 pub(crate) const BLOCKING_THREADS_MAX: usize = 6;
 
-/// The memory that a worker may use beyond the query's limit. The margin covers the stacks of future threads, the store
-/// client's buffers, footers, and the allocator's per-thread pages, which count in full although mostly untouched.
+/// The memory that a worker may use beyond the query's limit. The margin covers the stacks of threads that start later,
+/// the object store client's buffers, Parquet footers, and the allocator's per-thread pages. The kernel counts those
+/// pages in full, although most are never touched.
 const MARGIN_BYTES: u64 = (128 << 20) + (BLOCKING_THREADS_MAX * STACK_BYTES) as u64;
 
-/// A worker can take another query if this much memory is left below its limit, or one query's memory if that is more.
+/// The *headroom* is the larger of this and one query's memory limit. A worker that has the headroom left below its own
+/// limit can take another query.
 const HEADROOM_BYTES: u64 = 256 << 20;
 
 /// The score that puts a process first in line for the OOM killer.
@@ -58,9 +61,9 @@ pub(crate) fn cap(memory_bytes: usize) -> io::Result<u64> {
     let now = data_bytes()?;
     let bytes_max = now.saturating_add(2 * memory_bytes as u64).saturating_add(MARGIN_BYTES);
     setrlimit(Resource::RLIMIT_DATA, bytes_max, bytes_max)?;
-    // Allow any use that leaves the headroom free, and at least the midpoint between the current use and the limit. The
-    // midpoint alone would be too strict: thread stacks and the allocator's free lists soon reach it, and a worker that
-    // is replaced loses its caches.
+    // The threshold is the limit minus the headroom, but at least the midpoint between the current use and the limit.
+    // The midpoint alone would be too low: thread stacks and the allocator's free lists soon reach it. The worker would
+    // then be replaced, and lose its caches.
     Ok(now.midpoint(bytes_max).max(bytes_max.saturating_sub(HEADROOM_BYTES.max(memory_bytes as u64))))
 }
 

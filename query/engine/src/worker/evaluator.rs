@@ -1,5 +1,6 @@
-//! Runs queries in languages other than SQL. The evaluators for these languages live in crates that depend on this one,
-//! and run in the same confined workers.
+//! Runs queries in languages other than SQL. Each such language, for example Graphite's, has an *evaluator*, in a crate
+//! that depends on this one. Evaluators run in the same worker processes as SQL, under the same limits on memory and
+//! time.
 use super::messages::Query;
 use crate::engine::Engine;
 use crate::engine::result::ResultRows;

@@ -1,8 +1,9 @@
-//! The server's side of one query on one worker.
+//! The *exchange*: the server's side of one query on one worker process.
 //!
-//! The exchange answers the worker's requests for *hot* (not yet stored) rows, the rows of *peers* (other listeners),
-//! cached bytes and listings, and forwards the result as fast as the client reads. Afterwards the worker is returned to
-//! the pool, or killed if the query did not end cleanly.
+//! The exchange forwards the result as fast as the client reads, and answers the worker's requests. The worker asks for
+//! cached bytes, for listings of the object store, and for *hot* rows, which have been received but not stored yet. Hot
+//! rows come from this server, or from *peers*, the other servers that receive data. Afterwards the worker is returned
+//! to the pool, or killed if the query did not end cleanly.
 use super::affinity::Lease;
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, BytesOf, Cold, Done, Failed, Query, Taken, to_ipc, write_hot_reply};
@@ -117,14 +118,14 @@ struct Exchange {
     failure: Arc<OnceLock<Error>>,
     progress: watch::Sender<Scanned>,
     /// The result bytes still to forward, if the length is known. A client may hang up right after the last byte,
-    /// before the worker has reported the end. At 0, a hang-up therefore does not cancel the query, which would kill
-    /// the worker.
+    /// before the worker has reported the end. Cancelling the query then would kill the worker needlessly, so a hang-up
+    /// is ignored once this is 0.
     left: Option<u64>,
     /// The query's snapshot of the hot rows.
     hot: Option<Arc<HotRows>>,
     peers: Option<PeerSession>,
-    /// The listings and the snapshot of the peers that the query shares with other queries, if it is in a
-    /// [`super::Round`].
+    /// Set if the query is in a [`super::Round`], a group of queries such as those of one web page. The group shares
+    /// its listings, and one snapshot of the peers' hot rows.
     view: Option<Arc<SharedView>>,
 }
 
@@ -330,8 +331,8 @@ impl Exchange {
                 let taken = tokio::spawn(async move {
                     let backlog = hot.backlog();
                     let rows = hot.rows().await?;
-                    // Describing the cold segments, whose rows are only in the journal, accesses files, so keep that
-                    // off the threads that serve connections.
+                    // Hot rows that are no longer in memory are in *cold segments*, files on the local disk. `describe`
+                    // accesses these files, so keep it off the threads that serve connections.
                     let described = tokio::task::spawn_blocking(move || (describe(&rows, backlog), rows));
                     described.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))
                 });
@@ -368,7 +369,7 @@ async fn answer_listing_request(listings: &ListingSession, frame: Frame) -> io::
 }
 
 /// Reports the error to the caller. If the result has already begun, the result is cut off, and the error is stored in
-/// `kept` for callers that check.
+/// `kept`, where [`Reply::failure`] finds it.
 fn fail(head: Option<oneshot::Sender<Result<Begin, Failure>>>, kept: &OnceLock<Error>, failure: Failure) {
     match head {
         Some(head) => drop(head.send(Err(failure))),

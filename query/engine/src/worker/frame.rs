@@ -1,4 +1,5 @@
-//! The wire format of the channel between server and worker. Integers are little-endian.
+//! The wire format of the channel between the server and a *worker*, a process that runs its queries. Integers are
+//! little-endian.
 //!
 //! ```text
 //! kind (1 byte) | request id (4 bytes) | payload length (4 bytes) | payload
@@ -14,8 +15,8 @@ const HEADER_BYTES: usize = 1 + 4 + 4;
 /// Maximum payload that a worker accepts from its server.
 pub(crate) const BYTES_MAX_TO_WORKER: usize = 256 << 20;
 
-/// Maximum payload that the server accepts from a worker. The largest payload is a listing, which JSON escaping can
-/// double.
+/// Maximum payload that the server accepts from a worker. The largest payload is a listing of the object store, whose
+/// size JSON escaping can double.
 pub(crate) const BYTES_MAX_TO_SERVER: usize = 2 * LISTING_BYTES_MAX + 1_024;
 const _: () = assert!(ENTRY_BYTES_MAX <= LISTING_BYTES_MAX, "an entry of the object cache must fit into a frame");
 
@@ -33,14 +34,16 @@ pub(crate) enum FrameKind {
     Refusal = 4,
     /// Worker: ready for queries.
     Ready = 16,
-    /// Worker: take a snapshot of the listener's unstored rows; the reply is [`super::messages::Taken`].
+    /// Worker: take a snapshot of the *hot* rows, which the server has received but not stored yet; the reply is
+    /// [`super::messages::Taken`].
     Take = 17,
-    /// Worker: a [`crate::scan::hot::Request`]; the reply is written by [`super::messages::write_hot_reply`].
+    /// Worker: read rows of that snapshot ([`crate::scan::hot::Request`]); the reply is written by
+    /// [`super::messages::write_hot_reply`].
     Rows = 18,
-    /// Worker: read from a file of the journal ([`super::messages::BytesOf`]); the reply is the bytes, or empty at the
-    /// end.
+    /// Worker: read from a file with hot rows that are no longer in memory ([`super::messages::BytesOf`]); the reply is
+    /// the bytes, or empty at the end of the file.
     Bytes = 19,
-    /// Worker: read the table `senders`; the reply is an Arrow stream.
+    /// Worker: read the table `senders`, which exists only in the server's memory; the reply is an Arrow stream.
     Senders = 20,
     /// Worker: the result begins ([`super::messages::Begin`]).
     Begin = 21,
@@ -56,11 +59,13 @@ pub(crate) enum FrameKind {
     CacheGet = 26,
     /// Worker: a key of the object cache, followed by the bytes to cache. There is no reply.
     CachePut = 27,
-    /// Worker: a request about other listeners ([`super::peers::Request`]).
+    /// Worker: a request about the other servers that receive data ([`super::peers::Request`]).
     Peers = 28,
-    /// Worker: a [`crate::scan::store::shared_listings::Request`]. Replies to later requests may overtake the reply.
+    /// Worker: ask for a listing that workers share ([`crate::scan::store::shared_listings::Request`]). The reply may
+    /// wait until another worker has made the listing, so replies to later requests may come first.
     AskListing = 29,
-    /// Worker: a [`crate::scan::store::shared_listings::Delivery`]. There is no reply.
+    /// Worker: a listing for other workers to use ([`crate::scan::store::shared_listings::Delivery`]). There is no
+    /// reply.
     DeliverListing = 30,
 }
 

@@ -1,6 +1,8 @@
-//! The messages between server and worker. Both sides are the same program, so there is no versioning.
+//! The messages between the server and a *worker*, a process that runs its queries. Both sides are the same program, so
+//! there is no versioning.
 //!
-//! The store's options hold secrets, and so travel over the channel and never on the command line.
+//! The object store's options hold secrets. They are therefore sent in a message, and never on the worker's command
+//! line, which other users can read.
 use super::StoreOptions;
 use super::shared_view::SharedView;
 use crate::engine::Config;
@@ -31,15 +33,17 @@ pub(crate) struct Setup {
     rows_max: usize,
     time_max: Duration,
     store_wait: Duration,
-    /// The store's location, in a form known to the program that starts the worker. May contain secrets.
+    /// The store's location and options. Only the function `open` that is passed to [`super::run_worker`] interprets
+    /// them. May contain secrets.
     pub(crate) store: Value,
-    /// True if the server has a listener, from which *hot* (not yet stored) rows can be requested.
+    /// True if the server is a *listener*, which receives data. The worker can then ask for *hot* rows, which have been
+    /// received but not stored yet.
     pub(crate) has_hot: bool,
     /// True if the server queries other listeners.
     pub(crate) has_peers: bool,
     /// True if the server has an object cache.
     pub(crate) has_cache: bool,
-    /// The warehouse's directory, if the warehouse is local.
+    /// The directory of the stored tables, if they are on a local disk.
     pub(crate) directory: Option<OsString>,
     pub(crate) spill: Option<Spill>,
     /// The server's rules that assign rows to services.
@@ -99,9 +103,10 @@ pub struct Query {
     pub(crate) is_live: bool,
     /// True if only the columns are needed: the query is planned but not run.
     pub(crate) is_only_planned: bool,
-    /// True if the query comes from an InfluxDB client.
+    /// True if the query comes from a client for the InfluxDB database, and is to be planned as such clients expect.
     pub(crate) is_for_influxdb: bool,
-    /// True in the second attempt, after a worker has died for lack of memory.
+    /// True if the plan should spill to disk from the start. Set for the second attempt, after a worker has died for
+    /// lack of memory.
     pub(crate) prefers_spilling: bool,
     /// True if the query must not use other servers.
     pub(crate) is_alone: bool,
@@ -110,11 +115,12 @@ pub struct Query {
     /// If set, this scan runs instead of `sql`. Both have the same result, but the scan needs no planning.
     pub(crate) spans: Option<SpanScan>,
     /// If set, the worker runs no query of its own, but helps with a query of another server. This is called a *loan*,
-    /// and the pair is the loan's ID and its terms.
+    /// and the pair is the loan's ID and the settings on which all processes of that query must agree.
     pub(crate) loan: Option<(String, Terms)>,
     pub(crate) as_of: Option<AsOf>,
-    /// The listings and the snapshot of other listeners that the query shares with the other queries of a
-    /// [`super::Round`]. The view stays in the server, and the worker gets only `view_number`.
+    /// Set if the query is in a [`super::Round`], a group of queries such as those of one web page. The *view* is what
+    /// the group shares: listings of the store, and a snapshot of other listeners' hot rows. The view stays in the
+    /// server, and the worker gets only `view_number`.
     #[serde(skip)]
     pub(crate) view: Option<Arc<SharedView>>,
     pub(crate) view_number: Option<u64>,
@@ -198,14 +204,17 @@ impl Query {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Taken {
     pub(crate) listener: String,
+    /// The number of the snapshot's oldest *segment*. Segments are the local files to which a listener writes what it
+    /// receives.
     pub(crate) first_segment: u64,
+    /// Describes any input that the listener has yet to read, such as the rest of a log file.
     pub(crate) backlog: Option<String>,
     /// The number of in-memory batches, by table name.
     pub(crate) tables: Vec<(String, usize)>,
     pub(crate) cold: Vec<Cold>,
 }
 
-/// A *cold segment*: a file of the listener's journal whose rows are no longer in memory.
+/// A *cold* segment: one whose rows are no longer in memory, and must be decoded from the file.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Cold {
     pub(crate) description: String,

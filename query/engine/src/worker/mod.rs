@@ -1,17 +1,19 @@
 //! Runs queries in separate processes, so that a query can at worst kill its own process.
 //!
 //! The server side is a [`Pool`]. The pool starts workers, which are the same program with another command, and gives
-//! each worker one query at a time. The pool also supplies the listener's rows, forwards results to callers, and kills
-//! a worker that takes too long. The worker side is [`run_worker`]: an engine with a kernel-enforced memory limit. The
-//! two sides exchange frames (`frame`) over a socket pair, and the payloads are defined in `messages`.
+//! each worker one query at a time. The pool also forwards results to callers, kills a worker that takes too long, and
+//! supplies *hot* rows, which the server has received but not stored yet. The worker side is [`run_worker`]: an engine
+//! with a kernel-enforced memory limit. The two sides exchange frames (`frame`) over a socket pair, the *channel*, and
+//! the payloads are defined in `messages`.
 //!
 //! # Invariants
 //!
 //! - The server never parses, plans or runs a user's SQL. The server evaluates only the simple conditions with which a
-//!   worker requests the listener's rows.
-//! - The server buffers only a few chunks of a result. The exception is a result that the server requested itself
-//!   (`batches`), which has a size limit.
-//! - A worker inherits one file descriptor for the channel, and a second if queries may be distributed.
+//!   worker requests hot rows.
+//! - The server buffers only a few chunks of a result. The exception is a result from which the server builds its own
+//!   response, such as a web page (`batches`). Such a result has a size limit.
+//! - A worker inherits one file descriptor for the channel, and a second if queries may be distributed over several
+//!   servers.
 mod affinity;
 mod batches;
 mod confine;

@@ -1,8 +1,8 @@
-//! Gives a worker access to *peers*, the other listeners of the warehouse, and implements both sides of the channel for
-//! that.
+//! Lets a *worker*, a process that runs queries for the server, read from *peers*. Peers are the other servers that
+//! receive data for the same tables, and they hold rows that are not stored yet.
 //!
-//! The server holds the connections and the credentials, and applies the query's permissions whatever the worker asks
-//! for.
+//! The worker ([`RemotePeers`]) sends each request to its server ([`PeerSession`]). The server holds the connections
+//! and the credentials, and applies the query's permissions whatever the worker asks for.
 use super::frame::FrameKind;
 use super::remote::Channel;
 use super::shared_view::SharedView;
@@ -26,15 +26,15 @@ const PIECES_MAX: usize = 4;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Takes a snapshot of the peers that have rows up to `latest`. The reply is the snapshot's `Coverage`, which says
-    /// which peers and rows the snapshot has.
+    /// Takes a snapshot of the peers' unstored rows. `latest` is the end of the query's time range, and a peer that can
+    /// have only later rows is skipped. The reply is a `Coverage`, which says which peers and rows are in the snapshot.
     Snapshot { latest: i64 },
     /// Starts a scan of the last snapshot. The reply is the scan's number.
     Open(Selection, Portion),
     /// Reads from the scan with this number. The reply is the next pieces, each with a length prefix, or is empty at
     /// the end.
     Read(u64),
-    /// Asks for the state of all listeners. The reply is a [`FleetStatus`].
+    /// Asks for the state of this server and all peers. The reply is a [`FleetStatus`].
     Status,
 }
 

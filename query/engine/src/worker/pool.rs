@@ -1,6 +1,8 @@
-//! Manages a server's workers, which are started on demand and kept while needed. So that a query need not wait for a
-//! process to start, the pool starts one worker in advance, and starts another if a query's worker ends while none is
-//! idle. The last idle worker is not stopped for being idle.
+//! Manages a server's *workers*, the processes that run its queries. Workers are started on demand, and stopped after
+//! some time without work.
+//!
+//! So that a query need not wait for a process to start, the pool tries to keep one worker ready. It starts one in
+//! advance, never stops the last idle one, and starts a replacement if a worker exits while no other is idle.
 //!
 //! A query waits in turn for a *permit* (one of the limited places for running queries), for memory in the server's
 //! budget, and for a worker. If the worker dies for lack of memory and the pool can spill to disk, a SQL query is tried
@@ -52,7 +54,8 @@ const MEMORY_AGAIN: Duration = Duration::from_millis(50);
 /// this deadline is only nominal.
 const LOAN_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
-/// What a query may use beyond twice its memory limit, for the process's overhead and for the result in flight.
+/// A query reserves twice its memory limit, because its worker may use that much. It reserves these bytes in addition,
+/// for the process's overhead and for the result in flight.
 const PROCESS_BYTES: u64 = 64 << 20;
 
 /// While a query runs, another starts only if `1 / INTAKE_FRACTION` of the budget stays free for receiving data.
@@ -80,7 +83,8 @@ pub struct Launch {
     pub arguments: Vec<OsString>,
     /// Environment variables in addition to the server's.
     pub environment: Vec<(String, String)>,
-    /// The description from which the worker opens the store. Sent over the channel, and so may hold secrets.
+    /// The *description* of the object store: its location and options. May hold secrets, since it is sent over the
+    /// worker's private socket.
     pub store: Value,
 }
 
@@ -105,11 +109,12 @@ impl Default for PoolConfig {
 #[derive(Default)]
 #[non_exhaustive]
 pub struct StoreOptions {
-    /// The warehouse's directory, if the warehouse is local; see [`crate::Engine::with_directory`].
+    /// The directory of the *warehouse*, the stored tables, if that is on a local disk; see
+    /// [`crate::Engine::with_directory`].
     pub directory: Option<PathBuf>,
     /// The cache for the bytes that workers fetch. Not used for a local warehouse.
     pub cache: Option<Arc<ObjectCache>>,
-    /// The other listeners that write to the warehouse.
+    /// The other *listeners*: servers that receive data and write it to the warehouse.
     pub peers: Option<Arc<dyn Peers>>,
     /// Where workers write data that does not fit in memory; see [`crate::Engine::with_spill`].
     pub spill: Option<Spill>,
@@ -137,7 +142,7 @@ pub struct Pool {
     /// The description from which new workers open the store. Starts as [`Launch::store`], and can be replaced.
     store: Mutex<Arc<Value>>,
     pub(crate) options: StoreOptions,
-    /// The listener's rows that are not stored yet, if this server has a listener.
+    /// The rows that this server has received but not stored yet, if it is a listener.
     pub(crate) hot: Option<Arc<dyn Hot>>,
     idle: Mutex<Vec<Worker>>,
     busy: Busy,
@@ -148,7 +153,7 @@ pub struct Pool {
     pub(crate) counts: Counts,
     /// Caches which services call which, as computed from traces.
     pub(crate) known_calls: KnownCalls,
-    /// The listings of each table's last few hours, which all workers share.
+    /// Listings of the store's objects for each table's last few hours. All workers share them.
     pub(crate) recent_listings: SharedListings,
 }
 
@@ -267,8 +272,8 @@ impl Pool {
         if !has_died || query.evaluator.is_some() || self.options.spill.is_none() {
             return first.map_err(|failure| failure.error);
         }
-        // The query itself may fit: a worker's limit also counts memory that the allocator has kept from earlier
-        // queries, and from this query's attempt to run without spilling. So retry on a new worker, which uses the plan
+        // The query may still fit into a new worker. The old one also held memory that its allocator had kept from
+        // earlier queries, and from first running this query without spilling. So retry on a new worker, with a plan
         // that spills to disk from the start.
         query.prefers_spilling = true;
         self.attempt(&mut query, until, progress).await.map_err(|failure| failure.error)
@@ -362,7 +367,7 @@ impl Pool {
     /// Reserves `bytes` for a query if there is room, and returns `None` otherwise.
     ///
     /// If no other query of this server has a reservation, the reservation succeeds even without room, so that neither
-    /// heavy intake nor loans can block all SQL.
+    /// incoming data nor loans can use up the budget and block all SQL.
     fn try_memory(&self, bytes: u64) -> Option<Reservation> {
         let budget = &self.config.budget;
         let mut idle = self.idle.lock();
@@ -377,11 +382,11 @@ impl Pool {
         }
     }
 
-    /// Takes a permit and a query's memory for a loan, if the memory for another query then stays free.
+    /// Takes a permit and one query's memory for a loan, but only if enough memory for one more query stays free.
     fn try_permit_for_loan(&self) -> Option<Permit> {
         let bytes = reserved_bytes(self.config.query.memory_bytes);
-        // `try_memory` assumes that each lent permit has a reservation. It takes this lock too, and so cannot run
-        // between the taking of the permit and the reservation.
+        // `try_memory` assumes that each lent permit has a reservation, which is untrue between the two steps below.
+        // `try_memory` takes this lock too, so it never sees that state.
         let mut idle = self.idle.lock();
         let mut permit = self.lending.try_take().filter(|_| self.make_room(&mut idle, 2 * bytes))?;
         permit.held = Some(self.config.budget.reserve(Use::Queries, bytes)?);
@@ -408,8 +413,8 @@ impl Pool {
     }
 
     /// Makes a worker available for the next query, or stops the worker if the store's description has been replaced.
-    /// If a worker that is not a spare is idle already, this worker becomes a spare, and its memory is charged to the
-    /// budget.
+    /// The budget does not count the memory of one idle worker. If such a worker exists already, this one becomes a
+    /// spare, and its memory is counted.
     pub(crate) fn give_back(&self, mut worker: Worker) {
         worker.idle_since = Instant::now();
         let mut idle = self.idle.lock();

@@ -1,4 +1,5 @@
-//! One worker as the server sees it: the child process, the server's end of the channel, and how the process exited.
+//! The server's handle to a *worker*, a child process that runs queries. Covers starting the process, the server's end
+//! of the *channel* (the socket between the two), and finding out why the process exited.
 use super::affinity::Recent;
 use super::confine;
 use super::frame::{self, BYTES_MAX_TO_SERVER, Frame};
@@ -43,11 +44,12 @@ pub(crate) struct Worker {
     end: watch::Receiver<Option<End>>,
     /// When the worker last became idle.
     pub(crate) idle_since: Instant,
+    /// The queries that the worker ran last, for which its caches are probably warm.
     pub(crate) recent: Recent,
-    /// The description from which the worker has opened the store.
+    /// The location and options with which the worker has opened the object store.
     pub(crate) store: Arc<serde_json::Value>,
-    /// The worker's memory in the budget. Charged only while the worker is a spare, which means that it became idle
-    /// when another worker was idle already.
+    /// Set while the worker is a *spare*: it became idle when another worker was idle already. The reservation counts
+    /// its memory against the server's memory budget.
     pub(crate) spare: Option<Reservation>,
 }
 
@@ -59,8 +61,8 @@ impl Drop for Worker {
 }
 
 impl Worker {
-    /// Starts a worker process, which still needs a `Setup` message. If `links` is given, the worker's standard output
-    /// is a socket that `links` serves.
+    /// Starts a worker process, which still needs a `Setup` message. `links` is given if queries may be distributed
+    /// over several servers. The worker's standard output is then a socket, which `links` connects to those servers.
     ///
     /// # Errors
     /// If the system cannot create the process, a socket or a thread.
@@ -73,7 +75,8 @@ impl Worker {
         ours.set_nonblocking(true)?;
         let mut command = Command::new(&launch.program);
         command.args(&launch.arguments).envs(launch.environment.iter().cloned());
-        // A backtrace needs memory for loading symbols, and a worker usually crashes because memory has run out.
+        // Turn backtraces off. Printing one needs memory for loading symbols, and a worker that crashes has usually run
+        // out of memory.
         command.env("RUST_BACKTRACE", "0");
         command.stdin(Stdio::from(OwnedFd::from(theirs))).stdout(Stdio::null()).stderr(Stdio::piped());
         if let Some(links) = links {
@@ -85,7 +88,8 @@ impl Worker {
         command.arg0("metlog").process_group(0);
         let (started, is_started) = oneshot::channel();
         let (ended, end) = watch::channel(None);
-        // The kernel kills the worker when the spawning thread ends, so spawn from a thread that outlives the worker.
+        // The worker asks the kernel to kill it when its parent dies. For the kernel, the parent is the spawning
+        // thread, so spawn from a thread that outlives the worker.
         std::thread::Builder::new().name("query-worker".into()).spawn(move || watch_over(command, started, &ended))?;
         let child = is_started.await.map_err(|_| io::Error::other("a worker's thread exited"))??;
         let channel = BufReader::new(UnixStream::from_std(ours)?);

@@ -1,8 +1,10 @@
-//! The worker's access to the *hot* (not yet stored) rows, the object cache and the shared listings. All of these stay
-//! in the server, and are requested over the channel as the plan needs them.
+//! Lets a *worker*, a process that runs queries, use data that stays in the server: *hot* rows (received but not stored
+//! yet), the cache of objects, and the listings of the store that workers share. The worker requests them as the plan
+//! needs them, over the *channel*, its socket to the server.
 //!
-//! Hot rows that are no longer in memory are read from the journal's files, called *segments*. A segment arrives as
-//! bytes and is decoded here, so that decoding cannot bloat the server.
+//! Hot rows that are no longer in memory are read from *cold segments*, local files to which the server wrote the data
+//! as it arrived. A segment is sent as bytes and decoded here, so that decoding uses the worker's limited memory and
+//! not the server's.
 use super::frame::{Frame, FrameKind};
 use super::messages::{BytesOf, Cold, Taken, from_ipc, read_hot_reply};
 use crate::scan::hot::{HotReply, HotSnapshot, Request, Source, TableRows, missing};
@@ -65,8 +67,8 @@ impl Channel {
     async fn exchange(&self, request: Frame) -> Result<Vec<u8>, ArrowError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
-        // Forget abandoned requests. The server never answers a request for a listing that is still waiting when the
-        // query ends.
+        // Forget the requests that no task waits for. Some never get a reply, and would stay in the map forever: when a
+        // query ends, the server drops its unanswered requests for listings.
         self.requests.lock().retain(|_, waiting| !waiting.is_closed());
         self.requests.lock().insert(id, sender);
         self.send(Frame { id, ..request }).await?;

@@ -1,10 +1,12 @@
-//! Runs a group of queries so that they list the store only once. Such a group is a *round*: the queries of one web
-//! page, or of the alert rules that are due together.
+//! Runs a group of queries so that they list the object store only once. Such a group is a *round*: the queries of one
+//! web page, or of the alert rules that are due together.
 //!
-//! The queries share a [*view*](SharedView), which holds their listings of the store and one snapshot of the rows that
-//! *peers*, the other listeners, have not stored yet. The first query creates the view. A later query replaces the view
-//! if it is too old, or if it may be the cause of a *gap*: something that the query could not read, and that makes the
-//! result partial.
+//! The queries share a [*view*](SharedView), which holds their listings of the store. It also holds one snapshot of the
+//! rows that other servers, the *peers*, have received but not stored yet. The first query creates the view, and a
+//! later query replaces it if it is too old.
+//!
+//! A *gap* is something that a query could not read, so that its result is partial. An outdated view can cause a gap,
+//! so a query with a gap is tried again in a new view.
 use super::messages::Query;
 use super::pool::Pool;
 use super::shared_view::SharedView;
@@ -18,12 +20,12 @@ use std::time::Duration;
 /// The age after which a view gets no more queries. The age is limited because peers must keep the rows of the view's
 /// snapshot in memory. The value is the default interval of alert rules.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(60);
-/// Once new views have had this many different gaps, the store is assumed to be failing, and no query is tried a second
-/// time. A second attempt would only double the wait.
+/// Once queries have had this many different gaps even in new views, the store is assumed to be failing, and no query
+/// is tried a second time. A second attempt would only double the wait.
 const GAPS_MAX: usize = 4;
 
-/// A group of queries that share listings and a snapshot of the peers. Each query sees every row from before the first
-/// query began, but may miss later rows.
+/// A group of queries that share listings and a snapshot of the peers. Each query sees every row that arrived before
+/// the first query began, but may miss later rows.
 #[derive(Debug, Default)]
 pub struct Round(Mutex<State>);
 

@@ -1,4 +1,4 @@
-//! The main loop of a worker process, from start-up to the last query.
+//! The main loop of a *worker*, a child process that runs the server's queries, from start-up to the last query.
 use super::evaluator::{Evaluator, evaluate};
 use super::frame::{self, BYTES_MAX_TO_WORKER, Frame, FrameKind};
 use super::messages::{Done, Failed, Query, Setup};
@@ -39,7 +39,7 @@ const QUIET_WAIT: Duration = Duration::from_millis(100);
 /// After this long without a query, a worker releases the memory and the code pages that earlier queries used.
 const RELEASE_AFTER: Duration = Duration::from_secs(20);
 
-/// An opened store, and the location of the warehouse in that store.
+/// An opened object store, and the location of the tables in that store.
 pub struct Opened {
     /// The store from which the worker reads objects.
     pub store: Arc<dyn ObjectStore>,
@@ -48,7 +48,8 @@ pub struct Opened {
 }
 
 /// Runs this process as a worker until the server is gone. Standard input is the channel to the server. `open` builds a
-/// store from the description in [`super::Launch`]. Call this first, before any other threads exist.
+/// store from the description in [`super::Launch`], and `decoder` turns the server's local files of received data into
+/// rows. Call this first, before any other threads exist.
 ///
 /// # Errors
 /// If the process was not started by a server, or cannot be confined.
@@ -123,7 +124,7 @@ fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
 }
 
-/// Exits the process once the channel has closed, because nobody is waiting for any work that is still running.
+/// Exits the process at once. Called when the channel has closed, after which no result could be delivered.
 fn end(_: io::Result<()>) {
     std::process::exit(0);
 }
@@ -242,8 +243,8 @@ async fn run(
     }
 }
 
-/// Writes a query's rows, and sends progress reports meanwhile. The reports have scan statistics only if the caller
-/// asked for them.
+/// Writes a query's rows, and sends progress reports meanwhile. The reports have scan statistics only if the query asks
+/// for them (`is_live`).
 ///
 /// Reports also keep the server from killing the worker at the query's original deadline, which two kinds of query may
 /// outlast. A streamed result may run for as long as it makes progress, even while a sort returns no rows. A
@@ -253,7 +254,8 @@ async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel)
     if query.is_whole && !rows.may_start_over() {
         return text::write(rows, query, bytes_max, line).await;
     }
-    // Scan statistics depend on rows that a restricted user cannot see, so such a user gets empty reports.
+    // A user who may see only some rows gets empty reports, because scan statistics would reveal something about the
+    // other rows.
     let plan = (query.is_live && !query.permissions.is_restricted()).then(|| rows.current_plan());
     let tell = async || {
         let so_far = plan.as_ref().map(CurrentPlan::scanned);
@@ -265,7 +267,7 @@ async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel)
         sent.map_err(|error| Error::new(ErrorKind::Internal, format!("the server is gone: {error}")))
     };
     let mut writing = std::pin::pin!(text::write(rows, query, bytes_max, line));
-    // If nobody watches the progress, an immediate first report would only delay a short query.
+    // An empty report is not sent immediately, since that would only delay a short query.
     let first = Instant::now() + if plan.is_some() { Duration::ZERO } else { PROGRESS_INTERVAL };
     let mut ticks = tokio::time::interval_at(first, PROGRESS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -283,7 +285,7 @@ async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel)
 }
 
 /// Waits briefly for all runtime threads to go idle, and returns true if they do. Threads are checked instead of tasks,
-/// because the store client's connections remain as idle tasks. Blocking is fine, since the main thread has nothing
+/// because the store client's connections remain as idle tasks. This function blocks the main thread, which has nothing
 /// else to do.
 fn is_quiet() -> bool {
     let metrics = tokio::runtime::Handle::current().metrics();

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 pub(crate) struct Scheduler {
     running: Arc<Semaphore>,
     stalled: Mutex<VecDeque<Stalled>>,
-    /// The most running queries, and also the most stalled queries.
+    /// The maximum number of running queries, and also of stalled queries.
     concurrency: usize,
     /// Memory limit for all stalled queries together, in bytes.
     stalled_bytes_max: u64,
@@ -24,7 +24,7 @@ pub(crate) struct Scheduler {
 /// A query whose client has stopped reading.
 struct Stalled {
     id: u64,
-    /// The memory that the query's worker holds.
+    /// The memory that the query's worker process holds.
     bytes: u64,
     evicted: Arc<Notify>,
 }
@@ -92,7 +92,8 @@ impl Permit {
             let bytes: u64 = stalled.iter().map(|stalled| stalled.bytes).sum();
             stalled.len() > self.scheduler.concurrency || bytes > self.scheduler.stalled_bytes_max
         };
-        // The last stalled query is kept whatever its size, because the worker's own memory limit applies.
+        // The newest stalled query is never evicted, whatever its size. The memory limit of its worker process already
+        // bounds that size.
         while stalled.len() > 1 && is_over(&stalled) {
             if let Some(longest) = stalled.pop_front() {
                 longest.evicted.notify_one();

@@ -1,10 +1,11 @@
-//! Holds what the queries of a [`super::Round`] share: their listings of the store, and one snapshot of the rows that
-//! *peers*, the other listeners, have not stored yet.
+//! Holds the *view* that a group of queries, such as those of one web page, share (see [`super::Round`]). The view has
+//! their listings of the object store, and one snapshot of the rows that other servers, the *peers*, have received but
+//! not stored yet.
 //!
 //! A query reads the snapshot's rows from the peers, and all older rows from the store, so its listing must have every
-//! object that was stored before the snapshot. In a large fleet, some listener stores an object all the time, and each
-//! new snapshot would need a new listing. Queries with the same snapshot ignore all objects stored after it, so one
-//! listing stays complete for all of them.
+//! object that was stored before the snapshot. With many peers, new objects appear all the time, so each new snapshot
+//! would need a new listing. Queries can thus share a listing only if they share the snapshot too. They ignore the
+//! objects that peers store after the snapshot, so the listing stays complete for all of them.
 use crate::permissions::Permissions;
 use crate::scan::peers::{PeerSnapshot, Peers};
 use crate::scan::store::shared_listings::SharedListings;
@@ -15,8 +16,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-/// A query whose time range ended longer ago than this, in µs, takes a separate snapshot. Such a query may not need a
-/// peer that is down, whereas the shared snapshot covers all peers.
+/// A query whose time range ended longer ago than this, in µs, takes a separate snapshot. The shared snapshot covers
+/// all peers, so any peer that is down makes the result partial. A separate snapshot skips the peers whose rows are too
+/// new for the query.
 const RECENT: i64 = 10 * MINUTE;
 
 pub(crate) struct SharedView {
@@ -38,8 +40,8 @@ impl SharedView {
         }
     }
 
-    /// Like [`Peers::snapshot`], but shared between the view's queries. A restricted user's snapshot is never shared,
-    /// because the snapshot carries the restriction.
+    /// Like [`Peers::snapshot`], but shared between the view's queries. A user who may see only some rows gets a
+    /// separate snapshot, because a snapshot is tied to the permissions with which it was taken.
     pub(super) async fn snapshot(
         &self,
         peers: &dyn Peers,

@@ -1,6 +1,8 @@
-//! The worker's side of a result: serialises rows in the requested format, and splits the output into frames. Unless
-//! the query asks for its first rows immediately, short output is held back until complete, so that an error can still
-//! replace the output, and a distributed query can still start over.
+//! Serialises a query's result in the worker process, and sends it to the server in frames.
+//!
+//! Short output is held back until it is complete, unless the query asks for its first rows immediately. While nothing
+//! has been sent, an error can still replace the output, and a query that failed on several servers can start over on
+//! this one alone.
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, Query};
 use super::remote::Channel;
@@ -64,8 +66,8 @@ pub(crate) async fn write(
         response.push(buffer.take()).await?;
     }
     while let Some(step) = result.step().await {
-        // The other kind of step means that a distributed query has failed, and has started over on this server alone.
-        // The output so far must then be discarded.
+        // A step without rows (`Step::StartedOver`) means that a distributed query has failed, and has started over on
+        // this server alone. The output so far must then be discarded.
         let Step::Rows(batch) = step? else {
             response.gaps = result.gaps().clone();
             // A query starts over only before a row is sent. So a response that has begun has sent only the column
@@ -129,12 +131,13 @@ struct ResponseWriter<'a> {
     gaps: Gaps,
     /// The most bytes that are held back before the result begins.
     held_max: usize,
+    /// True if the result must be complete before it is sent. Exceeding `held_max` is then an error.
     is_whole: bool,
     /// True if text is sent without waiting for more.
     is_live: bool,
     has_begun: bool,
-    /// Why the result was partial when it began, if it was. Rows that go missing later cannot be reported in this way,
-    /// and so fail the query.
+    /// Why the result was partial when it began, if it was. The client is told this only at the beginning, so the query
+    /// fails if other rows turn out to be unreadable later.
     partial: Option<String>,
     text: Vec<u8>,
 }
@@ -166,8 +169,8 @@ impl ResponseWriter<'_> {
         if !self.has_begun {
             self.begin(Some(self.text.len() as u64)).await?;
         }
-        // Fail if rows have gone missing for a reason that the client was not told at the beginning. Having no reason
-        // any more is fine: a query that has started over may have read everything the second time.
+        // Fail if rows are missing for a reason that the client was not told at the beginning. The opposite is fine: a
+        // result may begin as partial and end complete, if the query started over and read everything the second time.
         if self.gaps.reason().is_some_and(|reason| Some(reason) != self.partial) {
             let message = "the store or a listener failed while the result was being sent: run the query again";
             return Err(Error::new(ErrorKind::Storage, message));

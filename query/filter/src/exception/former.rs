@@ -1,7 +1,7 @@
 //! Computes the name that earlier releases gave to an exception, such as `Timeout at app.py:17`.
 //!
-//! Those releases used this name as the key for the decisions that users make about an exception. The rules here must
-//! not change, even where they give a poor name, or the stored decisions would no longer be found.
+//! Those releases stored a user's decision about an exception, such as to ignore it, under this name. The rules here
+//! must not change, even where they give a poor name, or the stored decisions would no longer be found.
 
 const TYPE_FIELDS: [&str; 3] = ["exception.type", "err.type", "error.type"];
 const STACK_FIELDS: [&str; 4] = ["exception.stacktrace", "err.stack", "error.stack", "error.stack_trace"];
@@ -23,7 +23,8 @@ pub(super) fn name<'a>(payload: &str, fields: impl Iterator<Item = (&'a str, &'a
 fn describe(kind: Option<&str>, stack: &str) -> String {
     let raised = python(stack).or_else(|| java_or_javascript(stack));
     let Some(kind) = kind.or(raised.as_ref().map(|(kind, _)| *kind)) else { return String::new() };
-    // Drop the type's module, which a stack trace includes but a field may lack.
+    // Drop the module from a type such as `db.Timeout`. A stack trace includes the module but a field may not, and both
+    // must give the same name.
     let kind = kind.rsplit('.').next().filter(|kind| !kind.is_empty()).unwrap_or("Exception");
     raised.map_or_else(|| kind.to_owned(), |(_, place)| format!("{kind} at {place}"))
 }
@@ -56,8 +57,8 @@ fn java_or_javascript(stack: &str) -> Option<(&str, String)> {
     Some((kind.unwrap_or_default(), place))
 }
 
-/// Returns the file and line of the application's innermost frame, or of the innermost frame of all if none is the
-/// application's. The directory is left out, since it differs between the application's releases.
+/// Returns the file and line of the innermost frame in application code. If all frames are in libraries, the innermost
+/// of them is used. The directory is left out, since it differs between the application's releases.
 fn place<'s>(mut frames: impl Iterator<Item = (&'s str, &'s str)>) -> Option<String> {
     let innermost = frames.next()?;
     let is_own = |(path, _): &(&str, &str)| !LIBRARIES.iter().any(|library| path.contains(library));

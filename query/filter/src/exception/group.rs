@@ -12,8 +12,8 @@
 //! *refined* rules replace them for the kinds of stack trace that they group badly, such as minified JavaScript. The ID
 //! under the first rules is then still computed, as [`Group::former_id`].
 //!
-//! **Invariant.** The decisions that users make about a group are stored under the group's ID. After any change to the
-//! rules, it must still be possible to compute the ID that each earlier release gave to the group.
+//! **Invariant.** A user's decision about a group, such as to ignore it, is stored under the group's ID. After any
+//! change to the rules, it must still be possible to compute the ID that each earlier release gave to the group.
 use super::{Frame, Raised, Thrown, former, read, short_kind};
 use metlog_search::pattern;
 use regex::Regex;
@@ -21,9 +21,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-/// How many directories above a file count towards the ID. Higher ones depend on where the application is installed.
+/// How many directories above a frame's source file count towards the ID. Higher ones depend on where the application
+/// is installed.
 const DIRECTORIES: usize = 2;
-/// A part of a file name is treated as a bundler's hash if it is at least this long and contains a digit.
+/// JavaScript bundlers put a hash into file names, as in `app.3f9a1c2b.js`. A piece of a file name is taken for such a
+/// hash if it is at least this long and contains a digit.
 const HASH_BYTES_MIN: usize = 8;
 /// Fragments of the names that compilers and runtimes give to anonymous functions.
 const ANONYMOUS: [&str; 7] = ["<anonymous>", "<lambda>", "<module>", "lambda$", "$lambda", ">b__", "{closure"];
@@ -35,8 +37,8 @@ const QUOTING_CODE: [&str; 5] = ["TypeError", "ReferenceError", "NullPointerExce
 static DATA: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"\B'.*?'\B|"[^"]*"|: [^\sA-Z]\S*$"#).expect("a constant pattern is valid"));
 
-/// Matches the part of a Ruby or PHP message that names a missing method. The match ends before the object that Ruby
-/// prints next, which varies.
+/// Matches the start of a Ruby or PHP message, up to the name of a missing method. Ruby then prints the object on which
+/// the method was called, which varies and is left out.
 static MISSING_METHOD: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"^undefined [a-z ]*method [`'][^']*'|^Call to [^(]*").expect("a constant pattern is valid")
 });
@@ -134,8 +136,8 @@ fn refined_parts(thrown: &Thrown<'_>) -> Option<Vec<String>> {
 /// chooses the calls of one exception in the chain.
 fn parts(thrown: &Thrown<'_>, calls: fn(&Raised<'_>, bool) -> Vec<String>, sorts_causes: bool) -> Vec<String> {
     let Some((outermost, causes)) = thrown.chain.split_first() else { return vec![short_kind(thrown.kind).to_owned()] };
-    // Node reports an error's code as the type in spans, but its class in logs. The stack trace is the same in both, so
-    // prefer the type that the trace names.
+    // In Node, the reported type of one error differs: spans have its code, such as `ENOENT`, and logs have its class.
+    // The stack trace is the same in both, so prefer the type that the stack trace names.
     let is_unnamed = matches!(outermost.kind, "" | "error");
     let mut parts = vec![short_kind(if is_unnamed { thrown.kind } else { outermost.kind }).to_owned()];
     let has_own = thrown.chain.iter().flat_map(|raised| &raised.frames).any(|frame| frame.is_own);
@@ -173,15 +175,17 @@ fn calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
 /// Like [`calls`], for the stack traces of Ruby, PHP, Firefox and Safari.
 fn script_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let own = Vec::from_iter(raised.frames.iter().filter(|frame| frame.is_own || !has_own));
-    // If the error is raised in a built-in function, the innermost frame is that function, shown at its caller's line.
-    // The caller may still be anonymous, so check every frame at that line. A name that ends in `>` counts as anonymous
-    // too: Ruby names the block of any route `block in <class:App>`.
+    // As in `calls`, the message is needed if the error was raised in an anonymous function. That function need not be
+    // the innermost frame: a built-in function that it called gets a frame too, with the same file and line. So check
+    // every frame at that line. A name that ends in `>` counts as anonymous too: Ruby names the block of any route
+    // `block in <class:App>`.
     let mut innermost = own.iter().take_while(|frame| frame.path == own[0].path && frame.line == own[0].line);
     let says_little = innermost.any(|frame| is_anonymous(frame.function) || frame.function.ends_with('>'));
     // The name of a missing method identifies the bug, so always include it.
     let missing = MISSING_METHOD.find(raised.message).map(|found| found.as_str().replace('`', "'"));
     let text = missing.or_else(|| says_little.then(|| masked(raised)));
-    // Rails compiles a template into a method whose name contains generated numbers, so only the file counts.
+    // The web framework Rails compiles a template into a method whose name contains generated numbers, so only the file
+    // counts.
     let calls = own.iter().map(|frame| match frame.function.contains("_app_views_") {
         true => call(&Frame { function: "", ..**frame }),
         false => call(frame),
@@ -193,9 +197,9 @@ fn is_of_coroutines(frame: &Frame<'_>) -> bool {
     ["kotlin.coroutines.", "kotlinx.coroutines."].iter().any(|package| frame.function.starts_with(package))
 }
 
-/// Like [`calls`], for Kotlin's coroutines. A coroutine that was suspended has lost its callers, so only the innermost
-/// call appears in every occurrence. The first word of the message, which is rarely variable data, is used in place of
-/// the callers.
+/// Like [`calls`], for Kotlin's coroutines. Once a coroutine has been suspended, its stack trace lacks the callers, so
+/// only the innermost call appears in every occurrence. To tell bugs apart without the callers, the first word of the
+/// message is added, since that word is rarely variable data.
 fn coroutine_calls(raised: &Raised<'_>, _has_own: bool) -> Vec<String> {
     // The frames beyond the dispatcher belong to whichever code happened to run the coroutine.
     let is_dispatch = |frame: &Frame<'_>| {
@@ -216,8 +220,8 @@ fn coroutine_calls(raised: &Raised<'_>, _has_own: bool) -> Vec<String> {
 }
 
 /// Returns whether the exception is a timeout with a round limit, such as 1500 ms but not 1523 ms. Kotlin's
-/// `withTimeout` fails on a timer thread, so only the limit tells one call site from another. A limit that is not round
-/// was probably computed, and differs each time.
+/// `withTimeout` fails on a timer thread, whose stack has no application frames. So only the limit tells one call site
+/// from another. A limit that is not round was probably computed, and differs each time.
 fn has_fixed_timeout(raised: &Raised<'_>) -> bool {
     let limit = raised.message.strip_prefix("Timed out waiting for ").and_then(|rest| rest.strip_suffix(" ms"));
     limit.is_some_and(|digits| digits.trim_end_matches('0').len() <= 2)

@@ -1,9 +1,10 @@
 //! Recognises the stack frames of libraries and runtimes. Such frames do not identify a bug, because many unrelated
 //! errors are raised in the same library.
 //!
-//! The file's path is enough for Python, JavaScript, Ruby, PHP, Go modules and Rust crates. Other frames are checked
-//! against lists of names. A library that is missing from the lists counts as application code. That gives the
-//! exception a poorer name, and tends to split one bug into several groups rather than to merge different bugs.
+//! The file's path is enough for Python, JavaScript, Ruby, PHP, Go modules and Rust crates. Other frames, such as those
+//! of the JVM and .NET, are checked against lists of package names. A library that is missing from the lists counts as
+//! application code. Exceptions are named and grouped by their application frames, so the exception may then be named
+//! after a line in the library. One bug may also be split into several groups, but different bugs are rarely merged.
 
 /// Parts of the paths of runtimes and installed packages.
 const PATHS: &str = "site-packages dist-packages /lib/python /lib64/python \\Lib\\ <frozen node_modules node: \

@@ -8,12 +8,13 @@ fn pattern(text: &str) -> Regex {
     Regex::new(text).expect("a constant pattern is valid")
 }
 
-/// Matches a Ruby frame. Rails puts the gem before the path. For an uncaught exception, the message follows the first
-/// frame on the same line.
+/// Matches a Ruby frame. In a library's frame, the web framework Rails puts the library's name and version (`gem`)
+/// before the path. For an uncaught exception, the message and type (`said`) follow the first frame on the same line.
 static RUBY_FRAME: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"(?<gem>\([0-9][^ )]*\) )?(?<path>[^ \t]+):(?<line>[0-9]+):in [`'](?<function>[^']*)'(?:: (?<said>.*))?")
 });
-/// The lines that announce an exception in Rails, in plain Ruby (with or without its logger), and in Sidekiq.
+/// Match a *heading*, the line with an exception's type and message. The three forms are `KeyError (message):` from
+/// Rails, `message (KeyError)` from plain Ruby or its logger, and `KeyError: message` from Sidekiq, a job queue.
 static RUBY_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
     let kind = "(?<kind>(?:[A-Z][A-Za-z0-9_]*::)*[A-Z][A-Z0-9]*[a-z][A-Za-z0-9_]*)";
     [
@@ -25,7 +26,8 @@ static RUBY_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
 static PHP_CALL: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"^#[0-9]+ (?:(?:(?<path>.+?)\((?<line>[0-9]+)\)|\[internal function\]): (?<function>[^(]*)|\{main\})")
 });
-/// The forms in which Monolog and PHP itself announce an exception. The message may span several lines.
+/// Match a PHP heading, whose message may span several lines. The first form is from Monolog, a logging library. The
+/// other two are PHP's own, for an uncaught exception and for one that is printed as text.
 static PHP_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
     let kind = r"(?<kind>[A-Za-z_\\][A-Za-z0-9_\\]*)";
     let rest = r"(?<message>[^\r\n]*)(?s:.*) (?:in|at) (?<path>[^ \n]+):(?<line>[0-9]+)";
@@ -50,6 +52,7 @@ fn part<'a>(found: &Captures<'a>, name: &str) -> &'a str {
     found.name(name).map_or("", |part| part.as_str())
 }
 
+/// Returns the exception that a heading names, still without frames.
 fn announced<'a>(heading: &Captures<'a>) -> Raised<'a> {
     Raised { kind: part(heading, "kind"), message: part(heading, "message"), frames: Vec::new() }
 }
@@ -60,7 +63,7 @@ fn ruby(text: &str) -> Vec<Raised<'_>> {
     if !text.contains(":in ") {
         return chain;
     }
-    // The lines that are not frames. One of them may announce the exception.
+    // The lines that are not frames. One of them may be the heading.
     let mut head = Vec::new();
     for line in text.lines().map(str::trim) {
         let Some(found) = RUBY_FRAME.captures(line) else {

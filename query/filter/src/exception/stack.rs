@@ -3,7 +3,8 @@ use super::library;
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 
-/// The prefixes with which JVM loggers, Node and pino introduce the next exception of a chain.
+/// The prefixes with which JVM loggers, Node and its logger pino introduce the next exception of a *chain*: an
+/// exception and its causes.
 const CAUSE_PREFIXES: [&str; 4] = ["Caused by: ", "caused by: ", "[cause]: ", "Wrapped by: "];
 /// The type given to the panics of Go and Rust.
 const PANIC: &str = "panic";
@@ -175,7 +176,8 @@ fn frames_with_at(text: &str) -> Vec<Raised<'_>> {
     let mut head = Vec::new();
     // The index in `chain` of the exception that the next frame belongs to.
     let mut current: usize = 0;
-    // The indentation of the suppressed exception that is being skipped.
+    // The JVM lists secondary exceptions under `Suppressed:`. They are not causes, and are skipped. While one is being
+    // skipped, this is its indentation.
     let mut suppressed = None;
     for whole in text.lines() {
         // .NET introduces each cause with `--->`, possibly several on one line.
@@ -193,7 +195,8 @@ fn frames_with_at(text: &str) -> Vec<Raised<'_>> {
         if let Some(frame) = line.strip_prefix("at ").filter(|_| indent > 0).and_then(frame_after_at) {
             chain[current].frames.push(frame);
         } else if line.starts_with("--- End of inner exception") {
-            // .NET prints the frames of the innermost cause first.
+            // .NET prints the frames of the innermost cause first. After this line come those of the exception that it
+            // caused.
             current = current.saturating_sub(1);
         } else if cause.is_none() && chain.len() == 1 && chain[0].frames.is_empty() {
             head.push(line);
@@ -234,8 +237,9 @@ pub(super) fn javascript_frame<'a>(function: &'a str, place: &'a str) -> Option<
     Some(Frame { function, path, line, column, is_own: !library::has_path(path) })
 }
 
-/// Returns the type and message of the exception that these lines announce. Words such as `Error` may also occur in a
-/// preceding log line or in the message. The word that looks most like a type is chosen, and the first one in a tie.
+/// Returns the type and message of the exception from the lines before its frames. Words such as `Error` may also occur
+/// in a preceding log line or in the message. The word that looks most like a type is chosen, and the first one in a
+/// tie.
 pub(super) fn heading<'a>(lines: &[&'a str]) -> Option<(&'a str, &'a str)> {
     let is_in_word = |c: char| c.is_alphanumeric() || "._$+`".contains(c);
     let mut candidates = Vec::new();
@@ -248,7 +252,7 @@ pub(super) fn heading<'a>(lines: &[&'a str]) -> Option<(&'a str, &'a str)> {
             end += piece.len();
             let last = word.rsplit('.').next().unwrap_or_default();
             let has_suffix = ["Error", "Exception", "Throwable"].iter().any(|suffix| last.ends_with(suffix));
-            // Node puts a code in brackets before the colon, and .NET one in parentheses.
+            // An error code may stand between the type and the colon: in brackets for Node, in parentheses for .NET.
             let has_colon = rest.starts_with(':') || rest.starts_with(" [") || rest.starts_with(" (");
             let is_capitalised = last.starts_with(char::is_uppercase) && last.contains(char::is_lowercase);
             let is_heading = is_first && (has_colon || rest.is_empty()) && is_capitalised;

@@ -1,4 +1,5 @@
-//! Expands the value lists and ranges of Lucene and SQL into one term per value or bound.
+//! Expands value lists and ranges in the text of a search box into one term per value or bound. People know this syntax
+//! from SQL and from Lucene, the library behind Elasticsearch.
 //!
 //! | typed | expanded |
 //! |---|---|
@@ -85,7 +86,8 @@ fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelle
     let operator = start["operator"].trim();
     let at = start.name("rest").map_or(text.len(), |rest| rest.start());
     let values = &text[at..];
-    // The operator is `in` or `not in`. In lower case that may be prose, so it then counts only after a column's name.
+    // True if the operator is `in` or `not in`. A lower-case `in` may be an ordinary word, so it starts a list only
+    // after a column's name.
     let is_list = operator.ends_with(['n', 'N']);
     let has_word = |wanted: &str| values.split_whitespace().nth(1).is_some_and(|it| it.eq_ignore_ascii_case(wanted));
     let spelled = if is_list {
@@ -107,7 +109,8 @@ fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelle
     Ok(spelled.transpose()?.map(|(terms, length)| (format!("{not}{terms}"), at + length)))
 }
 
-/// Expands a list in parentheses. Adjacent values are joined with `or`, but a negated value is joined with `and`.
+/// Expands a list in parentheses. Values with no keyword between them are joined with `or`, but a negated value with
+/// `and`: `(a b -c)` means `a or b and not c`.
 fn group(name: &str, text: &str) -> Option<Spelled> {
     let mut terms = String::new();
     let mut length = 0;

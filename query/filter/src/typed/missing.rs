@@ -1,4 +1,4 @@
-//! Finds the names in a typed search that the rows do not have.
+//! Finds the column and field names in the text of a search box that no row has, such as a misspelt `usr` in `usr:u3`.
 use super::terms::{Term, rewrite};
 use super::{compare, groups};
 use crate::places::{exists, key_of};
@@ -41,7 +41,8 @@ pub fn missing_names(table: Table, typed: &str, known: &[String]) -> Vec<String>
         }
         written
     });
-    // Then check the names with a prefix, in each part of the expanded filter that `and` joins.
+    // Then check the names with a prefix. Split the expanded filter at each top-level `and`, and report a part's first
+    // name if all names in the part are missing.
     if missing.is_empty() {
         let parts = Filter::parse(table, &written).map(|filter| filter.parts()).unwrap_or_default();
         let each = parts.iter().map(|part| compared_names(table, &part.to_string()));

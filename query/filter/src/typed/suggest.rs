@@ -14,7 +14,7 @@ use regex::Regex;
 
 /// The start of every ANSI colour code.
 const COLOUR_START: &str = "\u{1b}[";
-/// A regular expression for any number of the codes that [`metlog_model::colours`] describes.
+/// A regular expression for any number of ANSI colour codes, as [`metlog_model::colours`] defines them.
 const COLOURS: &str = r"(\x1b\[[0-9;:]*[mK])*";
 
 /// Why a filter probably does not mean what was intended.
@@ -42,7 +42,7 @@ pub struct Alternative {
 pub enum Difference {
     /// The alternative ignores case.
     Case,
-    /// The alternative is the same text, read as a search box would read it.
+    /// The alternative is the same text, read with the looser syntax of a search box, in which `user:u3` tests a field.
     Typed,
     /// The alternative searches the text instead of fields, or allows colour codes within a phrase.
     InText,
@@ -111,8 +111,8 @@ fn about_units(table: Table, text: &str) -> Option<&'static str> {
     message
 }
 
-/// Replaces each field that is not `known` with the known fields that end with the same name. For example,
-/// `fields.version` can become `fields.resource.service.version`.
+/// Replaces each field that the rows lack with the fields that they have (`known`) and that end with the same name. For
+/// example, `fields.version` can become `fields.resource.service.version`.
 ///
 /// Returns the new filter, if anything was replaced, and the keys for which no known field was found in any map.
 pub fn with_longer_names(table: Table, filter: &str, known: &[String]) -> (Option<String>, Vec<String>) {
@@ -198,9 +198,9 @@ fn in_any_case(own: &Expression) -> Option<Expression> {
 /// Builds a search for a phrase that may have colour codes between its words. The web UI hides the codes, so a phrase
 /// copied from the screen lacks them.
 ///
-/// An ordinary `text=` search does not allow for colour codes, because the search index cannot answer such a regular
-/// expression. The search that is built here therefore begins with a plain term for the start of a colour code. With
-/// that term, the index can rule out the payloads that have no code at all.
+/// An ordinary `text=` search does not allow for colour codes, because that takes a regular expression for which the
+/// search index cannot skip any rows. To limit this cost, the search that is built here also requires the plain text
+/// `COLOUR_START`. The index can then skip the payloads that have no colour code at all.
 fn across_colours(table: Table, own: &Expression) -> Option<Expression> {
     let Expression::Anywhere(Anywhere { kind: Kind::Contains(_), value, .. }) = own else { return None };
     let letters = Vec::from_iter(value.chars());
@@ -213,7 +213,8 @@ fn across_colours(table: Table, own: &Expression) -> Option<Expression> {
     parse(table, &format!("{} and {phrase}", text::quoted(COLOUR_START))).ok()?
 }
 
-/// Returns the first ID that a filter searches for, so that the caller can look for the ID in other tables.
+/// Returns the first ID, such as a trace ID or a UUID, that a filter searches for, so that the caller can look for the
+/// ID in other tables.
 pub fn pasted_id(table: Table, text: &str) -> Option<String> {
     let mut id = None;
     rewrite(table, text, |term| {

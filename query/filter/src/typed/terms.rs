@@ -1,4 +1,5 @@
-//! Splits typed text into terms, and reassembles the text with some terms replaced.
+//! Splits the text that was typed into a search box into terms, such as `timeout` or `user:u3`, and reassembles the
+//! text with some terms replaced.
 use super::units;
 use crate::anywhere::{ANY_FIELD, TEXT};
 use crate::parse::{OPERATORS, compared, resolved};
@@ -35,7 +36,8 @@ fn text(letters: &[Letter]) -> String {
 }
 
 /// Returns the text of a word. Quotes normally only group words, and have been removed. In pasted code such as
-/// `raise Error("gone")`, they are part of the text to find. So quotes are put back if any is next to punctuation.
+/// `raise Error("gone")`, they are part of the text to find. So all quotes are put back if one of them is next to a
+/// bracket, a comma or a semicolon.
 fn as_pasted(letters: &[Letter]) -> String {
     let is_punctuation = |pair: &[Letter]| {
         pair[0].is_quoted != pair[1].is_quoted && pair.iter().any(|it| !it.is_quoted && "()[]{},;".contains(it.c))
@@ -125,9 +127,9 @@ fn is_name(name: &str) -> bool {
 
 /// Returns the position of a colon in `name` that is meant as the operator.
 ///
-/// The filter parser takes everything before the first of its own operators for the name. In `fields.ms:>=7` and
-/// `fields.url:/cart?id=7`, that name has a colon followed by nothing, or by text that no key would have, so the colon
-/// is the real operator. In `fields.aws:region=eu`, the colon is part of the key.
+/// The filter parser does not know `:` as an operator. For `fields.ms:>=7` it finds the name `fields.ms:`, and for
+/// `fields.url:/cart?id=7` the name `fields.url:/cart?id`. So a colon is taken for the operator if it ends the name, or
+/// is followed by characters that no key would have. In `fields.aws:region=eu`, the colon stays part of the key.
 fn colon_before_value(name: &[Letter]) -> Option<usize> {
     let at = name.iter().position(|letter| letter.c == ':' && !letter.is_quoted)?;
     let is_of_key = |letter: &Letter| letter.is_quoted || letter.c.is_alphanumeric() || "_@.-:".contains(letter.c);

@@ -1,4 +1,4 @@
-//! The evaluated arguments of a call, with typed accessors for the implementations of functions.
+//! The evaluated arguments of a call to a Graphite function, with typed accessors for the implementations of functions.
 //!
 //! An accessor's `place` is the position of a parameter, counted from 0. For `scale(a.b, 2)`, `series(0)` returns the
 //! series of `a.b`, and `number(1)` returns 2.
@@ -34,9 +34,10 @@ impl Value {
 /// State that a call can set for the later calls of the same request.
 #[derive(Debug, Default)]
 pub struct RequestState {
-    /// The value from `setXFilesFactor`, which overrides the request's `xFilesFactor` parameter.
+    /// The fraction of values that must be present for an aggregate to be non-null, if the function `setXFilesFactor`
+    /// has set it. Overrides the request's `xFilesFactor` parameter.
     pub x_files_factor: Option<f64>,
-    /// The running totals of `stacked`, by stack name.
+    /// The running totals of the function `stacked`, which draws series on top of each other, by stack name.
     pub stacks: HashMap<String, Vec<f64>>,
 }
 
@@ -47,7 +48,8 @@ pub struct Args {
     /// The series of the first argument, evaluated again over another time range, such as the earlier range of
     /// `timeShift`. Set only if [`super::Spec::again`] asked for such a range.
     pub again: Option<Vec<Series>>,
-    /// One list of series for each further time range, target or set of events that [`super::Spec::reads`] asked for.
+    /// One list of series for each further time range, expression or set of events that [`super::Spec::reads`] asked
+    /// for.
     pub reads: Vec<Vec<Series>>,
     /// The request's state. The evaluator moves the state here for the call, and takes it back afterwards.
     pub request: RequestState,
@@ -67,7 +69,8 @@ impl Args {
         lists.chain(&self.reads).flatten()
     }
 
-    /// Estimates how many bytes the arguments other than series add to a name, including separators.
+    /// Estimates how many bytes the numbers and strings among the arguments add to a result's name, which repeats them:
+    /// `scale(a.b,2)`.
     pub fn text_bytes(&self) -> usize {
         self.values
             .iter()

@@ -219,8 +219,9 @@ fn group_by(
     Ok(made)
 }
 
-/// Implements `groupByTags`. A result is named `name;tag=value…`. Unless the series are grouped by `name`, that first
-/// part is the name that all series share, or else the name of the aggregation.
+/// Implements `groupByTags`. A result has a name such as `hits;env=prod`. If `name` is among the grouping tags, the
+/// first part is the group's value of that tag. Otherwise it is the name that all series share or, if their names
+/// differ, the name of the aggregation.
 fn by_tags(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let callback = args.shown(1, "average");
     let tags: Vec<String> = args
@@ -253,8 +254,8 @@ fn by_tags(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError>
         .collect())
 }
 
-/// Combines the series whose names are equal without the nodes that the argument at `place` lists. Without node 0,
-/// `web1.hits` and `web2.hits` become `hits`.
+/// Removes some nodes from each name, and combines the series whose names are then equal. The argument at `place` lists
+/// these nodes. For example, without node 0, `web1.hits` and `web2.hits` become `hits`.
 fn without_nodes(context: &Context, args: &mut Args, name: &str, place: usize) -> Result<Vec<Series>, CallError> {
     let positions = args.integers(place);
     group_by(context, args.series(0), name, |series| {
@@ -270,7 +271,7 @@ pub(super) fn divided(a: Option<f64>, b: Option<f64>) -> Option<f64> {
 }
 
 /// Brings two series to a common time step, and combines each pair of points with `of`. `factor` becomes the result's
-/// `xFilesFactor`.
+/// `xFilesFactor`, the fraction of values that must be present when its points are aggregated later.
 pub(super) fn paired(
     a: &Series,
     b: &Series,
@@ -311,7 +312,7 @@ fn percent(value: Option<f64>, total: Option<f64>) -> Option<f64> {
 }
 
 /// Implements `asPercent`. The total is the sum of all series by default. It can also be a number, one series, or a
-/// list of equal length, which is paired with the series in the order of their names.
+/// list with one total for each series. Series and totals are then both sorted by name, and paired in that order.
 fn as_percent(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let factor = context.x_files_factor;
     let nodes = args.values(2).to_vec();
@@ -386,7 +387,8 @@ fn sum_of(mut group: Vec<Series>, factor: f64) -> Option<Series> {
 }
 
 /// Implements `asPercent` with nodes. The series and the totals are both grouped by these nodes, and each series is
-/// divided by the sum of its group's totals. A group that only one side has gives nulls, with `MISSING` in the name.
+/// divided by the sum of its group's totals. A group with no series or no totals gives nulls, with `MISSING` in the
+/// name.
 fn percent_by_nodes(
     series: Vec<Series>,
     total: Option<Value>,

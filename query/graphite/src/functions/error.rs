@@ -1,4 +1,5 @@
-//! The errors of function calls. Each one is a mistake in the request, so the message is shown to the user.
+//! The errors of calls to Graphite's functions, such as `scale(a.b, 2)`. Each one is a mistake in the request, so the
+//! message is shown to the user.
 use super::super::attime::{InvalidTime, TimeError};
 use super::super::series::Consolidation;
 use metlog_read::error::{Error, ErrorKind};

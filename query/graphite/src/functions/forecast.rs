@@ -1,4 +1,4 @@
-//! Functions that fit a model to earlier values: Holt-Winters, exponential smoothing and linear regression.
+//! Graphite functions that fit a model to earlier values: Holt-Winters, exponential smoothing and linear regression.
 //!
 //! Holt-Winters predicts a value as the sum of three parts, which are updated after each point:
 //!
@@ -11,8 +11,8 @@
 //!
 //! A season lasts a day by default. The model is first trained on the *bootstrap interval* before the requested range.
 //!
-//! Each function here needs its series over another time range. The last argument of `with_again` returns that range,
-//! and the implementation finds the series of that range in `Args::again`.
+//! Each function here needs its series over another time range. In `ALL`, the closure that is passed to `with_again`
+//! returns that range. The series are fetched again for it, and the function finds them in `Args::again`.
 use super::super::aggregate::Aggregation;
 use super::super::attime::parse_offset;
 use super::super::number::round6;
@@ -27,7 +27,8 @@ const BOOTSTRAP: Param = optional("bootstrapInterval", Type::Interval, "\"7d\"")
 const SEASONALITY: Param = optional("seasonality", Type::Interval, "\"1d\"");
 const BANDS: &[Param] = &[SERIES, optional("delta", Type::Number, "3"), BOOTSTRAP, SEASONALITY];
 
-/// The weight of a new value when Holt-Winters updates the level, season and deviation, as in graphite-web.
+/// The weight of a new value when Holt-Winters updates the level, season and deviation, as in graphite-web, Graphite's
+/// own implementation.
 const SMOOTHING: f64 = 0.1;
 /// The weight of a new value when Holt-Winters updates the trend.
 const TREND_SMOOTHING: f64 = 0.0035;
@@ -96,8 +97,8 @@ struct Forecast {
 }
 
 impl Forecast {
-    /// Runs triple exponential smoothing with a season of `season` points, at least two. A missing value resets the
-    /// level and the trend. The first `bootstrap_seconds` only train the model, and are dropped from the result.
+    /// Runs Holt-Winters with a season of `season` points, at least two. A missing value resets the level and the
+    /// trend. The first `bootstrap_seconds` only train the model, and are dropped from the result.
     fn new(input: Series, season: usize, bootstrap_seconds: i64) -> Forecast {
         let count = input.values.len();
         let mut seasonal = vec![0.0; count];
@@ -160,9 +161,9 @@ fn bands(args: &mut Args) -> Result<Vec<(String, [Series; 2])>, CallError> {
 /// Pairs each series with the result that was computed for it over another time range.
 ///
 /// Pairing is normally by name, because a series without values in the other range is missing from `others`, which
-/// shifts the positions. But a name can contain values or times, and then differs between the ranges, as the name from
-/// `aggregateLine` does. So pairing is by position if the lists are equally long, and every name is a call that
-/// `others` lacks.
+/// shifts the positions. But some names differ between the ranges. For example, `aggregateLine` puts the value that it
+/// computed into the name. So pairing is by position if the lists are equally long, every name looks like a call, and
+/// none of the names is in `others`.
 fn matched<T>(series: Vec<Series>, others: Vec<(String, T)>) -> Vec<(Series, Option<T>)> {
     let is_parallel = series.len() == others.len();
     let mut by_name: HashMap<String, Vec<usize>> = HashMap::new();
@@ -200,7 +201,8 @@ fn exponential_average(_: &Context, args: &mut Args) -> Result<Vec<Series>, Call
         Some(Value::Integer(points)) => (Some(*points), tag.clone()),
         _ => (None, format!("\"{tag}\"")),
     };
-    // For a window given as a duration, graphite-web computes the weight from the seconds rather than the points.
+    // For a window given as a duration, graphite-web computes the weight from the number of seconds rather than of
+    // points. Do the same, so that the results match.
     let weight = 2.0 / (points.unwrap_or(seconds) as f64 + 1.0);
     let smoothed = |series: Series| {
         let length = (points.unwrap_or(seconds / series.step) as usize).min(series.values.len());

@@ -1,5 +1,5 @@
-//! The registry of Graphite's functions, with one file per kind of function. `/functions` lists the registry, and
-//! *targets*, the expressions in a request, are checked against it.
+//! The registry of Graphite's functions, with one file per kind of function. The route `/functions` lists the registry.
+//! A request's *targets*, which are expressions such as `sumSeries(a.*)`, may call only these functions.
 //!
 //! Functions do no I/O: each maps series and arguments to series. A function that needs points outside the requested
 //! range declares that range in [`Spec::again`], and the evaluator fetches the points. For example,
@@ -46,14 +46,14 @@ pub struct Context {
     /// If set, the step between points is chosen as for a range of this many seconds, instead of `until - from`. Longer
     /// ranges get coarser steps.
     pub step_range: Option<i64>,
-    /// Whether known series without values in the range are kept as nulls. Functions that pair series by position need
-    /// this.
+    /// Whether a series that has no values in the range is returned as nulls, instead of being left out. Functions that
+    /// pair two lists by position need this, or a missing series would shift the pairs.
     pub keeps_empty: bool,
 }
 
 impl Context {
-    /// Returns a context whose range starts `seconds` earlier. The step is kept, so that counts per step stay
-    /// comparable.
+    /// Returns a context whose range starts `seconds` earlier. The longer range keeps the step of the original one.
+    /// With a coarser step, each point of a counter would count more events.
     fn with_history(&self, seconds: i64) -> Context {
         let step_range = self.step_range.or(Some(self.until - self.from));
         Context { from: self.from - seconds, step_range, ..self.clone() }
@@ -72,11 +72,11 @@ pub enum Read {
     Range(Context),
     /// Another target, evaluated over the requested range.
     Target(String),
-    /// The number of events with these tags in each second.
+    /// The number of *events*, which are log messages, with these tags in each second.
     Events(Vec<String>),
 }
 
-/// The type of a parameter. Grafana offers an editor for each type.
+/// The type of a parameter. The dashboard tool Grafana chooses an input field by this type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Type {
     SeriesList,
@@ -312,7 +312,7 @@ impl Spec {
 }
 
 impl Param {
-    /// Converts a value to the parameter's type, as graphite-web does.
+    /// Converts a value to the parameter's type, by the same rules as graphite-web, Graphite's own implementation.
     fn typed(&self, function: &'static str, value: Value) -> Result<Value, CallError> {
         let wrong = |value: &Value| {
             let given = match value {

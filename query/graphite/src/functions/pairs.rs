@@ -1,4 +1,4 @@
-//! Functions that match series with one another, by position or by name, and combine each match.
+//! Graphite functions that match series with one another, by position or by name, and combine each match.
 //!
 //! Names are matched by their *nodes*, the parts between the dots, counted from 0. For example,
 //! `reduceSeries(*.*, 'divideSeries', 1, 'errors', 'hits')` groups series by what precedes node 1, and picks the two
@@ -26,8 +26,9 @@ const REDUCE: &[Param] = &[
     many("reduceMatchers", Type::Text),
 ];
 
-/// The maximum number of *matchers* in `reduceSeries`: the node values that pick the arguments of the reducing
-/// function. A matcher without a series gets a series of nulls, so many matchers would multiply the size of the input.
+/// The maximum number of *matchers* in `reduceSeries`: the node values that pick the arguments, such as `'errors'` and
+/// `'hits'` above. In each group, a matcher without a series gets a series of nulls, so a long list of matchers could
+/// take many times the memory of the input.
 const MATCHERS_MAX: usize = 64;
 
 pub(super) const ALL: &[Spec] = &[
@@ -111,7 +112,7 @@ fn weighted_average(context: &Context, args: &mut Args) -> Result<Vec<Series>, C
         format!("weightedAverage({}, {}, {})", expressions(args.seen(0)), expressions(args.seen(1)), shown.join(","));
     let averages = args.series(0);
     let weights = args.series(1);
-    // If several series have the same key, the last one is used.
+    // A series' key is made of the chosen nodes. If several series have the same key, the last one is used.
     let by_key: HashMap<String, &Series> = weights.iter().map(|series| (key_of(series, &nodes), series)).collect();
     let product = |(key, group): &(String, Vec<Series>)| {
         Some(paired(group.last()?, by_key.get(key)?, String::new(), factor, |value, weight| Some(value? * weight?)))

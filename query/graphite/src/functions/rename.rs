@@ -80,8 +80,8 @@ impl Substitution {
         Ok(Substitution { regex: compile(pattern)?, replacement: replacement(python_replacement) })
     }
 
-    /// Replaces all matches in a name. Fails if the name grows too much, because nested calls would multiply its
-    /// length.
+    /// Replaces all matches in a name. Fails if the name grows by more than [`GROWTH_BYTES_MAX`]. Without this limit,
+    /// nested calls could make it grow exponentially.
     pub(super) fn apply(&self, name: &str) -> Result<String, CallError> {
         let too_long = || CallError::NameTooLong { limit: GROWTH_BYTES_MAX };
         let mut result = String::new();
@@ -142,7 +142,7 @@ fn by_nodes(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
 }
 
 /// Joins the chosen parts of a series with dots. An integer selects a node of the path, and a string selects a tag's
-/// value. For `a.b.c;env=x`, the nodes `-1` and `'env'` give `c.x`.
+/// value. For `a.b.c;env=x`, the arguments `-1` and `'env'` give `c.x`.
 pub(super) fn key_of(series: &Series, nodes: &[Value]) -> String {
     let path = path_of(series);
     let parts: Vec<&str> = path.split(';').next().unwrap_or_default().split('.').collect();

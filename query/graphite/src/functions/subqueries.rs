@@ -1,8 +1,8 @@
 //! Graphite functions that need to read more than their arguments: other *targets* (expressions), several time ranges,
-//! or events.
+//! or *events* (log messages).
 //!
-//! Each function has two parts. The last argument of `with_reads` lists what to read. The evaluator reads that, and
-//! then calls the implementation with the results in `Args::reads`, in the same order:
+//! Each function has two parts. In `ALL`, the closure that is passed to `with_reads` lists what to read. The evaluator
+//! reads that, and then calls the implementation with the results in `Args::reads`, in the same order. For example:
 //!
 //! ```text
 //! applyByNode(*.hits, 0, 'sumSeries(%.*)')
@@ -163,8 +163,8 @@ fn apply_by_node(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError>
     for (prefix, found) in prefixes(args)?.into_iter().zip(std::mem::take(&mut args.reads)) {
         let template = args.text(3).filter(|template| !template.is_empty());
         let name = template.map(|template| fill(template, &prefix, GROWTH_BYTES_MAX)).transpose()?;
-        // Keep each result's own start time. graphite-web uses the start of the input series instead, which moves the
-        // points of `summarize` and other functions.
+        // Keep each result's own start time. Graphite's own implementation gives it the start of the input series. That
+        // shifts the points if the target uses a function such as `summarize`, whose result starts at another time.
         results.extend(found.into_iter().map(|series| Series {
             name: name.clone().unwrap_or(series.name),
             expression: prefix.clone(),

@@ -1,7 +1,8 @@
-//! Functions that work along the time axis: summaries per interval, moving windows and time shifts.
+//! Graphite functions that work along the time axis: summaries per interval, moving windows and time shifts.
 //!
-//! Most of these functions need points outside the requested range. The last argument of `with_again` returns the range
-//! that is needed, and the implementation finds the series of that range in `Args::again`:
+//! Most of these functions need points outside the requested range. In `ALL`, the second argument of `with_again`
+//! computes the range that is needed. The series are fetched again for that range, and the function finds them in
+//! `Args::again`. For example:
 //!
 //! ```text
 //! requested                      12:00 to 13:00
@@ -316,8 +317,9 @@ pub(super) fn preview(args: &Args) -> Result<i64, CallError> {
 fn before(context: &Context, args: &Args) -> Result<Option<Context>, CallError> {
     let seconds = preview(args)?;
     let wider = match args.value(1) {
-        // The window's number of points was converted to seconds with the step of the requested range. A longer range
-        // can get a coarser step, and would then have too few points of history. `with_history` keeps the step.
+        // The window is given in points, and `preview` has converted it to seconds with the step of the requested
+        // range. The extended range could get a coarser step, and these seconds would then hold too few points.
+        // `with_history` keeps the step.
         Some(Value::Integer(_)) => context.with_history(seconds),
         _ => Context { from: context.from - seconds, ..context.clone() },
     };
@@ -378,8 +380,9 @@ fn time_shift(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let does_reset = args.value(2).is_none() || args.is_true(2);
     let shifted = args.again.take().unwrap_or_default();
     let offset = parse_offset(&shift)?;
-    // The shifted series take the times of the unshifted ones. There may be no unshifted series, as during an outage,
-    // because series without values are not fetched. The times are then computed from the shift.
+    // The shifted series are given the start and end of the unshifted ones, so that they appear in the requested range.
+    // There may be no unshifted series, as during an outage, because series without values are not fetched. The times
+    // are then computed from the shift.
     let original = args.seen(0).first().map(|series| (series.start, series.end));
     let moved = |series: Series| {
         let (start, end) = original.unwrap_or((series.start - offset, series.end - offset));

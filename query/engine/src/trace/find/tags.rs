@@ -1,8 +1,9 @@
-//! Translates the tags of a search into SQL conditions on `spans`.
+//! Translates the tags of a trace search, such as `error=true`, into SQL conditions on `spans`.
 //!
-//! **Invariant.** A search finds every tag that Jaeger's API shows, including the tags that are not stored as they are
-//! shown. The API derives some tags from columns, and shows numeric IP addresses with dots. It also joins *halves*, the
-//! two spans with one id that a call's client and server each report, so a tag may be stored on the other half.
+//! **Invariant.** A search finds every tag that the API for Jaeger, a trace viewer, shows. Not every tag is stored as
+//! it is shown: the API derives some tags from columns, and shows numeric IP addresses with dots. It also joins
+//! *halves*: with some tracers, a call's client and server each report a span under the same id, and the API shows the
+//! two as one. A search must then look for a tag on both.
 use super::load::IN_HALVES;
 use super::sql::{self, literal};
 use super::{Search, SpanScan, Traces};
@@ -57,7 +58,8 @@ fn stored_forms(key: &str, value: &str) -> Vec<String> {
     if let ("ip" | "peer.ipv4", Ok(address)) = (key, value.parse::<Ipv4Addr>()) {
         forms.extend([address.to_bits().to_string(), address.to_bits().cast_signed().to_string()]);
     }
-    // JSON libraries differ in when and how they write an exponent. An id such as `123e45` is not a number.
+    // The viewer may show a number as `1e-05` that is stored as `0.00001`, so search for the stored form too. Text with
+    // many digits and no dot before the `e`, such as `123e45`, is taken for a hexadecimal id.
     let is_scientific = value.split_once('e').is_some_and(|(digits, _)| digits.contains('.') || digits.len() <= 2);
     if let Some(number) = value.parse::<f64>().ok().filter(|number| is_scientific && number.is_normal())
         && !(1e-4..1e15).contains(&number.abs())
@@ -68,7 +70,8 @@ fn stored_forms(key: &str, value: &str) -> Vec<String> {
     forms
 }
 
-/// Returns a condition for the half spans in a search's time range.
+/// Returns a condition for the halves in a search's time range. Their column `source`, the format in which a span was
+/// received, is [`IN_HALVES`].
 pub(super) fn halves(search: &Search) -> String {
     format!("{} and source = '{IN_HALVES}'", sql::near(search.from, search.until))
 }
@@ -88,10 +91,12 @@ pub(super) fn across_halves(search: Search) -> Search {
     let around = sql::near(search.from.saturating_sub(HALVES_NANOS), search.until.saturating_add(HALVES_NANOS));
     let on_either_half = |(key, value): &(String, String)| {
         let own = condition(key, value);
-        // A joined span has an error if either half has one, so the other half's lack of an error is no match.
+        // A joined span has an error if either half has one. So `error=false` must not match a failed half just because
+        // the other half succeeded.
         if key == "error" && value == "false" {
             return own;
         }
+        // The tag `CLIENT` is added when the halves are joined. Its value is the service of the client's half.
         let client = format!("(kind = 'client' and service = {})", literal(value));
         let other = if key == CLIENT { format!("({client} or {own})") } else { own.clone() };
         format!(

@@ -1,4 +1,4 @@
-//! Parses uploaded traces in OTLP's JSON encoding.
+//! Parses uploaded traces in the JSON encoding of OTLP, OpenTelemetry's protocol.
 //!
 //! Keys may be in camel case or snake case, numbers may be quoted, and enums may be numbers or names. Unknown keys are
 //! ignored, as the specification requires.
@@ -236,6 +236,8 @@ fn number<N: TryFrom<i128> + Default>(of: &Map<String, Json>, key: &'static str)
     number.and_then(|number| N::try_from(number).ok()).ok_or(InvalidOtlp::Number { key, text })
 }
 
+/// Returns the number of an enum value, or 0 if it is missing or its name is unknown. The JSON may have the number, or
+/// one of `names` with or without `prefix`.
 fn enumerated(of: &Map<String, Json>, key: &str, prefix: &str, names: &[&str]) -> usize {
     match get(of, key) {
         Some(Json::String(name)) => {
