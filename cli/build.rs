@@ -22,7 +22,8 @@ fn main() {
     println!("cargo::rustc-env=METLOG_COMMIT={commit}");
 }
 
-/// Whether this build is meant for users. Development builds name no commit, or every commit would relink the binary.
+/// Whether this build is meant for users. A development build names no commit, because the binary would otherwise have
+/// to be linked again after every commit.
 fn is_for_users() -> bool {
     // The variable `PROFILE` says `release` for every profile that inherits from `release`, so take the real name from
     // `OUT_DIR`, which ends in `<profile>/build/<package>/out`.

@@ -2,11 +2,13 @@
 //!
 //!     cargo xtask bench [--binary FILE] [--against FILE] [--turns N] [SHAPE…]
 //!
-//! Runs `metlog up` with the journal on and an empty folder, sends from a single thread for a few seconds, waits until
-//! no message is left in the journal, and divides the received count by the server's user and system time. With
-//! `--against` the two binaries take turns: machines are noisy, so only back-to-back runs are comparable. A *shape* is
-//! one kind of traffic, and the module `shapes` lists them. The output is the table in `docs/internals/benchmarks.md`.
-//! For the statsd shapes, the other binary may be `brubeck`.
+//! Runs `metlog up` in an empty folder, and sends from a single thread for a few seconds. The server first writes each
+//! message to its *journal* on disk, and stores it from there. Once the journal is empty, the received count is divided
+//! by the server's user and system time. With `--against` the two binaries take turns: machines are noisy, so only
+//! back-to-back runs are comparable.
+//!
+//! A *shape* is one kind of traffic, and the module `shapes` lists them. The output is the table in
+//! `docs/internals/benchmarks.md`. For the statsd shapes, the other binary may be `brubeck`, GitHub's statsd server.
 #![allow(clippy::unwrap_used, reason = "a benchmark that cannot run shall say where")]
 mod brubeck;
 mod jaeger;
@@ -22,7 +24,7 @@ use std::time::{Duration, Instant};
 
 /// How long each run sends for.
 const SECONDS: u64 = 8;
-/// The flush interval, which is the default of both statsd and metlog.
+/// The interval over which statsd values are added up. This length is the default of both statsd and metlog.
 const WINDOW: &str = "10s";
 
 /// The result of one run.

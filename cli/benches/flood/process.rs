@@ -1,4 +1,4 @@
-//! Starts a fresh `metlog up` for each run, and reads the process's statistics from `/proc` and from the ledger.
+//! Starts a fresh `metlog up` for each run, and reads the process's statistics from `/proc` and from its HTTP API.
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -22,7 +22,7 @@ pub fn free_port() -> u16 {
 }
 
 impl Process {
-    /// Starts `binary` with the journal on, the data in the empty `folder`, and `window` as the statsd flush interval.
+    /// Starts `binary` with its data in the empty `folder`, and with `window` as the statsd flush interval.
     pub fn start(binary: &Path, folder: &Path, window: &str) -> Process {
         let [metlog, statsd, jaeger, http] = [(); 4].map(|()| free_port());
         let config = folder.join("metlog.toml");
@@ -40,7 +40,7 @@ impl Process {
         while TcpStream::connect(("127.0.0.1", http)).is_err() {
             std::thread::sleep(Duration::from_millis(20));
         }
-        // The port is bound before the journal is open, so only a response proves that start-up has finished.
+        // The server binds the port early in its start-up, so only a response proves that start-up has finished.
         process.ledger();
         process
     }
@@ -66,7 +66,7 @@ impl Process {
         serde_json::from_str(&self.request("GET /api/ledger", "")).unwrap()
     }
 
-    /// Waits until no message in the journal is left to be stored, and returns the ledger.
+    /// Waits until no received message is still waiting to be stored, and returns the ledger.
     pub fn drained(&self) -> serde_json::Value {
         loop {
             std::thread::sleep(Duration::from_millis(200));

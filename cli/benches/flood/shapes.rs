@@ -86,7 +86,7 @@ fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as i64
 }
 
-/// Waits if sending is ahead of the rate.
+/// Sleeps until `sent` items are due, at a rate of `per_second` since `begun`. With no rate, returns at once.
 pub fn pace(begun: Instant, sent: u64, per_second: Option<u64>) {
     let due = per_second.map(|rate| Duration::from_secs_f64(sent as f64 / rate as f64));
     if let Some(ahead) = due.and_then(|due| due.checked_sub(begun.elapsed())) {
@@ -148,7 +148,8 @@ fn json_datagrams(nested: bool) -> Vec<Vec<u8>> {
     (0..1_000).map(message).collect()
 }
 
-/// Sends wire datagrams of messages with three tokens and a 100-byte payload; returns the number of messages sent.
+/// Sends messages in metlog's binary wire format, each with three tokens (labels) and a 100-byte payload. Returns the
+/// number of messages sent.
 pub fn send_wire(socket: &UdpSocket, until: Instant, per_second: Option<u64>) -> u64 {
     let mut encoder = Encoder::new(DATAGRAM_BYTES, now() as u64, 1, "app1.web.dev.svc.example.com", "shop", None);
     let payload = "x".repeat(100);

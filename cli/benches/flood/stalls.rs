@@ -1,9 +1,11 @@
-//! Measures how long intake stalls at 300,000 messages a second, while statsd windows (flush intervals) with 100,000
-//! series close and `/metrics` is scraped.
+//! Measures how long the server stalls while it receives 300,000 messages a second.
 //!
-//! A *pause* is the time between two appends of messages to the journal. The *delay* of a message is
-//! `received_at - timestamp` of its row: the time from the sender to the journal. It includes every pause of intake,
-//! the receiver's 1 ms of batching, and time that the sender spent waiting for a core.
+//! Two things may disturb the server meanwhile: it flushes 100,000 statsd series at the end of each window (flush
+//! interval), and `/metrics` is scraped.
+//!
+//! The server appends received messages in batches to its *journal* on disk. A *pause* is the time between two appends.
+//! The *delay* of a message is `received_at - timestamp` of its row: the time from the sender to the journal. It
+//! includes the pauses, the receiver's 1 ms of batching, and time that the sender spent waiting for a core.
 use crate::process::Process;
 use crate::shapes::{STEADY_MESSAGES_PER_SECOND, pace, send_wire};
 use std::net::UdpSocket;
@@ -18,8 +20,9 @@ const LINES_PER_DATAGRAM: usize = 40;
 const LINES_PER_SECOND: u64 = 20_000;
 const SCRAPE_INTERVAL: Duration = Duration::from_millis(50);
 const DELAYS: &str = "select cast(received_at as bigint) - cast(timestamp as bigint) as micros from messages";
-/// Selects the pauses between appends. Messages of one append that would have the same `received_at` are stamped a
-/// microsecond apart, so adjacent tenths of a millisecond count as one append.
+/// Selects the pauses between appends. The messages of one append do not share a `received_at`, but are stamped a
+/// microsecond apart. So the query rounds the times down to 0.1 ms, and takes only a gap of more than one such step for
+/// a pause.
 const PAUSES: &str = "select micros from (select t - lag(t) over (order by t) as micros \
                       from (select distinct cast(received_at as bigint) / 100 * 100 as t from messages)) where micros > 100";
 

@@ -136,7 +136,8 @@ impl ApiClient {
         let status = response.status();
         let body = response.text().await.unwrap_or_default();
         let error = serde_json::from_str::<serde_json::Value>(&body).unwrap_or_default()["error"].take();
-        // In the Prometheus API, `error` is the message itself rather than an object.
+        // Most routes return `error` as an object with a `message`. In the Prometheus-compatible routes, `error` is the
+        // message itself.
         let Some(message) = error["message"].as_str().or(error.as_str()) else {
             return Failure::failed(format!("{}: {status}: {}", self.address(), body.trim()));
         };

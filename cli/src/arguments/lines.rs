@@ -51,7 +51,8 @@ pub struct TemplateOptions {
 }
 
 impl TemplateOptions {
-    /// Returns an input with these options and no paths. The format is `default` unless `--format` was given.
+    /// Returns the settings for reading log files that these options give, without any paths yet. The format is
+    /// `default` unless `--format` was given.
     pub fn input(&self, default: Format) -> Input {
         let parse = parse::Options { format: default, r#type: "line".to_owned(), ..parse::Options::default() };
         self.override_input(Input { parse, ..Input::default() })

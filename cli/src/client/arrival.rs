@@ -1,8 +1,8 @@
 //! Checks that sent messages have arrived, by comparing the server's counts with the sender's.
 //!
 //! Datagrams in metlog's binary wire format carry a sender ID, so the server counts them exactly, in that sender's row
-//! of `/api/senders`. Metlog JSON has no sender ID. For JSON, the only evidence is how many messages the server
-//! received from anyone in the meantime, and how many datagrams the kernel dropped.
+//! of `/api/senders`. The other format, Metlog JSON, has no sender ID. For JSON, the only evidence is how many messages
+//! the server received from anyone in the meantime, and how many datagrams the kernel dropped.
 use crate::arguments::ServerOptions;
 use crate::client::{ApiClient, runtime};
 use crate::config::PORT_QUERY;
@@ -50,7 +50,7 @@ pub struct Before {
 pub struct Sent {
     /// The sender's id.
     pub sender: u64,
-    /// The number of datagrams with a sequence number.
+    /// The number of datagrams in the binary format, which carry the sender's ID and a sequence number.
     pub datagrams: u64,
     /// The number of all messages, in either format.
     pub messages: u64,
@@ -66,8 +66,8 @@ struct Bound {
 }
 
 impl Arrival {
-    /// Finds the server to ask: the one that `options` specify, or else a local one that listens at `to`. Returns
-    /// `None` if there is no such server.
+    /// Finds the server to ask: the one that `options` specify, or else a local one that listens at `to`, the address
+    /// to which the messages are sent. Returns `None` if there is no such server.
     ///
     /// # Errors
     /// If the specified server is invalid.

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-/// How long a refusal may take to arrive if nothing is listening.
+/// How long to wait for a *refusal*: the ICMP reply to a UDP datagram that was sent to a port where nothing listens.
 const REFUSAL_WAIT: Duration = Duration::from_millis(20);
 
 /// A datagram socket that is connected to one destination.

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-/// The object cache gets at most `limits.memory` divided by this number.
+/// The cache for data from a remote warehouse gets at most `limits.memory` divided by this number.
 const CACHE_FRACTION: u64 = 8;
 
 /// If a query may use less memory than this, the worker's allocator commits pages on demand. That is slower, but leaves
@@ -41,8 +41,9 @@ pub fn promql_settings(config: &Config) -> metlog_promql::Settings {
 }
 
 /// Creates the server's pool of query workers. `directory` is the warehouse's directory, if the warehouse is local.
-/// Queries get unstored rows from `hot` for this process's listener, and from `fleet` for the other listeners. These
-/// are the rows that a listener has received, but not yet written to the warehouse. `relay` connects to other servers,
+///
+/// Queries also see the rows that a *listener*, which receives messages, has not yet written to the warehouse. `hot`
+/// gives those of this process's listener, and `fleet` those of all other listeners. `relay` connects to other servers,
 /// which can take over parts of a query.
 ///
 /// # Errors
@@ -114,13 +115,13 @@ fn launch(config: &Config) -> Result<Launch, Failure> {
         program: PathBuf::from("/proc/self/exe"),
         arguments: vec!["query-worker".into()],
         // The worker's memory limit counts the memory that the allocator has committed (made writable), whether or not
-        // it is in use. These variables keep that close to what the worker really uses:
-        // - The allocator must not commit a gibibyte up front, because the limit is set on top of what the worker has
-        //   at its start, and queries could use that gibibyte too.
+        // it is in use. These variables of the allocator, mimalloc, keep that close to what the worker really uses:
+        // - The allocator must not commit a gibibyte up front. The limit is added to what the worker has at its start,
+        //   so a query could use that gibibyte beyond its limit.
         // - Blocks above 16 MiB get their own mapping, which stops counting when it is freed. Otherwise a growing hash
         //   table would be charged for every size that it has outgrown.
-        // - With little memory, nearly all blocks get their own mapping. That is slower, but a freed block stops
-        //   counting.
+        // - With little memory, that threshold is 16 KiB, so nearly all blocks get their own mapping, and pages are
+        //   committed only when needed. That is slower, but leaves more of the limit to the query.
         environment: vec![
             ("MIMALLOC_ARENA_EAGER_COMMIT".into(), "0".into()),
             ("MIMALLOC_ARENA_MAX_OBJECT_SIZE".into(), if is_small { "16KiB" } else { "16MiB" }.into()),

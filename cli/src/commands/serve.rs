@@ -9,8 +9,8 @@ use crate::startup::{cluster, fleet, server};
 use metlog_daemon::startup::reload::{Reloader, store};
 use tokio::runtime::Runtime;
 
-/// Serves until a signal stops the process. Running queries, including those of other servers, may then finish until a
-/// second signal or the end of `listener.stop_timeout`.
+/// Serves until a signal stops the process. Running queries may then finish, as may work that this server does for
+/// other servers' queries. A second signal, or the end of `listener.stop_timeout`, cuts them off.
 ///
 /// # Errors
 /// Exit code 2 if the configuration is invalid, and 1 if the server cannot start.

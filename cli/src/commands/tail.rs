@@ -62,6 +62,7 @@ async fn follow(options: &TailOptions, filter: &str) -> Result<(), Failure> {
     }
 }
 
+/// Why no stream was opened. After a lost connection, only `NobodyThere` is worth another attempt.
 enum Refused {
     NobodyThere(Failure),
     ByServer(Failure),
@@ -106,8 +107,8 @@ fn print(lines: &[u8], options: &TailOptions) -> std::io::Result<()> {
         if let Some(gap) = message[GAP].as_str() {
             logs::say(&format!("({})", harmless(gap)));
         } else if let Some(missed) = message[MISSED].as_u64() {
-            // A reader who is restricted to some loggers only gets the number of missed batches, because the number of
-            // messages would reveal the traffic of other loggers.
+            // The server skips messages if this client is too slow. A user who may see only some loggers gets just the
+            // number of missed batches, because the number of messages would reveal the traffic of other loggers.
             let (count, noun) = match message[MISSED_MESSAGES].as_u64() {
                 Some(messages) => (messages, "message"),
                 None => (missed, "batch"),
@@ -116,7 +117,8 @@ fn print(lines: &[u8], options: &TailOptions) -> std::io::Result<()> {
             let are = verb(count, "is", "are");
             logs::say(&format!("(cannot keep up: {what} {are} not shown)"));
         } else if message[COUNTS].is_object() {
-            // Ignore lines with counts, which are meant for readers that asked for a rate.
+            // Ignore lines with statistics. They are meant for clients that limit the messages per second with the
+            // parameter `rate`, which this command does not.
         } else if options.json {
             writeln!(out, "{}", harmless_json(&String::from_utf8_lossy(line)))?;
         } else {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub struct Cluster {
     /// Lets this server's queries use the workers of other servers, and their queries use this server's workers.
     pub relay: Relay,
-    /// The server's announcement in the warehouse, by which the other servers find it.
+    /// The server's *announcement*: an object in the warehouse with its address, by which the other servers find it.
     pub membership: Membership,
 }
 
@@ -27,7 +27,8 @@ pub async fn join(config: &Config, warehouse: &Store, reloader: &Reloader) -> Re
     if !config.query.is_distributed {
         return Ok(None);
     }
-    // A configuration with `query.distributed` is only valid with a fleet that has a token.
+    // The `else` is not expected: a configuration with `query.distributed` is valid only if `[fleet]` is on and has a
+    // token.
     let (Some(settings), Some(port)) = (&config.fleet, fleet::bind(config).await?) else { return Ok(None) };
     let query = config.query.clone();
     reloader.warn_with(move |in_force| in_force.query_token_warning(&query));

@@ -16,7 +16,8 @@ pub enum ProbeKind {
     Tcp,
     /// `GET /` on a fresh connection.
     Http,
-    /// The gRPC call `PingNode`, the only probe that the agents of the [older heartbeat service](crate) answer.
+    /// The gRPC call `PingNode`, for nodes that run the [older heartbeat service](crate) instead of this agent. They
+    /// answer no other probe.
     Grpc,
     /// An ICMP echo request, as from `ping`. Sent only if the kernel allows this process to do so.
     Icmp,
@@ -62,12 +63,12 @@ pub struct Probing {
     pub payload_bytes: usize,
     /// A probe with no reply within this time is lost.
     pub timeout: Duration,
-    /// The number of source ports that trains cycle through.
+    /// The number of source ports that trains cycle through. Each port may take another path through the network.
     pub ports: u16,
     /// The first source port; 0 picks free ones.
     pub first_port: u16,
-    /// The fraction of normal probes that get their own row in the table `probes`. A probe that was lost, refused,
-    /// retransmitted or delayed by a host always gets one.
+    /// The fraction of probes without any anomaly that get their own row in the table `probes`. A probe that was lost,
+    /// refused, retransmitted or delayed by a host always gets one.
     pub share: f64,
 }
 
@@ -104,7 +105,8 @@ impl Probing {
         limits.kept(peers)
     }
 
-    /// Whether several trains can be sent back to back without filling a socket's buffer or a switch's queue.
+    /// Whether the trains to several peers can be sent back to back, without filling a socket's buffer or a switch's
+    /// queue.
     pub(super) fn can_batch(&self) -> bool {
         usize::from(self.count()) * self.payload_bytes <= 2_048 && self.ports >= 8
     }

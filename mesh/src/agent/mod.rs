@@ -38,7 +38,9 @@ const PORT_TRIES: usize = 16;
 #[derive(Debug)]
 pub struct Agent {
     config: Config,
+    /// The UDP socket on which other agents' probes are answered.
     responder: Stamped,
+    /// The TCP socket on which other agents' probes are answered.
     listener: TcpListener,
     prober: Arc<Prober>,
     address: SocketAddr,
@@ -47,7 +49,8 @@ pub struct Agent {
 /// A running agent's state.
 struct Running {
     shared: Arc<Shared>,
-    /// True if nodes that vanished without notice are still probed: see [`Discovery::is_loss_a_fault`].
+    /// True if nodes that vanished without notice are still probed, because that may be an outage. With DNS discovery,
+    /// for example, it is not, since the address was removed on purpose: see [`Discovery::is_loss_a_fault`].
     probes_lost_nodes: bool,
     started: Instant,
     view: Option<View>,
@@ -188,7 +191,7 @@ impl Running {
         }
         let Config { own, probing, .. } = &self.shared.config;
         let mut places = view.places(self.probes_lost_nodes);
-        // The plan gives no peers to an unknown node, so add this node even if discovery has not found it.
+        // The plan gives peers only to the nodes in `places`, so add this node even if discovery has not found it.
         if !places.iter().any(|place| place.name == own.name) {
             places.push(crate::plan::Place { name: &own.name, zone: &own.zone });
         }

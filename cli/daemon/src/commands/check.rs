@@ -16,9 +16,11 @@ use metlog_store::Store;
 /// Tells the user what can only be checked when the server starts.
 const NOT_CHECKED: &str = "Not checked: whether the addresses are free, and whether the data directory is writable";
 
-/// Validates the file, and prints a short summary and any warnings. With `--online`, also probes the sinks. With
-/// `--lines`, prints what becomes of those log lines instead of the summary. `check_rules` checks the alert rules, and
-/// returns their part of the summary.
+/// Validates the file, and prints a short summary and any warnings.
+///
+/// With `--online`, also probes the *sinks*, the destinations of received data. With `--lines`, prints no summary, but
+/// what the configured rules make of those log lines. `check_rules` checks the alert rules, and returns their part of
+/// the summary.
 ///
 /// # Errors
 /// Exit code 2 if the file is invalid. With `--online`, exit code 1 if a sink or a certificate is unusable.
@@ -37,7 +39,8 @@ pub fn run(
     if let Some(warning) = config.query_token_warning(&config.query).filter(|_| program == Program::Metlog) {
         tracing::warn!("{warning}");
     }
-    // Only warn about the scrape jobs' files, because they may exist only on the hosts that the configuration is for.
+    // A problem with a file that a scrape job names is only a warning. This check may run on another host than the one
+    // that the configuration is for, where the file does exist.
     config.scrape_file_problems().iter().for_each(|problem| tracing::warn!("{problem}"));
     let certificates = certificates(&config);
     certificates.iter().filter_map(Validity::warning).for_each(|warning| tracing::warn!("{warning}"));
@@ -66,16 +69,19 @@ fn certificates(config: &Config) -> Vec<Validity> {
     loaded.into_iter().filter_map(|(table, tls)| Validity::new(table, &tls?.ok()?)).collect()
 }
 
-/// Probes each sink and each gateway (a server to which this listener forwards its rows). Warns if other listeners
-/// write the same metric paths to carbon, Graphite's storage server. Fails if a probe fails, or if `broken`, the list
-/// of problems found earlier, is not empty.
+/// Probes each sink of the configured *listener*, the process that receives messages. If the listener forwards its rows
+/// to other servers, its *gateways*, probes each of those too.
+///
+/// Warns if other listeners write the same metric paths to carbon, Graphite's storage server. Fails if a probe fails,
+/// or if `broken`, the list of problems found earlier, is not empty.
 fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let warehouse = sinks::open_warehouse_if_any(config)?;
     let mut sinks = sinks::open(config, warehouse.clone())?;
     let runtime = runtime()?;
     let mut tried = runtime.block_on(probe_all(&mut sinks));
-    // The first sink is the store. A store can pass its probe and still behave differently than metlog relies on. Look
-    // for such *quirks*, and count the store as unusable if it has any.
+    // The first sink writes to the *store*, the directory or bucket for Parquet files. A store can pass its probe and
+    // still lack something that metlog relies on, such as conditional writes. Look for such *quirks*, and count the
+    // store as unusable if it has any.
     if let Some((_, usable @ Ok(()))) = tried.first_mut() {
         let quirks: Vec<_> =
             runtime.block_on(metlog_store::quirks(&warehouse)).iter().map(ToString::to_string).collect();
@@ -91,8 +97,8 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
                 false => print(&format!("gateway {url}: {checked}\n"))?,
             }
         }
-        // Some gateway has failed. The sink's own probe may have passed anyway, since one working gateway is enough for
-        // that. Drop the probe's result, so that the sink is not reported as usable.
+        // If a gateway has failed, the probe of the forwarding sink may still have passed, because it needs only one
+        // working gateway. Drop the probe's result, so that the sink is not reported as usable.
         if broken.len() > known {
             tried.retain(|(name, _)| *name != metlog_sink::forward::NAME);
         }
@@ -110,7 +116,8 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
 }
 
 /// Returns a warning if this listener would send the same metric paths to carbon as a running listener. If that cannot
-/// be found out, logs why, unless the paths contain the host name anyway.
+/// be found out, logs why. Nothing is logged if the paths contain the host name, since they then differ from those of
+/// other hosts.
 async fn overwriting(config: &Config, warehouse: &Store) -> Option<String> {
     let profile = fleet::profile(config);
     profile.carbon.as_ref()?;

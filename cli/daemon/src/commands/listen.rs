@@ -40,10 +40,13 @@ const SMALL_BLOCKING_THREADS: usize = 5;
 /// How long a thread for blocking tasks may be idle before it ends.
 const IDLE_THREAD_LIFE: Duration = Duration::from_millis(250);
 
-/// What a program's `serve` function gets once the listener accepts messages and is announced to the fleet, which is
-/// all listeners that share the warehouse.
+/// What [`run`] passes to a program's `serve` function.
+///
+/// By then the listener accepts messages. It has also *announced* itself: it has written its address into the
+/// warehouse, where other processes can find it. All listeners that share a warehouse form its *fleet*.
 pub struct Started<'s> {
-    /// The configuration, with the listener's name in the warehouse.
+    /// The configuration. Its `listener.name` has been replaced by the name under which the warehouse knows this
+    /// listener.
     pub config: &'s Config,
     /// The running listener.
     pub listener: &'s Listener,
@@ -67,7 +70,7 @@ pub struct Serving {
     pub gate: Gate,
     /// The HTTP addresses.
     pub http: Vec<SocketAddr>,
-    /// The Flight SQL addresses.
+    /// The addresses for Flight SQL, Apache Arrow's query protocol.
     pub flight: Vec<SocketAddr>,
     /// True if the web UI is served.
     pub has_ui: bool,
@@ -77,8 +80,11 @@ pub struct Serving {
     pub hints: String,
 }
 
-/// Runs a listener until a signal stops it. `bind` is called first, so that no message is accepted if an address is in
-/// use. `serve` gets the result of `bind` once the listener runs.
+/// Runs a listener until a signal stops it.
+///
+/// `bind` opens the program's own ports, such as the one for HTTP. It is called before the listener starts, so that no
+/// message is accepted if one of those ports is in use. Once the listener runs, `serve` gets the result of `bind` and
+/// starts the servers.
 ///
 /// # Errors
 /// Exit code 2 if the configuration is invalid, and 1 if the listener cannot start or messages remain in the journal.
@@ -95,7 +101,8 @@ pub fn run<Bound>(
     let warehouse = reload::store::open_warehouse_if_any(&config, reloader)?;
     let bound = runtime.block_on(bind(&config, &warehouse))?;
     let mut sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
-    // The token with which this host forwards to gateways, if it does. A reload can replace it.
+    // A host may forward its journal to *gateways*, other listeners that store the messages for it. This is the host's
+    // token for them, which a reload can replace.
     let token = sinks.iter_mut().find_map(|sink| Some(sink.as_forward()?.token()));
     let peer_port = runtime.block_on(fleet::bind(&config))?;
     let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
@@ -104,7 +111,8 @@ pub fn run<Bound>(
     let is_delivered = runtime.block_on(async {
         let signals = Signals::new().map_err(Failure::failed)?;
         let (member, announcer) = fleet::join(peer_port, &config, &listener, &warehouse, reloader).await.unzip();
-        // Errors stay inside this block, so that a failed start also withdraws the fleet announcement below.
+        // A `?` leaves only this inner block. So `announcer.stop()` below runs after a failed start too, and withdraws
+        // the listener's announcement.
         let serving = async {
             let fleet = fleet::open(&config, &warehouse, member)?;
             let started = Started { config: &config, listener: &listener, warehouse, fleet, reloader };
@@ -122,8 +130,8 @@ pub fn run<Bound>(
         }
         stopped
     })?;
-    // Dropping the runtime waits for blocking tasks, which can take a while. Do that before `close`, so that the last
-    // sockets stay open and datagrams that arrive during the wait are not lost.
+    // Dropping the runtime waits for blocking tasks, which can take a while. Do that before `close` shuts the datagram
+    // sockets, so that datagrams that arrive during the wait are not lost.
     drop(runtime);
     close(&listener, is_delivered)
 }
@@ -237,8 +245,8 @@ async fn stop_when_told(
     is_delivered
 }
 
-/// Closes the last sockets, and reports the final counts and any undelivered messages. Fails if messages from before
-/// the signal are undelivered, or if the journal has vanished with messages in it.
+/// Closes the datagram sockets, which stay open longest, and reports the final counts and any undelivered messages.
+/// Fails if messages from before the signal are undelivered, or if the journal has vanished with messages in it.
 fn close(listener: &Listener, is_delivered: bool) -> Result<(), Failure> {
     let stopped = listener.close();
     logs::say(&stopped_text(&listener.ledger()));

@@ -1,9 +1,10 @@
 //! Finds out for `metlog status` whether listeners overwrite each other's values in carbon, Graphite's storage server.
 //!
-//! Listeners *share their paths* if they send to the same carbon under the same prefix.
+//! A *listener* is a process that receives metrics and sends them on. Listeners *share their paths* if they send to the
+//! same carbon under the same prefix.
 //!
-//! Sharing paths is only a reason to warn, because hosts with different metrics overwrite nothing that matters. The
-//! table `metrics` shows whether two hosts do send the same series.
+//! Shared paths alone are only a warning, because the hosts may send different metrics. They are a problem if a query
+//! of the table `metrics` shows that two of the hosts send the same series.
 use crate::client::ApiClient;
 use metlog_fleet::Overwriting;
 use metlog_model::sql;
@@ -15,8 +16,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The condition for the rows of `metrics` that came from statsd. An OTLP point, which carbon never gets, has
-/// `percentiles` but no `sum_squares`.
+/// The SQL condition for the rows of `metrics` that came from statsd, which are the ones that carbon gets.
+///
+/// Such a row either sums up a flush interval (`window_seconds > 0`), or is one counter or gauge value that was sent
+/// with its own timestamp (`samples` is set although it is no timer). The second line excludes OpenTelemetry's points,
+/// which have `percentiles` but no `sum_squares`.
 pub const OF_STATSD: &str = "(window_seconds > 0 or kind <> 'timer' and samples is not null) \
      and (percentiles is null or sum_squares is not null)";
 /// The longest that `status` waits for the query.
@@ -39,8 +43,9 @@ pub(super) struct SharedPaths {
 }
 
 impl SharedPaths {
-    /// Asks about the server's own listener, or with `is_for_all` about every listener. A server outside a fleet knows
-    /// of no others, and a server without SQL knows of no problems.
+    /// Asks about the server's own listener, or with `is_for_all` about every listener. There are no warnings if the
+    /// server does not look for other listeners (`fleet.enabled = false`). There are no problems if it serves no SQL,
+    /// since finding them takes a query.
     pub(super) async fn from_server(server: &ApiClient, is_for_all: bool) -> SharedPaths {
         let Overwriting { problems: warnings, hostnames, .. } =
             overwriting(server, is_for_all).await.unwrap_or_default();

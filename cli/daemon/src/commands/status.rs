@@ -1,6 +1,7 @@
 //! `metlog status`: shows a running server's health and ledger, with explanations.
 //!
-//! The ledger accounts for every message that arrived. It *balances* if this equation holds:
+//! The ledger accounts for every message that arrived at the server's *listener*, the part that receives and stores
+//! messages. The ledger *balances* if this equation holds:
 //!
 //! ```text
 //! received = stored + held + set_aside + rejected + filtered + dropped
@@ -65,7 +66,8 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         let merging: Option<MergeStatus> = serde_json::from_value(warehouse["merging"].clone()).ok();
         let stored = serde_json::from_value(warehouse.clone()).unwrap_or_default();
         let refusal = metlog_compactor::refusal_warning(&stored).map(|refusal| format!("compaction {refusal}"));
-        // A compactor that reports a loss in the warehouse, or refuses to work, makes the command fail too.
+        // The compactor merges the stored files. The command also fails if the compactor has found stored data to be
+        // lost, or if the store has refused one of its requests.
         let loss = merging.as_ref().and_then(MergeStatus::loss_warning).or(refusal);
         let loss = loss.map(|loss| metlog_read::harmless(&loss).to_string());
         let in_warehouse = describe(&stored, merging.as_ref(), chrono::Utc::now().timestamp_micros());
@@ -108,8 +110,8 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
     })
 }
 
-/// Adds warnings and problems to `health` if this listener sends the same metric paths to carbon as another. `/health`
-/// lacks that, because finding out takes requests to the store.
+/// Adds warnings and problems to `health` if this listener and another send the same metric paths to carbon, Graphite's
+/// storage server. `/health` does not check that itself, because the check takes requests to the store.
 async fn add_shared_paths(server: &ApiClient, health: &mut Value) {
     let SharedPaths { warnings, problems } = SharedPaths::from_server(server, false).await;
     let Some(health) = health.as_object_mut() else { return };
@@ -127,8 +129,8 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     let mut value = optional(server, "/api/fleet").await?.ok_or_else(absent)?;
     let status: FleetStatus = serde_json::from_value(value.clone()).map_err(Failure::failed)?;
     // The *fleet* is all listeners that write to the warehouse. Any warning about a listener that is not running is a
-    // failure. A running listener's only possible warning is that it sends the same Graphite paths as another. That is
-    // a failure only if `SharedPaths` finds a series that both really send.
+    // failure. A running listener (`Up` or `Isolated`) has only one possible warning: that it sends the same Graphite
+    // paths as another. That is a failure only if `SharedPaths` finds a series that both really send.
     let mut absent_listeners = status.listeners.iter().filter(|row| !matches!(row.state, State::Up | State::Isolated));
     let wrong = if status.error.is_some() || absent_listeners.any(|row| row.warning().is_some()) {
         Some("some listeners need attention".to_owned())
@@ -143,8 +145,8 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     let servers: ServersStatus = serde_json::from_value(servers).map_err(Failure::failed)?;
     let wrong = wrong.or_else(|| (!servers.warnings().is_empty()).then(|| "some servers need attention".to_owned()));
     if !servers.servers.is_empty() {
-        // These servers share queries. Print the notices from `/health`, because only that route warns if the servers
-        // lack a token of their own (`query.token`).
+        // These servers divide large queries among themselves, and should sign their calls to each other with
+        // `query.token`. Only `/health` warns if that token is not set, so print its notices too.
         eprint!("{}", notices(&json(server, "/health", true).await?));
         value["servers"] = json!(servers.servers);
         value["servers_error"] = json!(servers.error);

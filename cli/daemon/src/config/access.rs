@@ -46,7 +46,8 @@ pub fn read(root: &mut Section<'_>, is_insecure_by_default: bool) -> (AccessConf
     (config, groups)
 }
 
-/// Whether queries may be served beyond loopback.
+/// Whether queries may be served on addresses other than loopback. They may if readers must log in, or if `insecure` is
+/// set.
 pub fn allows_remote(access: &AccessConfig, groups: &Groups) -> bool {
     access.is_required() || !groups.is_empty() || access.insecure
 }

@@ -1,4 +1,5 @@
-//! The `[alert]` section: where notifications go. The alerts themselves are defined in reports.
+//! The `[alert]` section: where notifications go. The alert rules themselves are defined elsewhere, as saved queries
+//! with a threshold.
 use super::document::{Section, ValueError};
 use super::values;
 use metlog_read::receiver::{DEFAULT_RECEIVER, MailConfig, MailTls, ReceiverConfig, ReceiverKind};
@@ -12,7 +13,7 @@ const IMPLICIT_TLS_PORT: u16 = 465;
 /// Where alert notifications go.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct AlertConfig {
-    /// The URL of the default receiver: a webhook, or an Alertmanager's `/api/v2/alerts`.
+    /// The URL of the default receiver: a webhook, or the route `/api/v2/alerts` of Prometheus's Alertmanager.
     pub webhook: Option<String>,
     /// The HTTP headers that are sent with each request to `webhook`.
     pub headers: Vec<(String, String)>,
@@ -20,7 +21,7 @@ pub struct AlertConfig {
     pub receivers: Vec<ReceiverConfig>,
     /// This server's URL, for links; no trailing slash.
     pub url: String,
-    /// Whether the default receiver is also notified of incidents.
+    /// Whether the default receiver is also notified of *incidents*: faults that metlog detects without a rule.
     pub incidents: bool,
 }
 
@@ -36,7 +37,7 @@ impl std::fmt::Debug for AlertConfig {
     }
 }
 
-/// Returns the URL of the web UI at the first address in `listen`. `hostname` replaces an unspecified address.
+/// Returns the URL of the web UI at the first address in `listen`. `hostname` replaces a wildcard such as `0.0.0.0`.
 pub fn own_url(listen: &[SocketAddr], hostname: &str, is_tls: bool) -> String {
     let scheme = if is_tls { "https" } else { "http" };
     match listen.first() {
@@ -137,8 +138,8 @@ fn password(value: &DeValue<'_>) -> Result<String, ValueError> {
     values::text(value).map_err(|_| ValueError::Malformed { expected: "a string that is not empty" })
 }
 
-/// Catches common mistakes in a mail address. Only the server links the mail library, and does the full check when it
-/// starts or reloads.
+/// Catches common mistakes in a mail address. The full check needs the mail library, which only the server is linked
+/// with. The server does that check when it starts or reloads.
 fn mailbox(value: &DeValue<'_>) -> Result<String, ValueError> {
     let text = values::text(value)?;
     if text.trim_matches('@').matches('@').count() != 1 || text.contains(char::is_control) {

@@ -3,8 +3,9 @@
 //!
 //! These defaults cannot be kept in the packaged configuration file, because users replace that file with their own.
 //!
-//! A flag overrides the file, and the file overrides a variable. With `METLOG_BIND=0.0.0.0`, a file that has only
-//! `listener.statsd = "127.0.0.1:9125"` moves statsd there, and leaves OTLP on `0.0.0.0:4318`.
+//! A flag overrides the file, and the file overrides a variable. For example, take `METLOG_BIND=0.0.0.0` and a file
+//! that sets only `listener.statsd = "127.0.0.1:9125"`. Then statsd uses the file's address, while the other default
+//! ports are opened on `0.0.0.0`.
 use super::document::Document;
 use super::{intake, values};
 use metlog_listener::last_used;
@@ -49,12 +50,13 @@ impl Defaults {
         }
     }
 
-    /// Returns the data directory. `typed` is the file's `data` key. Unless that is an absolute path, a warning is
-    /// added for each other directory that has data and could be the intended one.
+    /// Returns the data directory. `typed` is the file's `data` key, which takes precedence. If `METLOG_DATA` is set
+    /// and `typed` is no absolute path, the user may have meant another directory. A warning is then added for each
+    /// other candidate that has data.
     ///
-    /// If the file names no directory, the default is `METLOG_DATA`. But releases without that variable used `./data`,
-    /// which in the container image and the systemd units is `$METLOG_DATA/data`. An upgraded installation must keep
-    /// its rows, so of these directories, the one that was used last is chosen.
+    /// If the file names no directory, the default is `METLOG_DATA`. But older releases ignored that variable and used
+    /// `./data`. In the container image and the systemd units, that is `$METLOG_DATA/data`. An upgraded installation
+    /// must keep its rows, so all three directories are candidates, and the one that was used last is chosen.
     pub fn data(&self, typed: Option<PathBuf>, working_directory: &Path, warnings: &mut Vec<String>) -> PathBuf {
         let relative = working_directory.join(DATA);
         let is_absolute = typed.as_ref().is_some_and(|typed| typed.is_absolute());
@@ -62,8 +64,8 @@ impl Defaults {
         let Some(named) = self.data.as_ref().filter(|_| !is_absolute) else { return typed.unwrap_or(relative) };
         let named = working_directory.join(named);
         let mut candidates = vec![named.clone()];
-        // `$METLOG_DATA/data` is a candidate even if it holds no journal: `metlog serve` writes none, and a new, empty
-        // volume may be mounted there.
+        // `$METLOG_DATA/data` only has to exist, and need not pass `has_data`. `metlog serve` writes no `journal`
+        // directory, and a new, empty volume may be mounted there.
         candidates.extend(Some(named.join(DATA)).filter(|nested| nested.is_dir()));
         if has_data(&relative) && !candidates.contains(&relative) {
             candidates.push(relative);
@@ -87,8 +89,9 @@ impl Defaults {
     /// `METLOG_LISTENER_NAME` is used in two cases. One is a host name that is a container's ID, which changes with
     /// every container. The other is a data directory that already records the variable's value as its listener's name.
     ///
-    /// In any other case the variable would rename an existing listener. A listener that forwards its data to a gateway
-    /// would then be refused, because its token is valid for one name only.
+    /// In any other case the variable would rename an existing listener. That would break a listener that forwards its
+    /// data to a gateway (another server that stores the data): its token for the gateway is valid for the old name
+    /// only.
     pub fn listener_name(&self, hostname: &str, data: &Path) -> Option<String> {
         let is_id = hostname.len() == CONTAINER_ID_DIGITS && hostname.bytes().all(|byte| byte.is_ascii_hexdigit());
         self.name.clone().filter(|name| is_id || Owner::has_name(data, name))

@@ -19,7 +19,7 @@ const MEMORY_MAX: u64 = 16 << 40;
 /// The share of the machine's or cgroup's memory, in percent, that the default budget may take. The lower bounds in
 /// `default_bytes` take precedence.
 const DEFAULT_PERCENT: u64 = 75;
-/// In a small budget, rows that wait for the store may use the budget divided by this number.
+/// In a small budget, received rows that wait in memory to be stored may use the budget divided by this number.
 const WAITING_FRACTION: u64 = 8;
 
 /// The upper bound of the compactor's default memory limit.
@@ -48,7 +48,8 @@ fn available_bytes(root: &Path) -> u64 {
 fn default_bytes(available: u64, program: Program) -> u64 {
     let most = available / 100 * DEFAULT_PERCENT;
     let bytes = match program {
-        // With so little memory, the program's own code and stacks take a larger share.
+        // Below 256 MiB, the program's own code and stacks take a larger share, so the budget gets less than
+        // `DEFAULT_PERCENT`.
         Program::Agent if available < MEMORY_BYTES_FULL => available / 3 * 2,
         Program::Agent => most.max(MEMORY_BYTES_FULL),
         // A budget of 256 MiB and a compactor do not both fit, so choose a small budget, which runs no compactor.
@@ -64,9 +65,9 @@ fn compactor_share(available: u64) -> u64 {
 
 /// Fits the other settings to the available memory.
 ///
-/// A listener collects what it receives in *segments*, files that are stored once they are closed. Unless the file says
-/// when to close them, they may be closed early to save memory. Unless it sets `warehouse.memory`, the compactor's
-/// limit follows the machine's size.
+/// A listener collects what it receives in *segments*, files that are stored once they are closed. Unless the
+/// configuration sets `roll_after` or `roll_bytes`, segments may be closed early to save memory. Unless it sets
+/// `warehouse.memory`, the compactor's limit follows the machine's size.
 ///
 /// A small budget also limits the rows that wait in memory, and turns off the listener's compactor. Settings that such
 /// a budget cannot support are reported as errors.

@@ -1,4 +1,7 @@
 //! The `[listener]`, `[journal]`, `[statsd]` and `[privacy]` sections: their keys, defaults, bounds and constraints.
+//!
+//! A *listener* receives messages, and keeps them in its *journal* on disk until they are stored. The journal's files
+//! are called *segments*.
 use super::defaults::Defaults;
 use super::document::{Document, InvalidSetting, Section, ValueError};
 use super::sinks::ParquetConfig;
@@ -22,8 +25,8 @@ use std::time::Duration;
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 const DAY: Duration = Duration::from_secs(86_400);
-/// The fewest segments (journal files) that must fit into the journal's budget: one can wait for the store while the
-/// next is written.
+/// The fewest segments that must fit into the journal's disk budget: one can wait to be stored while the next is
+/// written.
 const SEGMENTS_IN_BUDGET_MIN: u64 = 2;
 
 /// Reads this file's four sections, as well as `[limits]` and `[sampling]`, into the listener's configuration.
@@ -121,8 +124,8 @@ fn sockets(section: &mut Section<'_>, flags: &AddressOptions, default_ip: IpAddr
                 // The value in the file is validated even if a flag overrides it.
                 let typed = section.read(socket.key, values::addresses);
                 let chosen = flags.of(socket.key).map(<[SocketAddr]>::to_vec).or(typed);
-                // A socket that `yields` is skipped at start-up if its default port is taken. An address that the user
-                // chose is never skipped.
+                // `is_default` lets start-up skip the socket if its port is taken. That is allowed only for the kinds
+                // of socket that are marked `yields`, and never for an address that the user chose.
                 is_default = chosen.is_none() && socket.yields;
                 let addresses = chosen.or_else(default);
                 addresses.filter(|list| !list.is_empty()).map(At::Addresses)
@@ -226,6 +229,7 @@ fn statsd(document: &Document<'_>, root: &mut Section<'_>, budget: &Budget) -> S
     Statsd { windows: config, gauge_deltas, repeats_gauges }
 }
 
+/// The `action` of a privacy rule, without the hash key or the mask text that goes with it.
 #[derive(Clone, Copy)]
 enum Verb {
     Drop,

@@ -1,4 +1,7 @@
-//! The `[mesh]` section: the agent that measures the network to other nodes.
+//! The `[mesh]` section: the settings of the mesh agent.
+//!
+//! A *mesh* is a group of hosts, its *nodes*, that measure the network between them. Each node runs an *agent*, which
+//! probes the other nodes and answers their probes.
 use super::document::{InvalidSetting, Section, ValueError, VariableError};
 use super::values;
 use metlog_mesh::agent::{ProbeKind, Probing};
@@ -24,7 +27,7 @@ pub enum Discovery {
     Dns,
     /// The nodes find each other by gossip, with `peers` as seeds.
     Gossip,
-    /// The nodes register themselves in ZooKeeper.
+    /// The nodes register themselves in ZooKeeper, Apache's coordination service.
     Zookeeper,
 }
 
@@ -45,7 +48,8 @@ pub struct MeshConfig {
     pub labels: BTreeMap<String, String>,
     /// The address at which the agent answers probes, over UDP and TCP.
     pub listen: SocketAddr,
-    /// The address at which other nodes reach this one. `None` means the local address of the route to the first peer.
+    /// The address at which other nodes reach this one. `None` means `listen`. If that is a wildcard, the local IP
+    /// address from which the first peer is reached replaces it.
     pub advertise: Option<String>,
     /// How other nodes are found.
     pub discovery: Discovery,
@@ -55,7 +59,7 @@ pub struct MeshConfig {
     pub gossip: SocketAddr,
     /// The name of the mesh. Agents only hear gossip from agents with the same mesh name.
     pub mesh: String,
-    /// The listener that receives results; `None` means the one in this process or on this host.
+    /// The address of the metlog server that gets the results. `None` means the server in this process or on this host.
     pub to: Option<String>,
     /// The interval, kinds and sizes of probes.
     pub probing: Probing,
@@ -174,7 +178,7 @@ pub fn with_environment(
         let port = port.unwrap_or(config.listen.port());
         let host = host.unwrap_or_else(|| "localhost".to_owned());
         config.advertise = Some(format!("{host}:{port}"));
-        // Consumers of Distributed-trace's Kafka topic identify a node as `host:port`.
+        // Distributed-trace publishes its results to Kafka, and their consumers expect a node to be named `host:port`.
         if !config.is_named {
             config.name = format!("{host}:{port}");
         }

@@ -17,7 +17,7 @@ const MIB: u64 = 1 << 20;
 pub struct QueryConfig {
     /// HTTP addresses, at least one.
     pub listen: Vec<SocketAddr>,
-    /// Flight SQL addresses; empty if Flight SQL is not served.
+    /// The addresses for Flight SQL, Apache Arrow's query protocol; empty if it is not served.
     pub flight: Vec<SocketAddr>,
     /// Bytes that one query may use for sorting, joining and grouping. With `None`, the memory budget decides.
     pub memory_bytes: Option<usize>,
@@ -33,22 +33,25 @@ pub struct QueryConfig {
     pub time_max: Duration,
     /// How long a query waits for the store to respond.
     pub store_wait: Duration,
-    /// Whether partial aggregates of stored objects are kept from one query to the next.
+    /// Whether a query's partial aggregates over stored files are cached, so that a later query need not read those
+    /// files again.
     pub cache: bool,
     /// The size of the cache in memory for data from a remote store.
     pub object_cache_bytes: u64,
     /// The size of the cache on disk for data from a remote store.
     pub disk_cache_bytes: u64,
-    /// Whether `metlog serve` shares large queries with the other servers of the warehouse.
+    /// Whether `metlog serve` divides the work of a large query among all servers that read the same warehouse.
     pub is_distributed: bool,
-    /// The secret that signs the calls between servers. With `None`, the fleet's token signs them.
+    /// The secret that signs the calls between servers. With `None`, the token from `[fleet]` signs them.
     pub token: Option<Token>,
     /// The size of the smallest scan that is shared with other servers, if the file sets it.
     pub distribute_from_bytes: Option<u64>,
-    /// The label that tells the replicas of a Prometheus apart.
+    /// The label that tells redundant Prometheus servers apart, which scrape the same targets and so send the same
+    /// series.
     pub replica_label: Option<String>,
 }
 
+/// Parses one address or a list of them, and refuses an empty value.
 fn some_addresses(value: &DeValue<'_>) -> Result<Vec<SocketAddr>, ValueError> {
     let addresses = values::addresses(value)?;
     if addresses.is_empty() { values::address(value).map(|address| vec![address]) } else { Ok(addresses) }

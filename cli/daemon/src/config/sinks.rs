@@ -1,7 +1,9 @@
 //! The `[sink]` section: where a listener delivers what it has received.
 //!
-//! One sink is the *store*: either `[sink.parquet]`, which writes to the warehouse, or `[sink.forward]`, which sends to
-//! gateways that write there. This file reads both. Each other sink has a module that implements [`OptionalSink`].
+//! Received rows end up as Parquet files in the *warehouse*, a bucket or directory. The sink that gets them there is
+//! the *store*. It is either `[sink.parquet]`, which writes the files itself, or `[sink.forward]`, which sends the rows
+//! to *gateways*, other listeners that write them. This file reads both. Each other sink has a module that implements
+//! [`OptionalSink`].
 mod graphite;
 mod http;
 pub mod kafka;
@@ -24,7 +26,7 @@ use toml::de::DeValue;
 const KIB: u64 = 1 << 10;
 const GIB: u64 = 1 << 30;
 const SECOND: Duration = Duration::from_secs(1);
-/// The bounds of `roll_after`, the age at which a segment (one file of the journal) is closed and stored.
+/// The bounds of `roll_after`, the age at which a segment (a local file of received messages) is closed and stored.
 const ROLL_AFTER_BOUNDS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(86_400);
 /// The bounds of `roll_bytes`, the size at which a segment is closed and stored.
 const ROLL_BYTES_BOUNDS: RangeInclusive<u64> = 64 * KIB..=GIB;
@@ -64,7 +66,8 @@ impl SinksConfig {
 /// The `parquet` sink and its store.
 #[derive(Clone)]
 pub struct ParquetConfig {
-    /// The warehouse's URL, which begins with `file://`, `s3://`, `gs://` or `az://`. A forwarding host has none.
+    /// The warehouse's URL, which begins with `file://`, `s3://`, `gs://` or `az://`. A host with `[sink.forward]` has
+    /// none.
     pub url: Option<String>,
     /// Store options, named as in the object_store crate.
     pub options: Vec<(String, String)>,
@@ -74,7 +77,7 @@ pub struct ParquetConfig {
     pub roll_bytes: u64,
     /// How objects are written.
     pub objects: parquet::Config,
-    /// The `compression_level` of merged objects.
+    /// The `compression_level` of the large objects into which the sink's objects are later merged.
     pub merged_compression_level: i32,
 }
 
@@ -128,8 +131,9 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
     let zstd = level.map_or(objects.compression_level, |level| level as i32);
     let snappy = parquet::Config::SNAPPY;
     let lz4 = parquet::Config::LZ4;
-    // Merged objects use zstd even if LZ4 is chosen. They are kept for long and searched through their indexes, so LZ4
-    // would only make them larger.
+    // Each pair has the level for the sink's objects, and the level for merged objects. Merged objects use zstd even if
+    // LZ4 is chosen. LZ4's speed would gain little there, because searches go through indexes, and its larger files
+    // would be kept for long.
     let codecs = [("zstd", (zstd, zstd)), ("snappy", (snappy, snappy)), ("lz4", (lz4, zstd))];
     let (level, merged_compression_level) =
         section.read("compression", values::choice(&codecs)).unwrap_or((zstd, zstd));

@@ -92,7 +92,8 @@ pub fn number(bounds: RangeInclusive<f64>) -> impl Fn(&DeValue<'_>) -> Result<f6
     }
 }
 
-/// Percentiles: numbers from -100 to 100, except 0, which covers no samples.
+/// Percentiles, as in statsd: 90 selects the smallest 90% of a timer's samples, and -10 the largest 10%. Zero is
+/// refused, because it selects none.
 pub fn percentiles(value: &DeValue<'_>) -> Result<Vec<f64>, ValueError> {
     let refused = || ValueError::unexpected("a list of numbers such as [90, 99.9, -10]", value);
     let number = |value: &DeValue<'_>| match value {

@@ -30,14 +30,14 @@ pub struct WarehouseConfig {
     pub compactor: Option<CompactorHost>,
     /// The time between passes.
     pub interval: Duration,
-    /// The memory limit of the compactor process. The limit also decides which original objects are too large to copy.
+    /// The memory limit of the compactor process. The limit also decides which originals are too large to be merged.
     pub memory_bytes: u64,
     /// The memory limit of a compactor process that shares its cgroup with a server.
     pub shared_memory_bytes: u64,
     /// The number of threads that merge.
     pub workers: usize,
-    /// Whether `replace_after` is unset. Originals are then replaced only if the warehouse was marked for that when it
-    /// was created.
+    /// Whether `replace_after` is unset. Originals are then replaced only if the warehouse has a mark that allows it. A
+    /// listener without `replace_after` writes that mark when it creates a new warehouse.
     pub follows_default: bool,
     /// The rules for merging, replacing and retention that each pass applies.
     pub settings: Settings,

@@ -14,7 +14,7 @@ use tracing_subscriber::filter::ParseError;
 /// The environment variable for finer log control than `-v`: `metlog_listener=debug,warn`.
 pub const VARIABLE: &str = "METLOG_LOG";
 
-/// The log target that is always printed, regardless of the filter.
+/// The log target of messages to the user in JSON mode. It is always printed, regardless of the filter.
 const SAID: &str = "metlog::said";
 
 /// True if stderr is JSON lines.
@@ -93,8 +93,8 @@ pub fn say_failure(text: &str) {
     }
 }
 
-/// Extends each directive for a crate that re-exports others to those crates. For example, `metlog_warehouse=debug`
-/// gains `metlog_catalog=debug` and `metlog_compactor=debug`.
+/// Some crates only re-export others. For each filter directive that names such a crate, adds the same directive for
+/// the inner crates. For example, `metlog_warehouse=debug` gains `metlog_catalog=debug` and `metlog_compactor=debug`.
 fn with_inner_crates(directives: &str) -> String {
     let facades: [(&str, &[&str]); 3] = [
         ("metlog_query", &["metlog_engine", "metlog_graphite", "metlog_traces"]),

@@ -25,20 +25,22 @@ const CHECKS: u32 = 50;
 const HIGH_BYTES: u64 = 384 << 20;
 /// A listener is *calm* while its resident memory is below the high mark divided by this number.
 const CALM_FRACTION: u64 = 5;
-/// A calm listener makes only one in this many checks. The checks would otherwise cost an idle listener more CPU time
-/// than all its other work.
+/// A calm listener checks its memory this many times less often. The checks would otherwise cost an idle listener more
+/// CPU time than all its other work.
 const CALM_CHECKS: u32 = 10;
 /// Unless the budget is small, an early release also waits until resident memory has grown by one part in this many
 /// since the interval began. Memory that merely stays high is probably in use.
 const GROWTH_FRACTION: u64 = 16;
-/// How much free memory a single heap may keep at its end between releases: about the rows of one journal segment.
+/// How much free memory the heap may keep at its end between releases, if there is only one heap. This is about the
+/// size of the rows that a listener collects before it stores them.
 const ONE_HEAP_KEPT_BYTES: i32 = 64 << 20;
 /// How much free memory each of several heaps may keep. A release shrinks only the first heap, so the others must
 /// shrink by themselves.
 const KEPT_BYTES: i32 = 8 << 20;
 /// How much free memory the heap may keep in a small budget, which has little room to spare.
 const SMALL_KEPT_BYTES: i32 = 1 << 20;
-/// The number of cores per heap. Two running threads seldom contend for one lock.
+/// The number of cores per heap. With two, about two running threads share a heap, and they seldom contend for its
+/// lock.
 const CORES_PER_HEAP: usize = 2;
 
 /// Sets up a listener's heaps, and starts a thread that returns free memory to the kernel. Must be called before any
@@ -93,10 +95,12 @@ fn watch_one_interval(budget: &Budget) {
 
 /// When free memory is returned before an interval ends.
 enum EarlyRelease {
-    /// Whenever more bytes than this are resident. A small budget cannot afford growth, and a small heap trims quickly.
+    /// Whenever more bytes than this are resident. This is for a small budget: it cannot afford growth, and releasing
+    /// from a small heap is quick.
     AlwaysAbove(u64),
-    /// Only the first time that more bytes than this are resident, because trimming a large heap holds up intake.
+    /// Only the first time that more bytes than this are resident, because releasing from a large heap holds up intake.
     OnceAbove(u64),
+    /// The one release of `OnceAbove` has happened in this interval.
     Done,
 }
 

@@ -1,4 +1,8 @@
-//! Connects this process to the fleet (the listeners and servers of one warehouse), unless the fleet is turned off.
+//! Connects this process to the fleet, unless the fleet is turned off.
+//!
+//! The *fleet* is all processes that share one warehouse of stored data: *listeners*, which receive and store messages,
+//! and servers, which answer queries. They call each other as *peers*, for example to read rows that are not stored
+//! yet.
 use super::reload::{self, Reloader};
 use crate::config::Config;
 use crate::failure::Failure;
@@ -32,8 +36,10 @@ pub fn profile(config: &Config) -> Profile {
     Profile::new(&listener.hostname, &listener.data, config.sinks.graphite.target(&listener.hostname))
 }
 
-/// Serves the listener to its peers on `port`, and announces it in the warehouse. Reloads then update the port's
-/// certificate, and whether peers must authenticate. Returns `None` if there is no port.
+/// Answers the calls of peers on `port`, and writes the listener's address into the warehouse, where peers find it.
+///
+/// From then on, a reload of the configuration can change the port's certificate, and whether peers must authenticate.
+/// Returns `None` if there is no port.
 #[boxed(?Send)]
 pub async fn join(
     port: Option<PeerPort>,

@@ -1,5 +1,7 @@
-//! Keeps resident memory small. That matters because listeners and mesh agents run on every node, although their binary
-//! may contain a whole query engine.
+//! Keeps resident memory small.
+//!
+//! The commands that receive messages or probe the network run on every host, so their memory matters. Their binary may
+//! contain a whole query engine, which they should not pay for.
 use nix::libc;
 use nix::sys::prctl;
 use std::ops::Range;
@@ -36,7 +38,8 @@ pub fn release_startup_pages() {
 }
 
 /// Finds the address ranges in `smaps` that are safe to drop: each file's code and its read-only first segment,
-/// provided no page has a private copy. Relocated data is read-only too, but is never at the start of a file.
+/// provided no page has a private copy. Other read-only mappings are left alone. They may hold data that the loader has
+/// relocated, which must not be read from the file again.
 fn unmodified_files(smaps: &str) -> Vec<Range<usize>> {
     let address = |hex| usize::from_str_radix(hex, 16).ok();
     let mut found = Vec::new();

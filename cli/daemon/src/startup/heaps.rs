@@ -85,7 +85,8 @@ pub fn release() {
     if *USES_GLIBC {
         return;
     }
-    // A thread that has never allocated has no heap, and collects nothing.
+    // `mi_collect` does nothing in a thread that has never allocated, because that thread has no heap. So allocate once
+    // first.
     drop(std::hint::black_box(Box::new(0)));
     // SAFETY: any thread may call `mi_collect` at any time, and the function touches only free memory.
     #[allow(unsafe_code)]
@@ -117,8 +118,8 @@ mod c {
     use nix::libc::{M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, c_int, malloc_trim, mallopt};
 
     pub const IS_GLIBC: bool = true;
-    /// Blocks from this size up always get their own mapping, so that only the used pages of a receive buffer are
-    /// resident.
+    /// Blocks from this size up always get their own mapping. A fresh mapping's pages take no memory until they are
+    /// written, so a large receive buffer costs only the part that is used.
     const MAPPED_BYTES: c_int = 4 << 20;
 
     fn set(option: c_int, value: c_int) -> bool {

@@ -14,7 +14,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// Why the client that sends the agent's results could not be created.
+/// Why the metlog client, through which the agent sends its results, could not be created.
 #[derive(Debug, thiserror::Error)]
 enum ClientError {
     #[error(transparent)]
@@ -41,7 +41,7 @@ pub struct Mesh {
 }
 
 impl Mesh {
-    /// Starts the agent. Results go to the listener at `to`, signed with `key`, and also to Kafka if a `KAFKA_…`
+    /// Starts the agent. Results go to the metlog server at `to`, signed with `key`, and also to Kafka if a `KAFKA_…`
     /// variable is set. Needs a Tokio runtime.
     ///
     /// # Errors
@@ -109,7 +109,7 @@ fn client(
 }
 
 /// Returns where others reach this node: `mesh.advertise` if it is set, or else the address of `mesh.listen`. If that
-/// is a wildcard such as `0.0.0.0`, takes the local address of the route to the first peer.
+/// is a wildcard such as `0.0.0.0`, takes the local IP address from which the first peer is reached.
 fn advertised(config: &MeshConfig, port: u16) -> Result<SocketAddr, Unresolved> {
     if let Some(text) = &config.advertise {
         let found = text.to_socket_addrs().ok().and_then(|mut found| found.next());

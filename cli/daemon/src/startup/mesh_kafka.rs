@@ -1,8 +1,10 @@
-//! Publishes a mesh agent's results straight to Kafka, as the network prober Distributed-trace does, which the agent
-//! can replace. No listener is needed.
+//! Publishes a mesh agent's results straight to Kafka, without a metlog server in between.
 //!
-//! An agent has no journal, so results wait in a bounded queue in memory. Results that do not fit are dropped, and
-//! their number is logged.
+//! A *mesh agent* probes the network between hosts. It can replace Distributed-trace, another project's prober, which
+//! publishes to Kafka too.
+//!
+//! An agent keeps nothing on disk, so results wait in a bounded queue in memory. Results that do not fit are dropped,
+//! and their number is logged.
 use crate::config::{kafka_of_agent, variables};
 use crate::failure::Failure;
 use crate::output::logs;
@@ -24,7 +26,8 @@ const STOP_TIME: Duration = Duration::from_secs(5);
 /// A background task that publishes the agent's results to Kafka.
 #[derive(Debug)]
 pub struct Publisher {
-    /// Where the agent's client sends a copy of its results.
+    /// A destination within this process. The agent sends its results through a metlog client, which must be given this
+    /// destination too.
     pub destination: Destination,
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
@@ -54,14 +57,16 @@ impl Publisher {
     }
 }
 
+/// The results that Kafka has not accepted yet.
 struct Queue {
-    /// The datagrams that the agent's client has sent to [`Publisher::destination`], which hold the results.
+    /// The datagrams with results that have arrived at [`Publisher::destination`].
     captured: Captured,
     name: Arc<str>,
     waiting: pings::Rows,
     /// The batch that is being sent. It stays here until Kafka accepts it, so that a failed write is repeated.
     sending: Option<Batch>,
-    /// The number of the last batch. Numbers start at the time in milliseconds, so record IDs differ after a restart.
+    /// The number of the last batch, which is part of the ID of each Kafka record. Counting starts at the current time
+    /// in milliseconds, so that a restarted agent does not repeat earlier IDs.
     number: u64,
     dropped: u64,
 }

@@ -36,8 +36,8 @@ pub fn account_of_client(client: SocketAddr, server: SocketAddr) -> Option<u32> 
 }
 
 /// Builds the error for an address that cannot be bound. If the address is in use, the message names the process that
-/// holds it, and advises changing the configuration's `key` or the command line's `flag`. If the port is denied, the
-/// message says how to allow it.
+/// holds it, and advises changing the configuration's `key` or the command line's `flag`. If the port needs privileges,
+/// the message says how to allow it.
 pub fn not_bound(key: &str, flag: &str, protocol: Protocol, address: SocketAddr, error: &std::io::Error) -> Failure {
     let refused = format!("{key}: cannot listen on {address}");
     if error.kind() == std::io::ErrorKind::PermissionDenied && address.port() < UNPRIVILEGED_PORT_MIN {

@@ -1,7 +1,7 @@
 //! Opens the *sinks*, the destinations to which a listener delivers what it has received.
 //!
-//! The first sink is always the *store*. It writes Parquet files to the warehouse or, with `[sink.forward]`, sends to
-//! gateways that do so. Optional sinks such as Graphite and Kafka follow.
+//! The first sink is always the *store*. It writes Parquet files to the warehouse or, with `[sink.forward]`, sends the
+//! data to *gateways*, other listeners that write the files. Optional sinks such as Graphite and Kafka follow.
 use crate::config::{Config, ParquetConfig, variables};
 use crate::failure::Failure;
 use metlog_listener::config::scale::is_small;
@@ -12,8 +12,8 @@ use metlog_sink::forward::{self, Forward};
 use metlog_sink::parquet::{Owner, Parquet};
 use metlog_store::{Store, open_store, warnings};
 
-/// The Parquet sink merges the objects of the trace index in memory. If the memory budget is small, the objects of one
-/// such merge may take at most the budget divided by this number.
+/// The Parquet sink also writes an index for finding traces, and merges that index's objects in memory. If the memory
+/// budget is small, the objects of one such merge may take at most the budget divided by this number.
 const INDEX_FRACTION: u64 = 16;
 
 /// Opens the warehouse's store, with options from the environment. Sends no requests to a remote store.
@@ -49,8 +49,8 @@ pub fn report_ignored_credentials(url: &str, options: &[(String, String)]) {
     }
 }
 
-/// Opens all configured sinks, the store first, ready to deliver the journal in the data directory. Replaces
-/// `listener.name` with the name under which this data directory is known in the warehouse.
+/// Opens all configured sinks, the store first, ready to deliver the received messages that wait in the data directory.
+/// Replaces `listener.name` with the name under which this data directory is known in the warehouse.
 ///
 /// # Errors
 /// If the data directory cannot be used, or a sink refuses its configuration.
@@ -74,8 +74,8 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     if is_small(&listener.budget) {
         store = store.merging_index_up_to(listener.budget.bytes_max() / INDEX_FRACTION);
     }
-    // Unless `warehouse.replace_after` is set, a new warehouse gets a mark that lets the compactor delete the small
-    // objects that it has merged.
+    // Unless `warehouse.replace_after` is set, a new warehouse gets a mark that allows small objects to be deleted once
+    // they have been merged into large ones.
     Ok(with_others(if config.warehouse.follows_default { store.marking_new_warehouse() } else { store }, others))
 }
 

@@ -9,13 +9,13 @@ use metlog_store::secret::redact;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// The longest interval between reads of a local warehouse's status. Such reads are cheap, and another command may have
-/// recorded a loss since the last compaction pass.
+/// The longest interval between reads of a local warehouse's status. Such reads are cheap, and the status can change
+/// between passes, when another command records that stored data is lost.
 const LOCAL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// Starts a task that reads the status at every `interval`, and after each compaction pass of this process. `passes`
-/// delivers one item per pass, with the error of a failed pass. `on_read` is called after each successful read. The
-/// task also logs failed passes and lost objects, and redacts any credential in the stored status.
+/// delivers one item per pass: the error if the pass failed, and otherwise `None`. `on_read` is called after each
+/// successful read. The task also logs failed passes and lost objects, and redacts any credential in the stored status.
 ///
 /// Returns receivers for the status and for the progress of merging. Needs a Tokio runtime.
 pub fn follow(

@@ -1,4 +1,7 @@
-//! Manages the directory given as `--data`, which keeps rows from one run to the next.
+//! Manages the directory given as `--data`, which keeps the rows read from log files from one run to the next.
+//!
+//! The rows are written by a *listener*, the component that receives and stores messages. It puts them into the
+//! subdirectory `journal` first, and then into `warehouse` as Parquet files.
 //!
 //! The directory is normally a private *cache*. A record, `sources.json`, says which files and options the rows came
 //! from. The rows are reused if a fresh run would produce the same rows, and are replaced otherwise:
@@ -9,8 +12,9 @@
 //! | a file was rewritten | deleted, and all files are read again |
 //! | the options or the release changed | deleted, and all files are read again |
 //!
-//! **Invariant.** Only rows that the record accounts for are deleted. A directory with other rows, such as one without
-//! a record, is an *archive*. The log files behind an archive may be gone, so rows are only ever added to it.
+//! **Invariant.** Only rows that the record accounts for are deleted. A directory that holds any other rows is an
+//! *archive*; an example is a server's data directory, which has no record. The log files behind an archive may be
+//! gone, so rows are only ever added to it.
 use super::recipe::Recipe;
 use super::sources::Sources;
 use crate::failure::Failure;
@@ -42,12 +46,14 @@ const STICKY: u32 = 0o1000;
 /// The content of `sources.json`: the release, options and files from which the stored rows were read.
 #[derive(Default, Serialize, Deserialize)]
 struct Record {
+    /// The package version and `READING_REVISION` of the last run.
     #[serde(default)]
     release: String,
     /// The [`Recipe::fingerprint`] of the options.
     settings: String,
     #[serde(default)]
     is_archive: bool,
+    /// The log files that were read, and how far.
     files: Inventory,
     coverage: Coverage,
     /// The content of `receipts.json`, in which a listener notes what it has stored, at the end of the last run. A
@@ -55,7 +61,7 @@ struct Record {
     receipts: Option<String>,
 }
 
-/// How the stored rows relate to the lines of [`Record::files`].
+/// How the stored rows relate to the log lines that [`Record::files`] lists.
 #[derive(Default, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Coverage {
@@ -106,7 +112,8 @@ impl Kept {
         };
         let lock = File::open(&path)?;
         require_unused(&lock)?;
-        // A server locks the file `lock` instead of the directory.
+        // Also check that no metlog server uses the directory. A server locks the file `lock`, not the directory
+        // itself.
         File::open(path.join("lock")).map_or(Ok(()), |file| require_unused(&file))?;
         // An archive may lie among other files, whose permissions must not change. Restrict only the row directories.
         let private = if record.is_archive { ROW_DIRECTORIES.as_slice() } else { &["."] };
@@ -155,7 +162,7 @@ impl Kept {
         self.save(Coverage::Part)
     }
 
-    /// Records that the files are now followed, so that lines will be stored which the record does not cover.
+    /// Records that `--follow` has begun. From now on, appended lines are stored without being added to the record.
     ///
     /// # Errors
     /// If the record cannot be written.
@@ -177,7 +184,8 @@ impl Kept {
     fn save(&mut self, coverage: Coverage) -> io::Result<()> {
         self.record.coverage = coverage;
         let record = serde_json::to_vec(&self.record)?;
-        // Not every file system can lock a directory, so each process has its own temporary file.
+        // On a file system that cannot lock a directory, two runs may get here at once. So each process has its own
+        // temporary file.
         let temporary = self.path.join(format!(".{RECORD}.{}", std::process::id()));
         atomic_file::replace_with(&self.path.join(RECORD), &temporary, Readers::Owner, |file| file.write_all(&record))
     }
@@ -236,7 +244,7 @@ fn receipts(directory: &Path) -> String {
 }
 
 /// Locks `file`, and fails only if another process holds the lock. Other errors are ignored because some file systems
-/// cannot lock a directory. There, the listener's own lock still guards the reading.
+/// cannot lock a directory. There, the listener's lock on the file `lock` still keeps two runs from writing at once.
 fn require_unused(file: &File) -> io::Result<()> {
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => Err(io::Error::other("it is in use by another metlog")),

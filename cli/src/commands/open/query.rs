@@ -1,5 +1,8 @@
-//! `metlog query --from-files`: runs SQL on log files. Normally each query scans the files directly. With `--data`, or
-//! if a scan cannot answer the queries, a listener inside this process first stores the rows in a warehouse.
+//! `metlog query --from-files`: runs SQL on log files.
+//!
+//! Normally each query scans the files directly. With `--data`, or if a scan cannot answer the queries, the lines are
+//! first stored as Parquet files in a private *warehouse*. A *listener* inside this process does that: the component
+//! that normally receives and stores messages from the network.
 use super::kept::Kept;
 use super::recipe::Recipe;
 use super::report;
@@ -46,9 +49,9 @@ pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
     let mut recipe = Recipe::new(&options.files.template, options.server.config.as_deref())?;
     let sources = Sources::find(&files, &scratch, data, false)?;
     recipe.set_files(&sources);
-    // Scan directly only if the queries are known to read just messages. Log lines may hold counters, and only a
-    // listener can turn these into rows of `metrics`. The interactive prompt's queries are not known in advance, so it
-    // gets a listener too. Storing and indexing the rows also pays off over several queries.
+    // Scan directly only if the queries are known to read just the table `messages`. Log lines may hold counters, and
+    // only a listener can turn these into rows of `metrics`. The interactive prompt's queries are not known in advance,
+    // so it gets a listener too. Storing and indexing the rows also pays off over several queries.
     if reads_only_messages && data.is_none() && !recipe.needs_listener(&sources) {
         return scan(&options, &sources, &recipe, &scratch);
     }
@@ -87,7 +90,7 @@ fn store(config: Config, sources: &Sources) -> Result<Read, Failure> {
 /// Runs the queries directly on the files. Prints the results, and then the report about each file.
 fn scan(options: &QueryOptions, sources: &Sources, recipe: &Recipe, scratch: &Scratch) -> Result<(), Failure> {
     let table = recipe.table()?;
-    // Skip the queries if no file gave any row and some could not be read. Only the failures are reported then.
+    // If there are no rows at all, and some files could not be read, skip the queries and report only the failures.
     let has_rows = table.scan(&[], None).flatten().any(|rows| rows.num_rows() > 0);
     let mut answered = Ok(());
     if has_rows || table.findings().failures.is_empty() {
@@ -100,9 +103,9 @@ fn scan(options: &QueryOptions, sources: &Sources, recipe: &Recipe, scratch: &Sc
         bar.finish_and_clear();
     }
     if (sources.are_small() || recipe.drops_messages()) && !table.findings().is_complete {
-        // The query stopped early or skipped lines. Small files are quick to scan again, which completes the counts.
-        // Scan again too if a privacy rule can drop messages: a dropped message changes the exit status, which must not
-        // depend on how far the query has read.
+        // The query stopped early or skipped lines, so the counts of lines for the report are incomplete. A full scan
+        // completes them, which is quick for small files. It is also needed if a privacy rule can drop messages: a
+        // dropped message changes the exit status, which must not depend on how far the query has read.
         table.scan(&[], None).for_each(drop);
     }
     let findings = table.findings();

@@ -15,9 +15,11 @@ use std::sync::Arc;
 
 /// The settings and privacy rules with which the files are turned into rows.
 pub struct Recipe {
-    /// The listener's options for reading the files. The first entries of `intake.files` come from the configuration,
-    /// overridden by the command's options, and only supply settings. The last entry lists the files to read, and has
-    /// the settings for files that no configured entry matches.
+    /// The options for reading the files, in the form that a *listener* (the component that stores messages) takes.
+    ///
+    /// All entries of `intake.files` but the last are the configuration's `[[listener.files]]`, overridden by the
+    /// command's options. Their paths are not read, but only say to which files their settings apply. The last entry
+    /// lists the files to read, and has the settings for files that no other entry matches.
     pub intake: Options,
     pub privacy: Vec<Rule>,
     /// Finds the configured entry of `intake.files` that matches a file.
@@ -46,7 +48,10 @@ impl Recipe {
         Ok(Recipe { intake, privacy: config.listener.privacy, naming, hostname })
     }
 
-    /// Sets the files to read, and warns about those that a logger's privacy rules may miss.
+    /// Sets the files to read.
+    ///
+    /// A privacy rule can be limited to one logger. So this warns about files whose lines may get another logger than
+    /// intended, and would then escape the rule.
     pub fn set_files(&mut self, sources: &Sources) {
         self.intake.files[self.intake.files_for_settings].paths.clone_from(&sources.files);
         let rules = Rules::new(self.privacy.clone());
@@ -85,7 +90,8 @@ impl Recipe {
         self.privacy.iter().any(|rule| matches!(rule.target, Target::Message))
     }
 
-    /// Whether constant fields are configured for any of the files. Only a listener can add such fields, not a scan.
+    /// Whether the configuration adds constant fields to the messages of any of the files. Only a listener can add such
+    /// fields, not a scan.
     pub fn needs_listener(&self, sources: &Sources) -> bool {
         let fields = |file: &Path| self.intake.file_fields.get(self.naming.identify(file).input?);
         sources.files.iter().any(|file| fields(file).is_some_and(|it| !it.is_empty()))

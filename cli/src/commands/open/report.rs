@@ -9,7 +9,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt::Display;
 use std::path::Path;
 
-/// With more files than this, the report lists only files with remarks, up to this many, followed by a total.
+/// The most files that the report lists. If there are more, it lists only those with remarks about their lines, and
+/// adds a total.
 const LISTED_MAX: usize = 50;
 
 /// Writes a report on each file to stderr, in the order of the command line. Each of the `failures` begins with the
@@ -20,8 +21,8 @@ pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
     let has_failed = |it: &Summary| failures.iter().any(|why| why.starts_with(&format!("{}: ", it.path.display())));
     let lists_all = sources.files.len() <= LISTED_MAX;
     let mut listed = 0;
-    // A summary's `plan` is the lines that tell the user how the file was interpreted. An unchanged plan is not
-    // repeated.
+    // A summary's `plan` is a text that tells the user how the file was interpreted. It is not printed again if it
+    // equals that of the previous file.
     let mut last_plan: &[String] = &[];
     for file in &sources.files {
         let name = sources.name_of(file).display();
@@ -42,8 +43,8 @@ pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
             _ => logs::say(&format!("{name}: skipped: all its lines are in another of the files")),
         }
     }
-    // Also report files that are not among the sources. If `app.log` was rotated to `app.log.1` since the last run, its
-    // remaining lines were read under the new name.
+    // Also report files that were read although the command line does not name them. For example, if `app.log` was
+    // rotated to `app.log.1` since the last run, its remaining lines were read under the new name.
     for summary in summaries.iter().filter(|it| it.lines > 0 && by_path.contains_key(&resolved(&it.path))) {
         say(&summary.path.display(), summary);
     }

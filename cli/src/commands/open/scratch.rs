@@ -19,6 +19,7 @@ pub struct Scratch {
     directory: TempDir,
     /// The user ID of this process.
     pub user: u32,
+    /// The signals that were passed to [`Scratch::leave_to_caller`].
     left_to_caller: Arc<Mutex<Vec<SignalKind>>>,
 }
 
@@ -60,7 +61,7 @@ impl Scratch {
         self.directory.path()
     }
 
-    /// The listener's data directory when `--data` is not given.
+    /// The directory for the stored rows when `--data` is not given.
     pub fn data(&self) -> PathBuf {
         self.path().join("data")
     }

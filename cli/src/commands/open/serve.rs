@@ -36,7 +36,7 @@ use tokio::signal::unix::SignalKind;
 use tokio::sync::SetOnce;
 
 const RANGE: &str = "select min(timestamp)::bigint as first, max(timestamp)::bigint as last from messages";
-/// How often the store is checked for failures after all files have been read.
+/// After all files have been read, how often to check that rows can still be stored.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The row of [`RANGE`].
@@ -91,6 +91,7 @@ struct Opened<'o> {
     sources: Sources,
     session: Session,
     rows: Arc<Rows>,
+    /// The directory given as `--data`, if any.
     kept: Option<Kept>,
 }
 
@@ -123,7 +124,7 @@ impl Opened<'_> {
         }
     }
 
-    /// Finishes reading if necessary, and then watches the store. Returns only on failure.
+    /// Finishes reading if necessary, and then keeps checking that rows can be stored. Returns only on failure.
     async fn go_on(&mut self) -> Result<(), Failure> {
         if !self.rows.read.initialized() {
             logs::say("until all lines are read, pages are partial and the API waits");
@@ -155,8 +156,8 @@ impl Opened<'_> {
         Ok(self.link(times))
     }
 
-    /// Returns the URL of the messages page for these times, rounded outwards to whole seconds. The end is left open
-    /// when following, or if it is not a valid date.
+    /// Returns the URL of the messages page for these times, rounded outwards to whole seconds. The range has no end
+    /// with `--follow`, or if the last time is not a valid date.
     fn link(&self, times: Option<RangeInclusive<i64>>) -> String {
         let page = format!("http://{}/messages", self.address);
         let Some(times) = times else { return page };
@@ -168,15 +169,16 @@ impl Opened<'_> {
         }
     }
 
-    /// Stops the listener. With `--data`, first stores all rows if the reading has finished. If it was interrupted, a
-    /// later run on the same files resumes it.
+    /// Stops the listener. With `--data`, first stores all rows if the reading has finished. An unfinished reading is
+    /// resumed by a later run on the same files.
     async fn close(self) -> Result<(), Failure> {
         let Some((mut kept, (messages, files))) = self.kept.zip(self.rows.read.get()) else {
             self.session.discard().await;
             return Ok(());
         };
         self.session.store().await?;
-        // If lines were received after the first reading, as with `--follow`, the saved file positions are outdated.
+        // If lines were received after the first reading, as with `--follow`, the positions in `files` are outdated,
+        // and must not be recorded.
         let has_read_on = self.session.listener.ledger().received > *messages;
         kept.finish((!has_read_on).then_some(files.as_slice()))
     }

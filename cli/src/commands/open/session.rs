@@ -25,24 +25,25 @@ use tokio::runtime::Runtime;
 
 /// A placeholder HTTP address, for a command that serves nothing.
 pub const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-/// How often the reading is checked.
+/// How often the listener is asked how far it has read.
 const POLL: Duration = Duration::from_millis(20);
 /// The journal may take the free disk space divided by this number, which leaves room for the stored rows.
 const JOURNAL_FRACTION: u64 = 8;
 /// The smallest journal budget, which still has room for the longest line.
 const JOURNAL_MIB_MIN: u64 = 8;
-/// The largest journal budget. Queries must decode whatever waits in the journal, so the reading must not get far ahead
-/// of the store.
+/// The largest journal budget. Queries must decode whatever waits in the journal, so reading must not get far ahead of
+/// storing.
 const JOURNAL_MIB_MAX: u64 = 128;
 /// The number of segments (journal files) that the journal's budget is divided into. Small segments bound memory use,
 /// and let one segment be encoded on another core while the next is read.
 const SEGMENTS: u64 = 8;
 /// Temporary data uses fast compression, because time matters more than space.
 const TEMPORARY_SETTINGS: &str = "sink.parquet.compression = 'lz4'\n";
-/// A store that takes no rows for this long is considered to have failed.
+/// If rows are waiting and none is stored for this long, storing is considered to have failed.
 const STALL_MAX: Duration = Duration::from_secs(120);
 
-/// Builds the configuration for reading the recipe's files into `data`, or into `scratch` if `data` is `None`.
+/// Builds the listener's configuration. `recipe` says which files to read, and how. The rows go into `data`, or into
+/// the temporary directory `scratch` if `data` is `None`.
 ///
 /// # Errors
 /// If `http` is not a loopback address, since the server has no authentication.

@@ -19,7 +19,7 @@ const SMALL_BYTES: u64 = 4 << 20;
 /// The files that the command line's arguments stand for.
 #[derive(Debug, Default)]
 pub struct Sources {
-    /// The files that exist now. A pipe is represented by a copy of its content in the scratch directory.
+    /// The files that exist now. A pipe is represented by a copy of its content in a temporary directory.
     pub files: Vec<PathBuf>,
     /// The patterns that match files which may appear later.
     pub patterns: Vec<PathBuf>,
@@ -93,7 +93,8 @@ impl Sources {
         Ok(())
     }
 
-    /// Copies a pipe into `scratch`. The copy is named after the pipe, since that name becomes the logger of the lines.
+    /// Copies a pipe into `scratch`. The copy is named after the pipe, since a file's name becomes the `logger` column
+    /// of its lines.
     fn copy(&mut self, pipe: &Path, scratch: &Scratch) -> io::Result<()> {
         let name = if is_stdin(pipe) { Path::new("stdin") } else { pipe };
         let directory = scratch.path().join(self.files.len().to_string());
@@ -103,7 +104,7 @@ impl Sources {
         if self.follows {
             drain_in_background(pipe.to_owned(), file)?;
         } else {
-            // Otherwise `tail -f app.log | metlog open -` would seem to hang.
+            // Say what is going on, since `tail -f app.log | metlog open -` would otherwise seem to hang.
             if io::stderr().is_terminal() {
                 logs::say(&format!("{}: waiting for its end", name.display()));
             }

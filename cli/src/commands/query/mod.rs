@@ -1,5 +1,5 @@
-//! `metlog query`: runs SQL or PromQL on the running server, or on a warehouse without a server. Results are printed as
-//! they arrive.
+//! `metlog query`: runs SQL or PromQL on the running server, or directly on a *warehouse*, the directory or bucket of
+//! stored rows. Results are printed as they arrive.
 mod prompt;
 mod promql;
 mod statements;
@@ -56,8 +56,10 @@ pub fn run(options: &QueryOptions) -> Result<(), Failure> {
     run_with(options, &runtime()?, &Source::from_options(options)?, &|| printer(options))
 }
 
-/// Like [`run`], but queries an empty warehouse in `empty_directory`, whose table `messages` is read from the given
-/// source. `reading` is the progress bar of the input, which is removed before the first row is printed.
+/// Like [`run`], but the table `messages` is read from `messages`.
+///
+/// The engine needs a warehouse anyway, so `empty_directory` serves as an empty one. `reading` is the progress bar of
+/// the input, which is removed before the first row is printed.
 ///
 /// # Errors
 /// If a query fails.
@@ -132,8 +134,9 @@ pub fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<bool,
     let engine = without_rows(empty_directory, options)?;
     let mut reads_metrics = false;
     for query in statements(&text) {
-        // Explain the query instead of running it, since even a valid query could fail for lack of rows. If that fails,
-        // start the query without the `explain` prefix, to get the error's true position.
+        // Only plan the query, with `explain`: running it on an empty warehouse could fail although it is valid. If
+        // planning fails, the prefix has shifted the error's position. So start the query without it, to get the true
+        // position.
         let explained = format!("explain format indent {}", query.text);
         match runtime.block_on(async { engine.query(&explained).await?.collect().await }) {
             Ok(plans) => reads_metrics |= plans.iter().any(scans_metrics),
@@ -147,7 +150,7 @@ pub fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<bool,
     Ok(!reads_metrics)
 }
 
-/// Whether the output of `explain` scans the table `metrics`, or the table of its series.
+/// Whether the output of `explain` scans the table `metrics`, or the table that lists the metrics' series.
 fn scans_metrics(plans: &RecordBatch) -> bool {
     let texts = plans.columns().iter().filter_map(|column| column.as_string_opt::<i32>()).flatten().flatten();
     let mut tables = texts.flat_map(|text| text.split("TableScan: ").skip(1)).filter_map(|it| it.split(' ').next());
@@ -353,7 +356,8 @@ fn warehouse(url: &str, options: &QueryOptions, time_max: Option<Duration>) -> R
     let mut limits = engine_config(&config);
     limits.time_max = time_max.unwrap_or(limits.time_max);
     let spill = spill(&config);
-    // Use the configured store options only if the URL has the same scheme, since S3's options do not fit Azure.
+    // Use the configured store options only if `url` has the same scheme as the configured warehouse, since S3's
+    // options do not fit Azure.
     let parquet = config.sinks.parquet;
     let scheme = |url: &str| url.split(':').next().map(str::to_owned);
     let meant = if scheme(url) == parquet.url.as_deref().and_then(scheme) { parquet.options } else { Vec::new() };

@@ -1,10 +1,11 @@
-//! Sends a window of messages until the server confirms that they are in its journal, on disk.
+//! Sends a window of messages until the server confirms that it has *synced* them to its disk.
 //!
 //! A *window* is a series of batches with consecutive sequence numbers. A *batch* is the messages of one datagram, or
 //! one long message that is split into fragments.
 //!
-//! Delivery works in *rounds*. Each round sends as many unconfirmed batches as a receive buffer holds, and then asks
-//! the server over HTTP which sequence numbers are synced. The next round repeats the batches that are still missing.
+//! Delivery works in *rounds*. Each round sends as many unconfirmed batches as the server's socket buffer holds, and
+//! then asks the server over HTTP which sequence numbers are synced. The next round repeats the batches that are still
+//! missing.
 use super::{now, paced};
 use crate::arguments::ReplayOptions;
 use crate::client::arrival::Arrival;
@@ -20,8 +21,8 @@ use std::time::{Duration, Instant};
 const ROUND_BYTES: usize = 96 << 10;
 /// Datagrams in flight are considered lost once the server's response has not changed for this long.
 const QUIET: Duration = Duration::from_millis(50);
-/// Each round starts this many places further into the list of missing batches. A network that loses, say, every fifth
-/// datagram would otherwise hit the same batches again.
+/// Each round starts this many places further into the list of missing batches. If the order stayed the same, a network
+/// that loses, say, every fifth datagram could lose the same batches in every round.
 const TURN: usize = 7;
 /// The delay between failed attempts, which grows from the first value to the second.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(5));
@@ -78,7 +79,8 @@ impl<'o> Delivery<'o> {
     }
 
     /// Sends as many of `batches` as a receive buffer holds, and returns the indexes of the batches sent. A batch is
-    /// encoded anew for each attempt, because a listener rejects old signatures.
+    /// encoded anew for each attempt, because a signed datagram carries its send time, and the server rejects one that
+    /// is too old.
     fn send_round(&mut self, window: &Window, batches: &[usize], round: usize) -> Result<Vec<usize>, Failure> {
         let mut sent = Vec::new();
         let mut bytes = 0;

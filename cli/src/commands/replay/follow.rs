@@ -19,14 +19,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Instant;
 
-/// The files that stay open may use the descriptor limit divided by this number.
+/// The most log files that are kept open is the process's limit of file descriptors divided by this number.
 const DESCRIPTOR_FRACTION: usize = 2;
 
 /// The outcome of shipping, once the server has confirmed everything.
 pub struct Shipped {
     /// The reader of the files, which holds the counts and problems for each file.
     pub follower: Follower,
-    /// The number of counters and timers, which have no sequence number and so were not confirmed.
+    /// The number of lines that were counters or timers. They are sent without a sequence number, so the server cannot
+    /// confirm them.
     pub unnumbered: u64,
 }
 
@@ -115,7 +116,7 @@ fn failure(error: Error) -> Failure {
     }
 }
 
-/// Reports each problem once when it appears, and throttles repeated remarks.
+/// Reports each problem with a file once, when it appears. Remarks about lines recur, and are throttled.
 #[derive(Default)]
 struct Reporter {
     problems: BTreeSet<String>,

@@ -185,8 +185,8 @@ fn compare(arrival: Option<&Arrival>, before: Option<&Before>, replay: &Replay<'
     };
     let compared = arrival.compare(before, &sent);
     if compared.is_err() && sent.datagrams > 0 {
-        // Send the heartbeat, which tells the final number of datagrams, again in case it was lost too. The server can
-        // only count datagrams as lost if it knows how many were sent.
+        // The server can only count datagrams as lost if it knows how many were sent. `Replay::end` has sent that
+        // number in a *heartbeat* datagram, which may have been lost too. So send it again.
         let _ = replay.transport.send(&replay.packer.heartbeat(replay.sequence, now()));
     }
     logs::say(&compared?);
@@ -261,8 +261,9 @@ struct Replay<'o> {
 impl Replay<'_> {
     fn message(&mut self, parsed: Parsed<'_>) -> Result<(), Failure> {
         self.totals.messages += 1;
-        // Metlog JSON and statsd lines are sent unchanged, without a sequence number. Plain lines are packed into
-        // numbered datagrams, and so is JSON that is too long for one datagram and must be split into fragments.
+        // Lines of Metlog JSON, including counters and timers (`Statistic`), are sent unchanged, without a sequence
+        // number. Plain lines are packed into numbered datagrams, and so is JSON that is too long for one datagram and
+        // must be split into fragments.
         let record = match parsed {
             Parsed::Text(record) => record,
             Parsed::Json(record, text) if text.len() > DATAGRAM_BYTES_MAX => record,
@@ -290,7 +291,8 @@ impl Replay<'_> {
         self.transport.send(datagram).map_err(|error| self.refused(&error))
     }
 
-    /// Announces the datagram count, then waits: a refusal of the last datagram arrives only after it is sent.
+    /// Sends the remaining messages, and tells the server how many datagrams were sent. Then waits briefly, because the
+    /// error for a port where nothing listens arrives only after the send has returned.
     fn end(&mut self) -> Result<(), Failure> {
         self.flush()?;
         if self.sequence > 0 {

@@ -12,7 +12,8 @@ pub struct Totals {
     pub messages: u64,
     /// The number of datagrams, with or without a sequence number.
     pub datagrams: u64,
-    /// How many of the messages were sent as Metlog JSON, which has no sequence number.
+    /// How many of the messages were sent unchanged as Metlog JSON, which has no sequence number. With `--state`, only
+    /// counters and timers are sent that way.
     pub unnumbered: u64,
 }
 
@@ -26,8 +27,8 @@ pub fn summary(options: &ReplayOptions, totals: &Totals, counts: &Counts, second
     format!("{all} ({} Metlog JSON, {texts} {how}) in {datagrams}, {seconds:.1} s", counts.json)
 }
 
-/// Returns a remark for each reason why lines were changed or not verified. `statistics` is the number of counters and
-/// timers that were sent.
+/// Returns a remark for each reason why lines were changed, or their delivery was not verified. `statistics` is the
+/// number of counters and timers that were sent.
 pub fn remarks(parser: &Parser, statistics: u64) -> Vec<Remark> {
     parser.remarks().into_iter().chain(unverified(statistics)).collect()
 }

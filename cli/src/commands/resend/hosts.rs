@@ -4,9 +4,9 @@
 //! window's rows have merely not been stored yet, those zeros would overwrite real counts in carbon, Graphite's storage
 //! server.
 //!
-//! The table identifies a *listener*, the process that received a row, only by host name. Listeners *announce*
-//! themselves in the warehouse, and together form the *fleet*. The announcements link a host name to the listener's
-//! state and Graphite settings.
+//! The table identifies a *listener*, the process that received a row, only by host name. Each listener also writes an
+//! *announcement* into the warehouse, where the table is stored. That links its host name to its state and its Graphite
+//! settings. The announced listeners are the *fleet*.
 //!
 //! The choice of hosts matters if several send to the same Graphite *paths* (series names) through an *aggregator*,
 //! which adds up their points. A resend replaces those sums, so it must include every host that had a share in them.
@@ -25,7 +25,7 @@ use std::ops::Range;
 
 /// How long after its end a window is certain to appear among a running listener's rows, in µs.
 const CLOSING_TIME: i64 = 2 * SECOND;
-/// How long a finished journal segment is assumed to need to reach a healthy store, in µs.
+/// How long a listener is assumed to need for writing a batch of rows to a healthy warehouse, in µs.
 const STORING_TIME: i64 = 5 * SECOND;
 /// The most host names that one error message lists.
 const NAMES_MAX: usize = 10;
@@ -46,7 +46,8 @@ impl Listeners {
         let wait = config.listener.statsd_windows.flush_interval + config.sinks.parquet.roll_after;
         let mut listeners = Listeners { known: None, now, usual_wait: wait.as_micros() as i64 + STORING_TIME };
         if let Some(fleet) = fleet {
-            // Wait for the first listing explicitly, since a command can afford to wait longer than a query does.
+            // List the announcements first. `listeners` would wait for that listing only as long as a query can afford
+            // to, and this command can wait longer.
             fleet.refresh().await;
             match fleet.listeners().await.map_err(Failure::failed)? {
                 (_, Some(error)) => return Err(Failure::failed(error)),
@@ -71,9 +72,9 @@ impl Listeners {
 
     /// Returns the time up to which the table has all windows of a listener.
     ///
-    /// A running listener's unstored rows can be queried, so its windows are complete almost up to now. Any other
-    /// listener is complete up to its last report if it then had no unstored (`held`) rows. Otherwise the time is
-    /// estimated from how far behind the listener was.
+    /// Queries can read the unstored rows of a listener that is `Up`, so its windows are complete almost up to now. For
+    /// any other listener, its last status report decides. If it then had no unstored (`held`) rows, its windows are
+    /// complete up to that report. Otherwise the time is estimated from how far behind the listener was with storing.
     fn complete_until(&self, row: &ListenerRow) -> i64 {
         match row.state {
             State::Up => self.now - CLOSING_TIME,
@@ -84,8 +85,9 @@ impl Listeners {
 
     /// Whether a listener may hold unstored rows of the range that queries cannot see.
     fn may_withhold(&self, row: &ListenerRow, range: &Range<i64>) -> bool {
-        // A listener that is up shows its unstored rows to queries, and one that has stopped has none. An *isolated*
-        // one runs, but cannot be queried. One that is down or gone may have received more after its last report.
+        // A listener that is `Up` shows its unstored rows to queries, and a `Stopped` one has none. An `Isolated` one
+        // runs, but cannot be queried. `Down` and `Gone` ones have fallen silent, and may have received more rows after
+        // their last report.
         let is_hidden = match row.state {
             State::Up | State::Stopped => false,
             State::Isolated => row.report.ledger.held > 0,
@@ -94,7 +96,7 @@ impl Listeners {
         is_hidden && self.complete_until(row) < range.end
     }
 
-    /// True if each listener of this host announces that it does not send to carbon under `prefix`.
+    /// True if this host has announced listeners, and none of them sends to carbon under `prefix`.
     fn sends_elsewhere(&self, hostname: &str, prefix: &str) -> bool {
         let profiles = Vec::from_iter(self.of_host(hostname).filter_map(|listener| listener.profile.as_ref()));
         let mut targets = profiles.iter().filter_map(|profile| profile.carbon.as_ref());
@@ -151,7 +153,8 @@ pub struct Hosts {
     /// The listeners that may hold rows of the range which the table lacks, each with the time from which rows may be
     /// missing.
     withholding: Vec<(String, i64)>,
-    /// The hosts that were not chosen, although they have rows in or near the range and may send to the same carbon.
+    /// The hosts that were not chosen, although they have rows in or near the range and may send to the same carbon as
+    /// a chosen host.
     omitted: Vec<String>,
     /// The hosts that have the same paths and were not chosen, but announce another carbon than the chosen hosts.
     of_other_carbons: Vec<String>,
@@ -209,13 +212,16 @@ impl Hosts {
             hosts.complete_until.insert(hostname.clone(), until);
         }
 
-        // A listener whose host name is unknown may belong to any selected host that no announcement names.
+        // An announcement may lack the host name. Its listener could then be on any selected host that has no
+        // announcement of its own.
         let has_unannounced = selected.iter().any(|hostname| listeners.of_host(hostname).next().is_none());
         let is_past_range = |hostname: &str| last_window(hostname) >= Some(options.to);
         for listener in listeners.iter().filter(|listener| listeners.may_withhold(&listener.row, range)) {
-            // Missing rows matter only if the listener's host is among those that are sent, or may be. They do not
-            // matter if the listener is isolated (running, but not reachable for queries) and has already stored a
-            // window past the range.
+            // Whether this listener's missing rows matter. The cases, in order:
+            // - An `Isolated` listener that has stored a window past the range has stored the whole range too.
+            // - Without `--listener`, every host matters unless it sends to other paths.
+            // - With `--listener`, the selected hosts matter.
+            // - A listener whose host name is unknown matters if it could be on a selected host.
             let is_wanted = match hostname_of(listener) {
                 Some(hostname) if listener.row.state == State::Isolated && is_past_range(hostname) => false,
                 hostname if options.listeners.is_empty() => !hostname.is_some_and(sends_elsewhere),
@@ -246,8 +252,8 @@ impl Hosts {
     }
 
     /// Fails if a host that was not chosen also feeds the aggregator, since the resent sums would lack that host's
-    /// share. Hosts that send to another address cause only a warning, since that address may lead to another
-    /// aggregator or to a proxy of the same one.
+    /// share. Hosts that send to another address cause only a warning, since nothing tells whether that address is
+    /// another aggregator or a proxy of the same one.
     pub fn require_whole_sums(&self) -> Result<(), Failure> {
         if !self.omitted.is_empty() {
             return Err(Failure::usage(format!(
@@ -265,8 +271,9 @@ impl Hosts {
         Ok(())
     }
 
-    /// Tells the user which hosts' series are combined. Warns if only one host feeds an aggregator, since the
-    /// aggregator's other hosts might write to other warehouses, and their share would be lost.
+    /// Tells the user which hosts' series are combined. Warns if the warehouse knows only one host that feeds the
+    /// aggregator. An aggregator normally has several, so the others may write to other warehouses, and the resend
+    /// would erase their share.
     pub fn say_combined(&self, is_for_aggregator: bool) {
         let names = list(self.complete_until.keys());
         match self.complete_until.len() {

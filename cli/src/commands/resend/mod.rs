@@ -1,7 +1,8 @@
 //! `metlog resend`: sends a time range of the table `metrics` to carbon, Graphite's storage server, again.
 //!
-//! `hosts` decides whose rows are sent, `rows` reads those rows in time order, and `windows` rebuilds the listeners'
-//! statsd *windows*, each of which has the values of one flush interval. The Graphite sink then turns the windows into
+//! A *listener*, the process that receives metrics, sends them to carbon in *windows*, each of which has the values of
+//! one statsd flush interval. It also stores them as rows. Here, `hosts` decides whose rows are sent, `rows` reads
+//! those rows in time order, and `windows` rebuilds the windows. The listener's own Graphite code then turns these into
 //! the same points as it sent originally.
 //!
 //! Carbon has two programs. A *carbon-cache* stores points, and a new point replaces the old one for its time. An
@@ -29,11 +30,13 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use windows::Windows;
 
-/// A carbon-aggregator, which adds up the points of several hosts, can still write a window's sum this many flush
-/// intervals after the window.
+/// An aggregator can still write a window's sum this many flush intervals after the window.
 const AGGREGATOR_INTERVALS: i64 = 7;
-/// How far around the range to look for counts with their own timestamp (`|T` in statsd). A listener may have sent such
-/// a count to carbon in the window in which it arrived, and not at its own time.
+/// How far around the range to look for counters that were sent both with and without a timestamp (`|T` in statsd).
+///
+/// For such a counter, the listener added each timestamped count to the window in which it arrived. A resend puts the
+/// count at its own time instead. If only one of those two times is in the range, the count ends up missing or doubled,
+/// so the command warns.
 const TIMESTAMP_SKEW_MAX: i64 = 24 * HOUR;
 
 /// Sends the range, and prints what was sent.
@@ -81,8 +84,8 @@ fn require_finest_retention(resend: &Resend, start: i64) -> Result<(), Failure> 
     )))
 }
 
-/// Waits until the aggregator has written its last sums of the windows up to `last`, because a later sum would replace
-/// the restored total. Times are in µs.
+/// Waits until the aggregator can write no more sums for the windows up to `last`. A sum that it wrote after the resend
+/// would replace the restored total. Times are in µs.
 async fn wait_for_aggregator(last: i64, interval: i64) {
     let now = chrono::Utc::now().timestamp_micros();
     let Ok(wait) = u64::try_from(last.min(now) + AGGREGATOR_INTERVALS * interval - now) else { return };
@@ -114,13 +117,13 @@ async fn resend(
 ) -> Result<(), Failure> {
     let settings = &config.listener.statsd_windows;
     let idle_after = settings.idle_after.as_micros() as i64;
-    // Widen the range to whole intervals. If only some of an interval's timestamped values were sent, their partial sum
-    // would replace the total in carbon.
+    // Widen the range to whole intervals. Carbon has one total for all timestamped values of an interval. If only some
+    // of them were sent, their partial sum would replace that total.
     let interval = (settings.flush_interval.as_micros() as i64).max(SECOND);
     let start_of_interval = |time: i64| time - time.rem_euclid(interval);
     let range = start_of_interval(options.from)..start_of_interval(options.to) + interval;
-    // An idle series keeps getting zeros, or its last value, for `idle_after`. So read that much earlier too, to know
-    // which series are in that state when the range begins.
+    // After a series' last value, carbon keeps getting zeros (or a gauge's last value) for `idle_after`. So start
+    // reading that much earlier, to know which series still get such points when the range begins.
     let read = range.start - idle_after..range.end;
 
     let resend = config.sinks.graphite.sink(&config.listener).with_running_totals(!is_to_aggregator).resend();
@@ -135,12 +138,13 @@ async fn resend(
     let spans = table.spans(&(read.start..read.end + idle_after)).await?;
     let hosts = Hosts::select(options, config, &listeners, spans, &range)?;
     let is_combined = !config.sinks.naming.names_hosts();
-    // If hosts share their paths, the carbon-cache behind an aggregator has the sums of all hosts, and so a resend must
-    // include them all.
+    // If the hosts use the same series names, the carbon-cache behind an aggregator has the sums of all hosts, and so a
+    // resend must include them all.
     if is_to_aggregator || (is_combined && config.sinks.graphite.is_aggregator()) {
         hosts.require_whole_sums()?;
     }
-    // A sum without the rows of an unreachable listener would replace one that may include them.
+    // The sums in carbon may include the values of a listener whose rows cannot be read now. The resent sums would lack
+    // them.
     if config.sinks.graphite.is_aggregator() && !options.force {
         hosts.require_complete(", or pass --force to send the sums without them")?;
     }
@@ -173,7 +177,7 @@ async fn resend(
     if points > 0 && !is_confirmed {
         logs::say("warning: the receiver never closes a connection, so it has not confirmed the points");
     }
-    // The points are sent already, so a failure of this check only causes the warning.
+    // The points are sent already, so the command does not fail if this query does. It prints the warning to be safe.
     let around = range.start - TIMESTAMP_SKEW_MAX..range.end + TIMESTAMP_SKEW_MAX;
     if table.has_mixed_counter(&around, &hosts.names()).await.unwrap_or(true) {
         logs::say(

@@ -1,4 +1,7 @@
 //! Reads the statsd rows of `metrics` in time order, an hour at a time, including rows that are not stored yet.
+//!
+//! Unstored rows are fetched over the network from the *listeners*, the processes that have received them. All
+//! listeners of a warehouse are its *fleet*.
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::startup::server::{engine_config, spill};
@@ -59,7 +62,8 @@ pub struct WindowRow {
     pub name: Arc<str>,
     pub kind: &'static str,
     pub tags: Arc<[(String, String)]>,
-    /// The window's values. `None` marks a gauge that has ended, because another series took over its value.
+    /// The window's values. `None` marks a gauge that has ended: its configured tags were changed, so it continues as
+    /// another series.
     pub data: Option<MetricData>,
 }
 
@@ -74,7 +78,8 @@ pub struct Span {
 pub struct MetricsTable(Engine);
 
 impl MetricsTable {
-    /// Opens the table. A query does not fail for lack of the unstored rows of the listeners in `unreachable`.
+    /// Opens the table. The listeners in `unreachable` are known not to answer, so queries succeed without their
+    /// unstored rows.
     pub fn new(
         config: &Config,
         warehouse: Store,
@@ -175,8 +180,8 @@ fn unreadable(error: impl std::fmt::Display) -> Failure {
     Failure::failed(format!("cannot read the table `metrics`: {error}"))
 }
 
-/// Wraps the fleet, the listeners whose unstored rows a query fetches over the network. A listener that does not answer
-/// fails the query only if that listener was reachable when the command began.
+/// The fleet, as queries see it. A listener that does not answer fails the query only if that listener was reachable
+/// when the command began.
 struct ReachablePeers {
     fleet: Fleet,
     unreachable: BTreeSet<String>,
@@ -266,8 +271,9 @@ impl Columns {
     fn row(&self, row: usize) -> Option<Row> {
         let end = self.timestamp.value(row);
         let length = (self.window_seconds.value(row) * SECOND as f64).round() as i64;
-        // Skip OTLP rows from early releases. They differ from window rows only in their times, which come from the
-        // sender and so are not multiples of the window's length.
+        // Early releases stored OpenTelemetry's points in rows that look like statsd windows, but carbon never got
+        // them. Only the time tells them apart: a window ends at a multiple of its length, while a point has whatever
+        // time its sender gave it.
         if length > 0 && end % length != 0 {
             return None;
         }

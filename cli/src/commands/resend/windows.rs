@@ -1,9 +1,11 @@
-//! Rebuilds the listeners' statsd windows, each of which has the values of one flush interval, from stored rows. The
-//! module does no I/O and reads no clock.
+//! Rebuilds statsd *windows* from the rows of the table `metrics`, so that they can be sent again to carbon, Graphite's
+//! storage server.
+//!
+//! A window has one host's values of one flush interval. The module does no I/O and reads no clock.
 //!
 //! The table has a row only for a window in which a series received a value. For each idle window until
-//! `statsd.idle_after`, carbon also got a zero, or a gauge's last value. This module restores those idle points, as the
-//! listener's `Closer` produces them. With windows of 10 s and `idle_after` at 30 s:
+//! `statsd.idle_after`, carbon also got a zero, or a gauge's last value. This module restores those idle points, and
+//! must agree with `Closer` in `metlog_listener`, which produced them. With windows of 10 s and `idle_after` at 30 s:
 //!
 //! | window ends at | 10 s | 20 s | 30 s | 40 s |
 //! |---|---|---|---|---|
@@ -16,10 +18,10 @@ use metlog_model::window::{Metric, MetricData, Window};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A series' name, kind and tags, in the order of a window's rows.
+/// A series' name, kind and tags. A window's rows are sorted by these three, in this order.
 type Series = (Arc<str>, &'static str, Arc<[(String, String)]>);
 
-/// The open windows of all hosts.
+/// The *open* window of each host: the one to which rows are still being added.
 pub struct Windows {
     hosts: BTreeMap<Arc<str>, Host>,
     /// The earliest end of an open window.

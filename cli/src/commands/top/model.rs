@@ -8,7 +8,8 @@ use ratatui::crossterm::event::KeyEvent;
 use ratatui::widgets::TableState;
 use std::collections::{HashMap, VecDeque};
 
-/// How many samples, or readings of the server's counts, are kept for computing rates. Five samples span two seconds.
+/// How many *samples* are kept for computing rates. A sample is one reading of the server's counts, and five span two
+/// seconds.
 const SAMPLES_MAX: usize = 5;
 /// How many past rates are kept for the chart.
 const HISTORY_MAX: usize = 240;
@@ -22,7 +23,7 @@ pub enum Event {
     /// The terminal was resized and must be redrawn.
     Resized,
     Sample(Box<Sample>),
-    /// The rows of an SQL-backed table, or why there are none.
+    /// The rows of a table that is filled by an SQL query, or why there are none.
     Rows(Pane, Result<Vec<Row>, NoRows>),
     /// The server is not responding; the text is the error.
     Away(String),

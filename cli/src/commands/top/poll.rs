@@ -1,5 +1,5 @@
-//! Polls the server for `metlog top`: the state twice a second, and the SQL-backed tables every five seconds. Keeps
-//! retrying while the server does not respond.
+//! Polls the server for `metlog top`: its health and counts twice a second, and the SQL queries that fill the tables
+//! every five seconds. Keeps retrying while the server does not respond.
 use super::grid::{Cell, Pane, Row};
 use super::model::{Event, NoRows};
 use super::sample::{Sample, parse};
@@ -22,7 +22,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from
 /// Maximum rows in an SQL-backed table.
 const ROWS_MAX: usize = 1_000;
 
-/// Returns the SQL query for a table, or `None` for the senders, which come from the samples.
+/// Returns the SQL query for a table, or `None` for the table of senders, whose rows come from the samples.
 fn sql(pane: Pane) -> Option<String> {
     match pane {
         Pane::Senders => None,

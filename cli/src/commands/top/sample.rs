@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// The server's health, ledger, sinks and senders at one moment.
+/// The server's health, ledger, sinks (the destinations of its data) and senders at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct Sample {
     /// When the sample was taken, in seconds on a monotonic clock.
@@ -25,8 +25,8 @@ pub struct Line {
     pub count: fn(&Ledger) -> u64,
     /// Whether a count above zero indicates a problem.
     pub is_loss: bool,
-    /// Whether a rate is shown. `held`, the number of messages that wait in the journal, has none, because that count
-    /// also falls.
+    /// Whether a rate is shown. `held` has none: it is the number of messages that wait to be stored, and so falls as
+    /// well as rises.
     pub has_rate: bool,
 }
 

@@ -1,4 +1,7 @@
-//! `metlog up` and `metlog listen`: a listener with the web UI and the compactor, and for `up` with SQL.
+//! `metlog up` and `metlog listen`.
+//!
+//! Both run a *listener*, which receives messages, keeps them in its *journal* on disk, and stores them from there as
+//! Parquet files. Both also run the web UI, and the *compactor*, which merges those files. Only `up` serves SQL.
 mod demo;
 
 use super::query_worker;
@@ -45,8 +48,8 @@ fn serve_until_stopped(
         if config.query.is_distributed {
             tracing::warn!("query.distributed applies only to `metlog serve`, so this process runs its queries alone");
         }
-        // Do not store journal segments early to save memory. That saves little next to what queries use, and would
-        // create more objects.
+        // A listener can save memory by storing its rows sooner, in more and smaller files. Turn that off, because the
+        // saving is small next to what queries use.
         config.intake.saves_memory = false;
     }
     let bind = async |config: &Config, warehouse: &Store| {
@@ -79,8 +82,8 @@ fn serve_until_stopped(
 
 async fn add_history(config: &Config, listener: &Listener, library: &Library) -> Result<(), Failure> {
     demo::history::submit(listener).await?;
-    // Omit the alert if it would notify real people of a made-up incident. Omit it too if users must log in, since an
-    // alert rule then needs a real user as its author.
+    // The demo also saves example reports, one of them an alert rule. Omit the alert if it would notify real people of
+    // a made-up incident. Omit it too if users must log in, since an alert rule then needs a real user as its author.
     let has_default = config.alert.receivers.iter().any(|receiver| receiver.name == DEFAULT_RECEIVER);
     let has_alert = config.alert.webhook.is_none() && !has_default && !config.requires_authentication();
     demo::saved::create(library, has_alert).await.map_err(Failure::failed)

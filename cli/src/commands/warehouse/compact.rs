@@ -1,4 +1,5 @@
-//! `metlog compact`: runs the compactor once over the whole warehouse.
+//! `metlog compact`: runs the *compactor*, which merges small objects and deletes expired ones, once over the whole
+//! warehouse.
 //!
 //! The work runs in a child process with a memory limit, which reports each step before taking it. If the child aborts
 //! because an allocation failed, the parent starts another child and tells it at which steps the earlier ones crashed.
@@ -76,8 +77,8 @@ fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Resul
         compactor.supervised(crashes, move |step| drop(steps.write_all(Event::Step(step).line().as_bytes())));
     limit_memory(memory_bytes)?;
     match emptiness {
-        // An empty configured warehouse is fine, since cron may run before the first listener does. An empty warehouse
-        // named on the command line is more likely a typo.
+        // An empty warehouse from the configuration is fine, since cron may run this command before anything is stored.
+        // An empty warehouse named on the command line is more likely a typo.
         Some(_) if options.target.warehouse.is_none() => return print("the warehouse is empty\n"),
         Some(failure) => return Err(failure),
         None => (),

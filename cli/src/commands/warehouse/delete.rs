@@ -91,21 +91,24 @@ pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     if count.erased_rows > 0 && !options.yes && !is_confirmed()? {
         return Err(Failure::failed("nothing was erased; answer `yes`, or pass --yes"));
     }
-    // Without matches the user was not asked, so no row may be erased. The erasure still runs, with a condition that
-    // matches nothing, to remove any copies or index entries that an interrupted run has left.
+    // If nothing matched, the user was not asked, so no row may be erased, not even one that was stored since the
+    // count. The erasure still runs, with a condition that matches nothing, to remove any copies or index entries that
+    // an interrupted run has left.
     let is_approved = options.yes || count.erased_rows > 0;
     let filter = if is_approved { filter } else { Condition::new(table, "false").map_err(Failure::failed)?.into() };
     bar.reset();
     let result = runtime.block_on(compactor.erase(table, &filter));
     bar.finish_and_clear();
-    // Wait until the servers' cached listings expire. Until then, a query could still return the erased rows.
+    // Servers cache their lists of stored objects for a short time. Wait for that to pass, because until then a query
+    // could still return the erased rows.
     if count.erased_rows > 0 || !result.as_ref().is_ok_and(|report| report.erased_rows == 0) {
         std::thread::sleep(metlog_store::LISTING_REUSE_TIME);
     }
     let report = result.map_err(failed)?;
     print(&format!("erased {}\n{OUT_OF_REACH}", counted(report.erased_rows, "row")))?;
     check(&report)?;
-    // Without approval, the rows of an object that could not be counted were not erased, so report the count's errors.
+    // If the count found nothing but could not read some object, that object may have matching rows, and they were not
+    // erased. So report the count's errors.
     if is_approved { Ok(()) } else { check(&count) }
 }
 

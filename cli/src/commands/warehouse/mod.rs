@@ -1,5 +1,7 @@
-//! The commands that check or change the warehouse. This file opens the warehouse for them, and reports the failures of
-//! a *pass*, which is one run of the compactor over the warehouse.
+//! The commands that check or change the *warehouse*, the directory or bucket of stored objects.
+//!
+//! They all work through the *compactor*, which merges, deletes and verifies objects. This file opens the warehouse for
+//! them, and reports the failures of a *pass*, which is one run of the compactor over the warehouse.
 pub mod compact;
 pub mod delete;
 pub mod verify;
@@ -19,11 +21,12 @@ use nix::sys::resource::{Resource, setrlimit};
 use std::os::unix::fs::MetadataExt;
 use tokio::runtime::{Builder, Runtime};
 
-/// The most lost objects that are named after a pass.
+/// The most lost objects that are listed at the end of a pass.
 const LOSSES_MAX: usize = 20;
 
 /// Limits this process's memory, so that an allocation beyond `bytes` aborts the process without a core dump. The
-/// process must have been started with `startup::compactor::limited`.
+/// process must have been started with `startup::compactor::limited`, which gives it allocator settings that suit such
+/// a limit.
 fn limit_memory(bytes: u64) -> Result<(), Failure> {
     setrlimit(Resource::RLIMIT_CORE, 0, 0).map_err(Failure::failed)?;
     let (_, ceiling) = nix::sys::resource::getrlimit(Resource::RLIMIT_DATA).map_err(Failure::failed)?;
@@ -57,7 +60,8 @@ fn open(options: &WarehouseOptions, writes: bool, runtime: &Runtime) -> Result<O
     if let Some(directory) = reqwest::Url::parse(url).ok().and_then(|url| url.to_file_path().ok()) {
         let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("{}: {why}", directory.display()));
         let owner = directory.metadata().map_err(|error| failed(&error))?.uid();
-        // Listeners could not write into the directories that root would create.
+        // Refuse root, because the servers that store rows run as the owner, and could not write into directories that
+        // root creates.
         if writes && owner != 0 && std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) {
             return Err(failed(&format!(
                 "run this as the warehouse's owner, not as root: sudo -u '#{owner}' metlog …"

@@ -20,8 +20,8 @@ pub fn run(options: &VerifyOptions) -> Result<(), Failure> {
     let runtime = runtime()?;
     let writes = scope.repairs || scope.accepts_losses;
     let Opened { mut compactor, bar, emptiness, .. } = open(&options.target, writes, &runtime)?;
-    // Do not fail yet if the warehouse looks empty, because it may have lost all its objects. Verify it without
-    // repairs, and report it as empty only if nothing is found missing.
+    // A location that looks empty may be a wrong path, or a warehouse that has lost all its objects. So do not fail
+    // yet. Verify it without writing anything, and report it as empty only if nothing is found missing.
     let emptiness = emptiness.map_or(Ok(()), Err);
     let style = ProgressStyle::with_template("{msg:10} {bar:40} {pos}/{len} hours {elapsed}");
     bar.set_style(style.map_err(Failure::failed)?);

@@ -1,6 +1,9 @@
 //! `metlog compact-worker`: the child process in which a server's compactor makes its *passes* over the warehouse, to
 //! merge and expire objects. The worker reads its [`Job`] from stdin, reports each step and pass on stdout, and exits
 //! when stdin is closed.
+//!
+//! If several servers share a warehouse, the one that makes a pass can offer some of its merges to the others. Between
+//! its own passes, the worker *helps* by doing such merges.
 use super::{limit_memory, runtime};
 use crate::commands::print;
 use crate::failure::Failure;
@@ -12,7 +15,7 @@ use metlog_runtime::error::with_causes;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// How many times between two passes the worker looks for merges that another server has planned and shares out.
+/// How many times between two passes the worker looks for merges that another server offers.
 const POLLS: u32 = 30;
 /// After finding such merges, the worker looks this many times as often for a while, since more are likely to follow.
 const HASTE: u32 = 10;
@@ -53,8 +56,10 @@ pub fn run() -> Result<(), Failure> {
     }
 }
 
-/// Returns a pass's first error, for the server to report. A compactor that has run the whole pass has already written
-/// its errors to the warehouse's status, and then the result is `None`.
+/// Returns a pass's first error, for the server to report.
+///
+/// Returns `None` if the pass has written the warehouse's status, which sets `updated_at`. The errors are then in that
+/// status, and the server reads them there.
 fn unrecorded_error(report: &Report) -> Option<String> {
     report.describe_errors(with_causes).next().filter(|_| report.status.updated_at == 0)
 }

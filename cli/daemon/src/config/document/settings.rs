@@ -3,7 +3,8 @@ use metlog_http::access::token;
 use std::collections::{BTreeMap, BTreeSet};
 use toml::de::{DeTable, DeValue};
 
-/// The tables that turn something on even if they are empty.
+/// The tables that turn something on even if they are empty. Each gets an entry of its own in `Settings`, so that
+/// adding or removing the empty table counts as a change.
 const SWITCHES: [&str; 2] = ["listener.journald", "mesh"];
 
 /// A hash of each value, by the full path of its key. A list counts as one value, even a list of tables.

@@ -1,8 +1,9 @@
 //! Reads `[listener.gateway]`, and adjusts the other sections for a gateway or a forwarding host.
 //!
-//! A *forwarding host* is a listener without access to the store. It sends its journal, the local files of what it has
-//! received, to a *gateway*: another listener, which stores the messages. The module `sinks` reads the forwarding
-//! host's `[sink.forward]`.
+//! A *listener* receives messages, keeps them in local files (its *journal*), and normally writes them to the
+//! *warehouse*, a bucket or directory. A *forwarding host* is a listener without access to the warehouse. It sends its
+//! journal to a *gateway*: another listener, which stores the messages. The module `sinks` reads the forwarding host's
+//! `[sink.forward]`.
 use super::document::{Document, Section, ValueError};
 use super::{CompactorHost, Config, program, submit, values};
 use metlog_listener::{LoggerPattern, SubmitToken};
@@ -42,7 +43,8 @@ pub fn open_inputs(config: &Config) -> Option<String> {
     })
 }
 
-/// Checks the constraints between sections, and turns off the warehouse, compactor and fleet of a forwarding host.
+/// Checks the constraints between sections. On a forwarding host, also turns off all that needs the warehouse, such as
+/// the compactor, which merges stored files.
 pub fn apply(document: &Document<'_>, config: &mut Config) {
     let is_gateway = !config.intake.gateway_tokens.is_empty();
     if is_gateway && config.listener.http.is_empty() {
@@ -67,10 +69,10 @@ pub fn apply(document: &Document<'_>, config: &mut Config) {
     if config.warehouse.compactor.take_if(|host| *host == CompactorHost::Listener).is_some() {
         program::refuse_compacting(document, "a host with [sink.forward] has none: move this to a gateway");
     }
-    // Listeners normally announce themselves in the warehouse as members of the *fleet*, so that servers can connect to
-    // them. A forwarding host cannot write there. It sends reports to its gateways instead, and these announce it. So
-    // turn the fleet off, but keep its `announce_interval` as the interval of the reports. If the file has turned the
-    // fleet off, no reports are sent.
+    // With `[fleet]` on, a listener regularly *announces* itself: it writes its address into the warehouse, so that
+    // servers can connect to it. A forwarding host cannot write there. It sends status reports to its gateways instead,
+    // and these announce it. So turn `[fleet]` off, but keep its `announce_interval` as the interval of the reports. If
+    // the file itself has turned `[fleet]` off, no reports are sent.
     match config.fleet.take() {
         Some(fleet) => forward.report_interval = fleet.peers.announce_interval.or(forward.report_interval),
         None => forward.report_interval = None,

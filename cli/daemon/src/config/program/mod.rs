@@ -1,19 +1,20 @@
 //! Checks a configuration against the abilities of the program that reads it.
 //!
-//! One file should work for both `metlog listen` and `metlog-agent`. Settings for queries and alerts, which neither
-//! program acts on, are therefore no error. A setting that `metlog listen` would act on but the agent cannot is an
-//! error.
+//! `metlog-agent` is a smaller build of `metlog listen`, and one file should work for both. The agent therefore accepts
+//! settings for queries and alerts, which `metlog listen` ignores too. It refuses a setting only if `metlog listen`
+//! would act on it and the agent cannot, such as a Kafka sink.
 use super::document::Document;
 use super::sinks::kafka;
 use super::{CompactorHost, Context, MeshConfig, SinksConfig, WarehouseConfig};
 
 /// The keys that take effect only in a program that serves SQL.
 const OF_SERVERS: [&str; 4] = ["alert.webhook", "alert.receivers", "web.reports", "query.flight"];
-/// The keys that ask for data to be deleted, which only a compactor does.
+/// The keys that ask for data to be deleted, which only a *compactor* does: the process that merges and expires stored
+/// files.
 const OF_DELETION: [&str; 4] =
     ["warehouse.retention", "warehouse.logger_retention", "warehouse.service_retention", "warehouse.max_bytes"];
 
-/// A binary that runs a listener.
+/// A binary that runs a *listener*, which receives and stores messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
     /// `metlog`, which has every feature.
@@ -22,7 +23,8 @@ pub enum Program {
     Agent,
 }
 
-/// Reports the settings that the program cannot honour as errors. Returns the keys that are left to a server elsewhere.
+/// Reports the settings that the program cannot honour as errors. Returns the keys of `OF_SERVERS` that the file sets
+/// and `metlog-agent` ignores.
 pub fn check(
     document: &Document<'_>,
     context: &Context,
@@ -50,7 +52,8 @@ pub fn check(
 
 /// Reports each setting that relies on a compactor in this listener. `advice` says why the listener has none.
 ///
-/// A listener runs a compactor by default, but that default is not reported. Only keys that the file sets are.
+/// Only keys that the file sets are reported. `warehouse.compactor` asks for a compactor by default too, but that is no
+/// error.
 pub fn refuse_compacting(document: &Document<'_>, advice: &str) {
     let message = format!(
         "needs a compactor, and {advice}, or set `warehouse.compactor = \"serve\"` and run `metlog serve` on some host"

@@ -16,8 +16,8 @@ use toml::de::DeValue;
 const PROTOCOLS: &[(&str, Protocol)] = &[("plaintext", Protocol::Plaintext), ("pickle", Protocol::Pickle)];
 /// Stands for `cache_address` in a printed command, if that key is not set. `metlog resend` refuses this address.
 const UNKNOWN_CACHE: &str = "CACHE_HOST:PORT";
-/// With an aggregator, `confirm_after` should be at most this many flush intervals. Otherwise windows arrive too late
-/// to be added up.
+/// With an aggregator, `confirm_after` should be at most this many flush intervals. An aggregator forgets a sum after
+/// five intervals, so a window that waited longer could not be added to it.
 const AGGREGATOR_WAIT_INTERVALS: u32 = 4;
 
 /// The settings of the Graphite sink, which is enabled if an address is set.
@@ -27,12 +27,13 @@ pub struct Settings {
     /// How long the sink waits between connecting and writing, so that a proxy that cannot reach carbon has time to
     /// close the connection.
     confirm_after: Duration,
-    /// Whether the sink itself adds up the values that have the same timestamp. False for an aggregator, which does
-    /// that.
+    /// Whether the sink sends the total so far when another value comes for the same timestamp. A carbon-cache needs
+    /// that, since it keeps only the last point. False for an aggregator, which adds the values up itself.
     has_running_totals: bool,
-    /// The carbon-cache behind an aggregator, to which `metlog resend` sends.
+    /// The carbon-cache behind an aggregator, to which `metlog resend` sends. That command fills gaps in Graphite from
+    /// the stored metrics.
     pub cache_address: Option<String>,
-    /// For how long carbon keeps each window by itself, before it rolls several up into one point.
+    /// For how long carbon keeps one point for each window, before it combines several into a coarser point.
     pub finest_retention: Duration,
     /// What follows the time range in the `metlog resend` command that `status` prints.
     resend_arguments: String,
@@ -59,7 +60,8 @@ impl Settings {
     pub fn set_resend_arguments(&mut self, hostname: &str, file: &Path, data: Option<&Path>) {
         let path = |path: &Path| shell_word(&path.to_string_lossy());
         let data = data.map(|data| format!(" --data {}", path(data))).unwrap_or_default();
-        // An aggregator's sums can only be restored as a whole, so resend all hosts' rows to the carbon-cache.
+        // Behind an aggregator, each point is the sum of all hosts, which one host's rows cannot restore. So resend the
+        // rows of all hosts, straight to the carbon-cache.
         let hosts = if self.is_aggregator() {
             format!("--all-listeners --address {}", shell_word(self.cache_address.as_deref().unwrap_or(UNKNOWN_CACHE)))
         } else {

@@ -1,4 +1,4 @@
-//! The section `[sink.kafka]`, and the `KAFKA_…` variables of a mesh agent.
+//! The section `[sink.kafka]`, and the `KAFKA_…` variables of a mesh agent, which probes the network between hosts.
 use super::optional::{Opened, OptionalSink};
 use crate::config::document::{Section, ValueError, VariableError};
 use crate::config::values;
@@ -140,8 +140,8 @@ pub fn of_agent(sink: &Config, variable: impl Fn(&str) -> Option<String>) -> Res
         brokers: brokers.map_err(|cause| VariableError { name: "KAFKA_BOOTSTRAP_SERVERS", cause })?,
         topics: vec![topic],
         group: group.unwrap_or_else(|| "distributed_trace_grp".to_owned()),
-        // An agent has no journal to resume from, and clusters set up for Distributed-trace might not allow
-        // transactions.
+        // Transactions let the sink resume after a restart without duplicates. An agent keeps no results on disk, so it
+        // has nothing to resume. Also, clusters set up for Distributed-trace might not allow transactions.
         transactions: false,
         ..sink.clone()
     }))

@@ -1,4 +1,7 @@
-//! The interface through which the program configures and opens every sink other than the store.
+//! The interface through which the program configures and opens its optional sinks, such as Graphite and Kafka.
+//!
+//! A *sink* is a destination for received data. Only the *store*, the sink that gets the data into Parquet files, is
+//! not optional.
 use crate::config::document::{Section, for_each_text};
 use metlog_sink::Sink;
 use std::error::Error;
@@ -10,7 +13,8 @@ pub type Opened = Result<Box<dyn Sink>, Box<dyn Error>>;
 /// The settings of a sink other than the store. No method has a default, so that a new sink cannot overlook one.
 pub trait OptionalSink {
     /// Registers `text` with `metlog_store::secret` if it is a credential, which hides the text from all output. `path`
-    /// is the key within the section. `headers`, `token`, `bearer_token` and `password` are always registered.
+    /// is the key within the section. The keys `headers`, `token`, `bearer_token` and `password` are registered for
+    /// every section, and need not be handled here.
     fn register_secret(path: &[&str], text: &str)
     where
         Self: Sized;

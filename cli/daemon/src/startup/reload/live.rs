@@ -10,7 +10,7 @@ pub const RETENTION: [&str; 4] =
 const READERS: [&str; 3] = ["access.users", "access.tokens", "access.groups"];
 /// The sections that are live no matter which other keys have changed. `access.tls` is an exception: see `is_live`.
 const ALWAYS: &[&str] = &["access", "alert", "listener.submit", "listener.gateway", "listener.scrape"];
-/// The keys that transform or filter input before it is journaled.
+/// The keys that transform or filter input before it is written to the *journal*, the local files of received messages.
 pub const RULES: [&str; 4] = ["rules", "privacy", "listener.fields", "listener.input_fields"];
 
 /// Whether `key` is `path` itself, or a key in the table at `path`.
@@ -38,19 +38,22 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
                 && both(|config| config.fleet.as_ref().is_some_and(|fleet| fleet.certificate.is_some()))
         }
         // `listener.keys` has the keys that senders sign their datagrams with. They can be replaced, but signing cannot
-        // be turned on or off, because each journal file records at its start whether signatures are required. The
-        // mesh's network prober, if this process runs one, keeps signing with the key that was first at start-up, so
-        // that key must stay in the list.
+        // be turned on or off, because each journal file records at its start whether signatures are required.
+        //
+        // With `[mesh]`, this process also runs a network prober, which signs its results with the first key that the
+        // list had at start-up. That key must stay in the list.
         _ if is_in(&["listener.keys"]) => {
             let of_prober = started.listener.keys.first().filter(|_| started.mesh.is_there);
             both(|config| !config.listener.keys.is_empty())
                 && of_prober.is_none_or(|key| new.listener.keys.contains(key))
         }
-        // A change of the followed files must wait for a restart if `listener.kubernetes` changes too. Without the
-        // annotations from the Kubernetes API, the logs of excluded pods would be stored.
+        // `listener.kubernetes` changes only with a restart. If it has changed, new log files must wait too. They would
+        // otherwise be read without the pods' annotations from the Kubernetes API, so the logs of pods that an
+        // annotation excludes would be stored.
         _ if is_in(&["listener.files"]) => keeps(&["listener.kubernetes"]),
-        // New gateways or a new store take effect only after a restart. A token, credential or retention that changes
-        // along with them must wait too, or it would be applied to the old gateways or the old store.
+        // The destination of the data changes only with a restart, whether it is a store or the gateways to which this
+        // host forwards. A token, credential or retention that changes along with the destination must wait too, or it
+        // would be applied to the old one.
         "sink.forward.token" => keeps(&["sink.forward.gateways"]),
         _ if credentials::is_key(key) => is_same_store,
         _ if is_in(&RETENTION) => is_same_store && started.warehouse.compactor == new.warehouse.compactor,
@@ -87,8 +90,8 @@ pub fn check_openings(
 /// Returns a warning if the new file has fewer privacy rules than the number `in_force`.
 ///
 /// # Errors
-/// If the file has lost privacy rules, and also a key that needs a restart. Such a file was probably read while it was
-/// being written.
+/// If privacy rules are gone from the file, and a key that needs a restart is gone too. Such a file is probably
+/// incomplete, because it was read while it was being written.
 pub fn check_privacy(
     in_force: usize,
     needs_restart: &BTreeSet<String>,

@@ -1,8 +1,8 @@
-//! Lets `metlog reload --config FILE` reach the processes that were started with that file, without a token.
+//! Lets `metlog reload --config FILE` reach the processes that were started with that file, without an API token.
 //!
-//! Each process listens on an abstract Unix socket that is named after the file's path. Finding the socket needs
-//! nothing from inside the file, which may be invalid by now, or name another address. Connecting is the whole request,
-//! and the response is the outcome as JSON.
+//! Each process listens on an abstract Unix socket that is named after the file's path. So the command need not read
+//! the file, which by now may be invalid or name another HTTP address than the one in use. Connecting is the whole
+//! request, and the response is the outcome as JSON.
 //!
 //! ```text
 //! metlog-reload-<hash of the path>-<random id of the process>
@@ -31,7 +31,8 @@ fn prefix(file: &Path) -> String {
 }
 
 /// Returns the file's absolute path in two forms: as written, and with symbolic links in the directory resolved. A link
-/// in the last component is not resolved, because Kubernetes updates a file by changing such links.
+/// in the last component is not resolved, because Kubernetes updates a mounted file by pointing such a link elsewhere,
+/// so the resolved path would change with every update.
 fn paths(file: &Path) -> io::Result<BTreeSet<PathBuf>> {
     let written = std::path::absolute(file)?;
     let directory = written.parent().and_then(|directory| directory.canonicalize().ok());

@@ -75,7 +75,7 @@ pub struct Reloader {
     warning: Arc<Mutex<Option<String>>>,
     /// The certificates that the process serves, each with the name of its configuration table.
     certificates: Mutex<Vec<(&'static str, Tls)>>,
-    /// The handler of SIGHUP, which is kept here until reloading starts.
+    /// The receiver of SIGHUP, which is kept here until reloading starts.
     hang_ups: Mutex<Option<Signal>>,
     /// The local sockets for requests to reload, which are kept here until reloading starts.
     sockets: Mutex<Option<local::Sockets>>,
@@ -140,8 +140,8 @@ impl Reloader {
         });
     }
 
-    /// Starts handling SIGHUP and `metlog reload`, and logging certificates that expire. Does nothing if the process
-    /// has no configuration file. Call this once all parts are added. Needs a Tokio runtime.
+    /// Starts to handle SIGHUP and `metlog reload`, and to log warnings about certificates that expire. Does nothing if
+    /// the process has no configuration file. Call this once all parts are added. Needs a Tokio runtime.
     pub fn start(self: &Arc<Reloader>) {
         let Some(mut hang_ups) = self.hang_ups.lock().take() else { return };
         if let Some(sockets) = self.sockets.lock().take() {
@@ -171,8 +171,8 @@ impl Reloader {
     fn apply(&self, running: &mut Running) -> Result<Reloaded, Failure> {
         let source: &Source = self.started.source.as_ref().ok_or_else(|| Failure::usage("there is no file"))?;
         let config = source.read_again()?;
-        // Refuse an empty file, such as a failed `render > metlog.toml` leaves. Applying it would remove all users and
-        // privacy rules.
+        // Refuse an empty file. One is left behind, for example, when the command in `render > metlog.toml` fails.
+        // Applying it would remove all users and privacy rules.
         if config.settings.is_empty() && !running.settings.is_empty() {
             return Err(Failure::usage(format!(
                 "{}: has no settings: to use the defaults, restart",
@@ -205,7 +205,8 @@ impl Reloader {
         running.privacy_rules = config.listener.privacy.len();
         if let Some(rotated) = rotated {
             running.credentials = rotated;
-            // If only the content of a credential file has changed, no key differs, so report the table as applied.
+            // If only the content of a credential file has changed, no key differs, so report the table of the store's
+            // options as applied.
             if !change.has(credentials::TABLE) {
                 change.applied.insert(credentials::TABLE.to_owned());
             }

@@ -1,5 +1,7 @@
-//! Generates the demo shop's last two days: one day to look at, and one for comparison. The history enters through the
-//! listener like any other data, so the ledger counts it.
+//! Generates the demo shop's last two days: one day to look at, and one for comparison.
+//!
+//! The history is submitted to the *listener*, which receives all data, and is not written to storage directly. So it
+//! appears in the server's counts of received messages like any other data.
 use super::datagrams::{DATAGRAM_BYTES, Datagrams};
 use super::hosts;
 use super::shop::{Sample, Shop};
@@ -17,11 +19,13 @@ use std::io::ErrorKind::NotFound;
 use std::path::Path;
 
 const HOURS: i64 = 49;
-/// The length of the metric windows by age, as pairs of a maximum age in minutes and a length in seconds. For example,
-/// windows last 10 s in the last 20 minutes, and 30 s up to an age of 70 minutes. The lengths are chosen to fit the
-/// buckets of a chart that reaches back to that age.
+/// The history has one metric point per series and *window* of time, and older windows are longer.
+///
+/// Each pair is a maximum age in minutes, and a length in seconds. For example, windows last 10 s in the last 20
+/// minutes, and 30 s up to an age of 70 minutes. Each length fits the time step of a chart that reaches back to that
+/// age.
 const WINDOWS: [(i64, i64); 5] = [(20, 10), (70, 30), (190, 60), (25 * 60, 300), (i64::MAX, 900)];
-/// The ratio between the bounds of a timer's buckets.
+/// The ratio between the upper and lower bound of each bucket in a timer's histogram.
 const BUCKET_RATIO: f64 = 1.1;
 
 /// Whether made-up history can be added without mixing with real data: the data directory was never used, the warehouse
@@ -34,7 +38,7 @@ pub fn is_wanted(config: &Config, warehouse: Option<&Path>) -> bool {
     is_new && warehouse.is_some_and(is_empty) && !has_copies
 }
 
-/// Submits the history, and returns once it is in the journal.
+/// Submits the history, and returns once the listener has written it to its local files.
 ///
 /// # Errors
 /// If the listener does not accept the data.
@@ -56,7 +60,10 @@ pub async fn submit(listener: &Listener) -> Result<(), Failure> {
     submitted.await.map(drop).map_err(|why| Failure::failed(format!("the listener is unavailable: {why:?}")))
 }
 
-/// The times of the hosts' scrapes. Before the last hour, one in eight is enough for a rate over five minutes.
+/// The times at which the simulated hosts' Prometheus metrics are scraped.
+///
+/// Before the last hour, only every eighth scrape is kept. That is one in two minutes, which is still enough to compute
+/// a rate over five minutes.
 fn scrapes(now: i64) -> Vec<i64> {
     let times = ((now / HOUR - HOURS) * HOUR..now - SECOND).step_by(hosts::INTERVAL as usize);
     times.filter(|time| now - time < HOUR || time % (8 * hosts::INTERVAL) == 0).collect()
@@ -67,9 +74,11 @@ fn seed() -> u64 {
     std::env::var("METLOG_DEMO_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-/// Generates the history: messages and spans as datagrams, and metrics as an OTLP request in JSON.
+/// Generates the history: messages and spans as datagrams, and metrics as a JSON request in OTLP, OpenTelemetry's
+/// protocol.
 fn generate(now: i64) -> (Vec<Vec<u8>>, Value) {
-    // Start on a whole minute. Incidents are judged per minute, and every demo should find the same ones.
+    // Start on a whole minute. The server detects incidents from per-minute counts. With the same random seed and the
+    // same offset into the minute, every demo gets the same counts, and so the same incidents.
     let mut shop = Shop { random: StdRng::seed_from_u64(seed()), start: now - now % (60 * SECOND) };
     let mut datagrams = Datagrams::new("demo", None);
     let mut metrics = Vec::new();
@@ -115,8 +124,10 @@ fn metric(samples: &[Sample], start: i64, end: i64) -> Option<Value> {
     Some(json!({"name": name, kind: {"aggregationTemporality": 1, "isMonotonic": true, "dataPoints": [point]}}))
 }
 
-/// Builds an OTLP histogram point. Only buckets with samples are listed, each after the next lower bucket, even if that
-/// is empty, since OTLP takes a bucket's lower bound from the bucket before.
+/// Builds an OTLP histogram point.
+///
+/// Empty buckets are left out, except the one just below each bucket with samples. OTLP lists only upper bounds, so
+/// that empty bucket is needed to give the lower bound.
 fn histogram(values: impl ExactSizeIterator<Item = f64> + Clone, sum: f64) -> Value {
     let mut counts: BTreeMap<i32, u64> = BTreeMap::new();
     for power in values.clone().map(|value| value.log(BUCKET_RATIO).ceil() as i32) {

@@ -1,5 +1,6 @@
-//! The demo mesh: twelve simulated nodes that probe the network between them, and send their results as real mesh
-//! agents do. For three minutes in every ten, one rack's uplink loses packets, so that there is something to find.
+//! The demo mesh: twelve simulated nodes that probe the network between them, and send their results in the format of
+//! metlog's real probers. For three minutes in every ten, one rack's uplink loses packets, so that there is something
+//! to find.
 use super::{LOOK, now, this_host};
 use metlog_model::wire::v1::{Encoder, Pair, Ping, SigningKey};
 use rand::rngs::StdRng;
@@ -30,7 +31,8 @@ struct Node {
     rack: &'static str,
 }
 
-/// Creates the twelve nodes. The first is this host, so that its messages appear next to the network measurements.
+/// Creates the twelve nodes. The first gets this host's name. The demo's messages come from this host, and so can be
+/// shown next to its network measurements.
 fn nodes() -> Vec<Node> {
     let places = [("eu-1", "a"), ("eu-1", "b"), ("eu-2", "a"), ("eu-2", "b")];
     let all = places.into_iter().flat_map(|(zone, rack)| (1..=3).map(move |number| (zone, rack, number)));
@@ -69,7 +71,7 @@ pub(super) fn run(socket: &Socket, key: Option<SigningKey>, end: &AtomicBool) {
 
 fn send(socket: &Socket, encoder: &mut Encoder, sequence: &mut u64) {
     if !encoder.is_empty() {
-        // Anything lost here shows up in the sequence numbers, as with any sender.
+        // A failed send needs no handling: the server sees a gap in the sequence numbers, and counts the loss.
         _ = socket.send(encoder.finish(*sequence, 0));
         *sequence += 1;
         encoder.clear();
@@ -127,6 +129,7 @@ fn median(source: &Node, target: &Node) -> u64 {
     }
 }
 
+/// Makes up round-trip times around `median`, and returns them as a serialised `DDSketch`, a summary for percentiles.
 fn sketch(median: u64, random: &mut StdRng) -> Vec<u8> {
     let mut sketch = DDSketch::new(Config::defaults());
     for _ in 0..PROBES {

@@ -1,5 +1,7 @@
-//! Runs the live traffic of `metlog up --demo`: a simulated shop, and a simulated mesh of the shop's hosts. Both send
-//! to the listener's real sockets.
+//! Runs the live traffic of `metlog up --demo`: a simulated shop, and a simulated *mesh*, in which the shop's hosts
+//! measure the network between them.
+//!
+//! Both send to the real sockets of this process's *listener*, the part that receives messages.
 mod datagrams;
 pub mod history;
 mod hosts;
@@ -78,7 +80,10 @@ impl Demo {
         Ok(demo)
     }
 
-    /// Starts submitting the hosts' metrics. They are submitted directly, since `listener.http` is off by default.
+    /// Starts submitting the simulated hosts' Prometheus metrics.
+    ///
+    /// They are handed to the listener within the process, because the HTTP port that would take them (`listener.http`)
+    /// is off by default.
     pub fn scraping(self, submit: Submit) -> Demo {
         let end = Arc::clone(&self.end);
         tokio::spawn(async move {
@@ -141,7 +146,7 @@ fn run(metlog: &Socket, statsd: Option<&Socket>, key: Option<SigningKey>, end: &
         }
         datagrams.add(now(), &request);
         for datagram in datagrams.take() {
-            // Anything lost here shows up in the sequence numbers, as with any sender.
+            // A failed send needs no handling: the listener sees a gap in the sequence numbers, and counts the loss.
             _ = metlog.send(&datagram);
         }
         if let Some(statsd) = statsd {

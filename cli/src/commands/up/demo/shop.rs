@@ -1,5 +1,6 @@
-//! Simulates the demo shop: requests, with the messages, spans and metrics that the four services report for each. The
-//! history and the live traffic both come from this model, so the live traffic continues the history seamlessly.
+//! Simulates the demo shop: requests, with the messages, spans and metrics that the four services report for each.
+//!
+//! Both the demo's made-up history and its live traffic come from this model, so there is no break between them.
 use crate::output::plural::counted;
 use metlog_model::time::{HOUR, SECOND};
 use metlog_model::wire::Severity;
@@ -10,7 +11,7 @@ use std::ops::Range;
 /// Requests per second at the busiest time of day, which is when the demo starts. A development build must be able to
 /// take in the whole history at this rate within seconds.
 const PEAK_RATE: f64 = 0.6;
-/// When a bad release of the payment service was running, relative to the start.
+/// When a bad release of the payment service was running, relative to the demo's start.
 const INCIDENT: Range<i64> = -24 * 60 * SECOND..-12 * 60 * SECOND;
 /// When the session cache is slow, relative to the start. The range includes the start, so that the overview page has a
 /// current problem to explain.
@@ -21,10 +22,11 @@ pub(super) const VERSION: &str = "2.13.6";
 /// The version of the payment service during the incident.
 const BAD_VERSION: &str = "2.14.0";
 
-/// The shop's pages, each with its route, the token that marks a visit in the messages, and its median time in ms.
+/// The shop's pages, each with its route, the token (label) on the messages about a visit, and its median time in ms.
 const PAGES: [(&str, &str, f64); 4] =
     [("/", "visit", 18.0), ("/search", "search", 55.0), ("/product/<id>", "product", 24.0), ("/cart", "cart", 42.0)];
-/// The plans, of which the user's number picks one. Repeating an entry makes it more common.
+/// The customers' subscription plans. A user's number is the index into this list, modulo its length. Repeating an
+/// entry makes it more common.
 const PLANS: [&str; 7] = ["free", "plus", "free", "business", "free", "plus", "free"];
 /// The countries, which are picked in the same way as the plans.
 const COUNTRIES: [&str; 11] = ["US", "DE", "US", "FR", "JP", "US", "DE", "BR", "US", "FR", "DE"];
@@ -34,7 +36,7 @@ const BROWSERS: [&str; 4] = ["firefox", "chrome", "safari", "edge"];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Service {
     pub(super) name: &'static str,
-    /// The service's host, which is a node of the demo's mesh; `None` for this host.
+    /// The service's host, which is one of the nodes in the module `mesh`; `None` for this host.
     pub(super) host: Option<&'static str>,
     pub(super) pid: i64,
 }
