@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 /// The label that names a node's only protocol. A node without the label answers every kind of probe.
 pub const PROTOCOL_LABEL: &str = "protocol";
-/// The value of [`PROTOCOL_LABEL`] for a node that answers only `WorkerService.PingNode`.
+/// The value of [`PROTOCOL_LABEL`] for a node that answers only the gRPC call `WorkerService.PingNode`.
 pub const PROTOCOL_GRPC: &str = "grpc";
 
 /// A node's liveness.
@@ -54,13 +54,14 @@ pub struct Node {
 }
 
 impl Node {
-    /// Whether the node is an agent of the [older heartbeat service](crate), which answers nothing but gRPC.
+    /// Whether the node is an agent of the [older heartbeat service](crate) that can share a mesh with this crate's
+    /// agents. Such a node answers nothing but gRPC.
     pub fn is_grpc_only(&self) -> bool {
         self.labels.get(PROTOCOL_LABEL).is_some_and(|protocol| protocol == PROTOCOL_GRPC)
     }
 
-    /// Whether the node is a *member*: joining or alive. The plan includes all members, but includes lost nodes only
-    /// with some kinds of discovery.
+    /// Whether the node is a *member*: joining or alive. Members are always probed. A lost node is not a member, but is
+    /// probed too if its loss points to a fault, as it does with discovery by gossip.
     pub fn is_probed(&self) -> bool {
         matches!(self.state, State::Joining | State::Alive)
     }

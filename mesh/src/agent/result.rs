@@ -1,5 +1,6 @@
 //! Reports the results of a *round*, the probes that are sent to one peer in one interval. Each kind of probe gets one
-//! row in the table `pings`, and each remarkable probe, such as a lost one, also gets a row in `probes`.
+//! row in the table `pings`, and each *remarkable* probe also gets a row in `probes`. A probe is remarkable if
+//! something went wrong: it was lost, refused, sent again, or delayed by a busy host.
 use super::config::ProbeKind;
 use crate::probe::outcome::{Outcome, ProbeResult};
 use metlog::{Client, Pair, Ping, Probe};
@@ -19,7 +20,7 @@ pub struct Round<'a> {
     pub sequence: u64,
     /// Probe payload size in bytes.
     pub payload_bytes: usize,
-    /// The fraction of unremarkable probes that get their own row.
+    /// The fraction of the unremarkable probes that are sampled at random to get a row in `probes` too.
     pub share: f64,
 }
 
@@ -27,7 +28,8 @@ fn micros(time: Duration) -> u64 {
     u64::try_from((time.as_nanos() + 500) / 1_000).unwrap_or(u64::MAX)
 }
 
-/// Sends the results of one kind of probe: their summary, and a row for each probe that is remarkable or sampled.
+/// Sends the rows for one kind of probe: a summary, and a row for each probe that is remarkable or sampled. `singles`
+/// has one result per probe, and `client` delivers the rows to metlog's tables.
 pub fn send(client: &Client, round: &Round<'_>, kind: ProbeKind, singles: &[ProbeResult]) {
     if singles.is_empty() {
         return;
@@ -44,8 +46,8 @@ pub fn send(client: &Client, round: &Round<'_>, kind: ProbeKind, singles: &[Prob
     }
 }
 
-/// Adds a row to `probes` to report a *black hole*: follow-up queries have confirmed that the network drops the
-/// datagrams with the addresses and ports of this `train`, a burst of UDP probes.
+/// Adds a row to `probes` to report a *black hole*: a network path that drops all datagrams with certain addresses and
+/// ports. `train` is the burst of UDP probes that was lost on that path.
 pub fn send_black_hole(client: &Client, round: &Round<'_>, train: &[ProbeResult]) {
     if let Some(last) = train.last() {
         let pair = Pair { kind: ProbeKind::Udp.name(), ..round.pair };

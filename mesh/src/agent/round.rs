@@ -21,6 +21,7 @@ const FIRST_POLL: Duration = Duration::from_millis(50);
 /// What all rounds of an agent use.
 pub struct Shared {
     pub config: Config,
+    /// Delivers the rows of results to metlog's tables.
     pub client: Client,
     pub prober: Arc<Prober>,
     /// The number of probes that have finished since the agent last reported its CPU and memory usage.
@@ -30,7 +31,9 @@ pub struct Shared {
 /// A round in progress.
 struct Probes<'a> {
     shared: &'a Shared,
+    /// Where and how to probe: the peer's address, the number and size of the probes, and their timeout.
     order: Order,
+    /// The values that all of this round's rows of results share.
     results: result::Round<'a>,
 }
 
@@ -72,6 +75,8 @@ pub async fn run(shared: Arc<Shared>, node: Node, round: Round, limits: ProbeLim
 }
 
 impl Probes<'_> {
+    /// Runs the UDP probes, which are sent in one burst (a *train*), and the TCP probe. Both start at once, but their
+    /// sockets are not read before `first_poll`.
     async fn udp_and_tcp(&self, kinds: &[ProbeKind], first_poll: Instant) {
         let train = kinds.contains(&ProbeKind::Udp).then(|| self.shared.prober.send(self.order));
         let connection = kinds.contains(&ProbeKind::Tcp).then(|| Connecting::start(self.order.to, self.order.late));

@@ -26,7 +26,7 @@ pub struct Round {
     pub interval_start: i64,
     /// The number of rounds to this peer that were due before this one, since the peer was added to the schedule.
     pub sequence: u64,
-    /// How long after its due time the round was taken.
+    /// How long after its due time [`Schedule::take`] returned the round.
     pub late: Duration,
 }
 
@@ -41,6 +41,9 @@ struct Peer {
 }
 
 /// The peers of an agent, with a heap of the times at which their next rounds are due.
+///
+/// The methods take `now` from two clocks. The wall clock places the intervals, and the monotonic clock times the
+/// waits.
 #[derive(Debug)]
 pub struct Schedule {
     own: String,

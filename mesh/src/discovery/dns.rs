@@ -27,14 +27,15 @@ impl Resolve for SystemResolver {
     }
 }
 
-/// A [`Discovery`] that resolves one or more DNS names. Other nodes are named by address, since DNS offers nothing
-/// else, but this node keeps its own name.
+/// A [`Discovery`] that resolves one or more DNS names. A lookup returns only addresses, so each of the other nodes
+/// gets its address as its name. This node keeps its configured name.
 pub struct Dns<R> {
     own: Sighting,
     names: Vec<(String, u16)>,
     resolver: R,
     interval: Duration,
     roster: Roster,
+    /// False until the first lookup, which is made without waiting for `interval`.
     is_begun: bool,
 }
 

@@ -1,7 +1,9 @@
-//! Gossip: nodes discover each other through their peers, with no central service.
+//! Gossip: nodes discover each other through their peers, with no central service. The crate `chitchat` implements the
+//! protocol.
 //!
-//! Each node publishes its name, probe address, zone, rack and labels as its own key-value pairs. A node announces its
-//! departure first, so that the others see it as *leaving*, not lost.
+//! Each node publishes its name, probe address, zone, rack and labels as its own key-value pairs. Before a node shuts
+//! down, it sets one more key to announce its departure. The others then see it as *leaving*, and not as *lost*, which
+//! means gone without notice.
 use super::{Discovery, DiscoveryError, Identity, Roster, Sighting};
 use crate::node::View;
 use chitchat::transport::UdpTransport;
@@ -37,9 +39,10 @@ pub struct Config {
     pub listen: SocketAddr,
     /// The address at which other nodes reach `listen`.
     pub advertise: SocketAddr,
-    /// The name of the mesh. Only nodes with the same name for the mesh hear each other.
+    /// The name of the mesh. A node ignores gossip from a mesh with another name.
     pub mesh: String,
-    /// Gossip addresses of some nodes, as `host:port`; names are re-resolved periodically.
+    /// The gossip addresses, as `host:port`, of some nodes through which to join. Host names are resolved again
+    /// periodically.
     pub seeds: Vec<String>,
     /// The time between two rounds of gossip.
     pub interval: Duration,
@@ -60,7 +63,8 @@ impl Gossip {
     /// # Errors
     /// If the socket cannot be opened.
     pub async fn start(own: &Identity, config: Config) -> Result<Gossip, DiscoveryError> {
-        // Gossip treats a restarted node as a new node with the same name, and the later generation wins.
+        // Each start of a node is a new *generation*, numbered by its start time. Gossip treats the generations as
+        // separate nodes with the same name, and `look` picks one of them.
         let generation = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64;
         let id = ChitchatId::new(own.name.as_str(), generation, config.advertise);
         let mut pairs = vec![
@@ -100,9 +104,9 @@ impl Gossip {
             let mut newest: BTreeMap<String, ((bool, u64), Sighting)> = BTreeMap::new();
             for (id, state) in chitchat.node_states() {
                 let Some(sighting) = sighting(id, state) else { continue };
-                // Each start of a node is a new *generation*. A generation that is no longer heard is kept only if it
-                // announced its departure, and no later one exists. Otherwise a node that left, restarted and then
-                // crashed would look as if it had left, instead of being lost.
+                // A generation (one run of a node) that is no longer heard is kept only if it announced its departure
+                // and the node has not started again since. Otherwise a node that left, restarted and then crashed
+                // would look as if it had left, instead of being lost.
                 let is_superseded = || {
                     chitchat
                         .node_states()
@@ -112,7 +116,8 @@ impl Gossip {
                 if !live.contains(id) && (!sighting.is_leaving || is_superseded()) {
                     continue;
                 }
-                // Prefer a live node to a higher generation, because the clock may have been set back before a restart.
+                // Prefer the live generation to one with a higher number. The numbers are start times, so the newest
+                // generation has a lower number if the clock was set back before the restart.
                 let rank = (live.contains(id), id.generation_id);
                 if newest.get(&sighting.name).is_none_or(|(known, _)| rank >= *known) {
                     newest.insert(sighting.name.clone(), (rank, sighting));

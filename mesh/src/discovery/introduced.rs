@@ -1,7 +1,8 @@
 //! Finds the names of nodes that discovery knows only by address, by asking each node over TCP.
 //!
-//! Otherwise a node found through DNS would be `web-1` as a source but `10.0.0.7:5570` as a target, without zone or
-//! rack, and nothing could relate the two directions of a pair.
+//! Otherwise a node found through DNS would have two names in the results: `web-1` for the probes that it sends, and
+//! `10.0.0.7:5570`, without zone or rack, for the probes that it receives. The two directions between a pair of nodes
+//! could then not be compared.
 //!
 //! [`Introduced`] wraps another discovery, and rewrites each of its *views*, the lists of the mesh's nodes.
 use super::{Discovery, Identity, Running, host_and_port};
@@ -19,7 +20,7 @@ use tokio::time::{Instant, timeout};
 /// connection.
 pub const WHO: [u8; 4] = *b"MLI1";
 const RESPONSE_BYTES_MAX: u64 = 8_192;
-/// The longest name, zone or rack that the wire format of results can carry.
+/// The longest name, zone or rack that fits in the messages in which probe results are reported.
 const NAME_BYTES_MAX: usize = 255;
 /// The timeout of a request, and the pause before a retry, since the node may still be starting.
 const RETRY: Duration = Duration::from_secs(1);
@@ -137,8 +138,9 @@ impl Introduced {
     /// Gives the nodes of a view the names, zones and racks that they have answered with. Leaves out this agent's other
     /// addresses, and the nodes whose answers are still awaited.
     fn named(&self, mut view: View) -> View {
-        // Sort by who gets a name if several nodes claim it. A node that is configured with the name comes first. Next,
-        // a node that is present comes before one that has left or was lost.
+        // If several nodes claim one name, the first in this order gets it. Nodes that discovery already knows by name
+        // come before those that had to be asked. Within both groups, a node that is present comes before one that has
+        // left or was lost.
         view.nodes.sort_by_cached_key(|node| (self.is_anonymous(node), !node.is_probed()));
         let mut nodes = BTreeMap::new();
         for mut node in view.nodes {

@@ -7,7 +7,7 @@
 //! | `listed` | a list in the configuration |
 //! | `dns` | the addresses of a name |
 //! | `gossip` | the nodes themselves |
-//! | `zookeeper` | a registry that is shared with the older system's agents |
+//! | `zookeeper` | a registry in ZooKeeper, a coordination service, shared with the older system's agents |
 //!
 //! Each source uses `roster` to work out which nodes are joining, alive, leaving or lost, and since when. `introduced`
 //! asks nodes that are known only by address for their names.
@@ -49,8 +49,8 @@ pub struct Identity {
 /// A stream of views that never ends.
 #[async_trait::async_trait]
 pub trait Discovery: Send {
-    /// Returns the next view: at once on the first call if anything is known, and then after every change or
-    /// confirmation. Cancel safe.
+    /// Returns the next view: at once on the first call if anything is known, and then whenever the source reports a
+    /// change, or confirms that nothing has changed. Cancel safe.
     ///
     /// While the source fails, no view is returned, so the age of the last view shows how long the agent has been
     /// without news.
@@ -59,9 +59,10 @@ pub trait Discovery: Send {
     /// Tells the others that this node is leaving. Does nothing if there is nobody to tell.
     async fn leave(&mut self) {}
 
-    /// Whether a *lost* node, one that vanished without notice, is unreachable (as with gossip) rather than removed on
-    /// purpose (as with DNS). If so, lost nodes are still probed, because such outages are what the mesh is meant to
-    /// find.
+    /// Whether a *lost* node, one that vanished without notice, points to a fault. With gossip it does, because the
+    /// node has become unreachable. With DNS it does not, because the address was removed on purpose.
+    ///
+    /// If true, lost nodes are still probed, because such outages are what the mesh is meant to find.
     fn is_loss_a_fault(&self) -> bool {
         false
     }

@@ -22,7 +22,8 @@ pub const JOINING_TIME: Duration = Duration::from_secs(30);
 /// How long a node that left or was lost stays in the view.
 const REMEMBERED: Duration = Duration::from_secs(3_600);
 
-/// At most this many nodes are kept, including departed ones, so that a world-writable registry cannot exhaust memory.
+/// At most this many nodes are kept, including departed ones, so that a flood of names cannot exhaust memory. For
+/// example, anyone can add nodes to the registry in ZooKeeper.
 const NODES_MAX: usize = 50_000;
 
 /// A node that is currently present.
@@ -53,8 +54,8 @@ pub struct Roster {
 }
 
 impl Roster {
-    /// Updates the nodes' states from the complete set of current sightings, and returns the new view. A member that is
-    /// not among the sightings becomes lost.
+    /// Updates the nodes' states from the complete set of current sightings, and returns the new view. A joining or
+    /// alive node that is not among the sightings becomes lost.
     pub fn look(&mut self, seen: impl IntoIterator<Item = Sighting>, now: SystemTime) -> View {
         let mut missing: Vec<String> = self.nodes.keys().cloned().collect();
         for sighting in seen {
@@ -100,8 +101,8 @@ impl Roster {
     }
 }
 
-/// True for a node that is no longer a member. A node that has announced its departure stays *leaving*, and never
-/// becomes lost.
+/// True for a node that is no longer part of the mesh. A node that has announced its departure stays *leaving*, and
+/// never becomes lost.
 fn is_gone(node: &Node) -> bool {
     matches!(node.state, State::Leaving | State::Lost)
 }

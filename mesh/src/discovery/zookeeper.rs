@@ -1,8 +1,11 @@
-//! Finds the mesh's nodes in ZooKeeper. This crate's *new agents* register in the same way as the *old agents* of an
-//! [older heartbeat service](crate), called the *older system* here, so that both kinds see each other.
+//! Finds the mesh's nodes in ZooKeeper, a coordination service that stores a tree of small entries.
 //!
-//! A node is an ephemeral sequential child `_c_<32 hex>-<host:port><10 digits>` of `/<root>/<path>`, whose data is JSON
-//! with `My_address`, `My_port`, `Poll_timeout` and `Poll_interval`. New agents add keys such as `name`, which old
+//! The registry there is shared with the *older system*, a [heartbeat service](crate) whose agents are called *old
+//! agents* here. This crate's *new agents* register in the same way as the old ones, so that both kinds see each other.
+//!
+//! Each node registers an entry `_c_<32 hex>-<host:port><10 digits>` under `/<root>/<path>`. ZooKeeper appends the
+//! digits, and deletes the entry when the node's session ends (an *ephemeral sequential* entry). The entry's data is
+//! JSON with `My_address`, `My_port`, `Poll_timeout` and `Poll_interval`. New agents add keys such as `name`, which old
 //! agents skip. A node without a `name` is an old agent that speaks only gRPC, and gets the label [`PROTOCOL_LABEL`].
 mod record;
 mod session;
@@ -123,7 +126,8 @@ impl Discovery for ZooKeeper {
         }
         self.backoff = BACKOFF.0;
         let others = self.known.values().filter(|sighting| sighting.name != self.own.name);
-        // A node can be registered twice after a lost session, so deduplicate by name.
+        // A node that has opened a new session is registered twice until its old session expires, so deduplicate by
+        // name.
         let seen: BTreeMap<&str, &Sighting> = others.map(|sighting| (sighting.name.as_str(), sighting)).collect();
         let own = Sighting::from(&self.own);
         self.roster.look(seen.into_values().cloned().chain([own]), SystemTime::now())

@@ -10,8 +10,10 @@ pub const PAYLOAD_BYTES_MAX: usize = 1_400;
 /// Maximum probe packets that one agent sends per second.
 pub const AGENT_PACKETS_PER_SECOND_MAX: u32 = 2_000;
 
-/// How often a working discovery is expected to confirm its *view*, the list of nodes. When the age of a view is
-/// measured in intervals, a shorter interval counts as this long.
+/// How often a working discovery is expected to confirm its *view*, the list of nodes.
+///
+/// [`ProbeLimits::is_blind`] uses this in place of a shorter probe interval, so that a view does not expire between two
+/// confirmations.
 pub const VIEW_CONFIRMED: Duration = Duration::from_secs(10);
 
 /// For how many intervals an agent keeps probing the nodes of its last view, if discovery does not confirm the view.

@@ -1,14 +1,14 @@
 //! The plan: who probes whom, when, and from which port. The plan is a pure function of the nodes, so all agents that
 //! see the same nodes agree without talking to each other.
 //!
-//! With up to [`FULL_MESH_NODES_MAX`] nodes, every node probes every other. Beyond that, the mesh is complete within
-//! each zone, and each pair of zones has up to [`Plan::edges_between_zones`] *edges*, pairs of nodes that probe each
-//! other. For example, with 25 zones of 40 nodes, a node probes its 39 neighbours and about 10 nodes of other zones,
-//! instead of 999 nodes.
+//! With up to [`FULL_MESH_NODES_MAX`] nodes, every node probes every other. In a larger mesh, that holds only within
+//! each zone, and any two zones are linked by up to [`Plan::edges_between_zones`] *edges*. An edge is a pair of nodes
+//! that probe each other. For example, with 25 zones of 40 nodes, a node probes its 39 neighbours and about 10 nodes of
+//! other zones, instead of 999 nodes.
 //!
-//! The edges between two zones are numbered *slots*. In each of the two zones, a slot is held by the node whose name
-//! gives the highest hash together with the slot (rendezvous hashing), and the two holders probe each other. A node
-//! that joins or leaves therefore changes only the slots that it wins or held.
+//! Each edge between two zones has a number, its *slot*. In each of the two zones, every node's name is hashed with the
+//! slot, and the node with the highest hash holds the slot (rendezvous hashing). The two holders probe each other. A
+//! node that joins or leaves therefore changes only the slots that it wins or held.
 //!
 //! **Invariant.** Each edge is probed from both ends, because comparing the two ends shows the direction of a loss.
 mod hash;

@@ -1,5 +1,5 @@
 //! ICMP echo requests, which the target's kernel answers. The probe uses an unprivileged ICMP socket, which Linux
-//! allows only for some groups.
+//! allows only for the user groups in the setting `net.ipv4.ping_group_range`.
 use super::outcome::{Outcome, ProbeResult};
 use super::socket::{Event, Stamped, wall_nanos};
 use std::io;
@@ -35,6 +35,7 @@ pub async fn echo(to: SocketAddr, payload_bytes: usize, timeout: Duration, late:
     if socket.send(&bytes, SocketAddr::new(to.ip(), 0)).is_err() {
         return Ok(single);
     }
+    // The times at which the request left and the reply came, from the kernel's timestamps where it gives them.
     let mut left = None;
     let mut came = None;
     let socket = socket.watch()?;

@@ -1,7 +1,8 @@
 //! The outcome of a single probe of any kind.
 use std::time::Duration;
 
-/// The delay at the source or the target from which a probe is taken to have measured a busy host, not the network.
+/// If the source or the target delays a probe by at least this long, the probe has measured a busy host, not the
+/// network.
 pub const HOST_LATE_MIN: Duration = Duration::from_millis(20);
 
 /// Whether a probe got a reply.
@@ -42,7 +43,7 @@ pub struct ProbeResult {
     pub source_port: u16,
     /// Whether the probe got a reply, and if not, where it was lost.
     pub outcome: Outcome,
-    /// If a connection was established although a packet was lost, the direction of that loss.
+    /// For a TCP probe that connected only after a retransmission, the direction in which the earlier packet was lost.
     pub lost_on_the_way: Option<Outcome>,
     /// Round-trip time, excluding time spent at the target.
     pub rtt: Option<Duration>,
@@ -68,7 +69,7 @@ impl ProbeResult {
         self.rtt.filter(|_| !self.is_host_late() && self.syn_retransmits == 0)
     }
 
-    /// True if something went wrong, so that the probe gets a row of its own in `probes`.
+    /// True if something went wrong, so that the probe gets a row of its own in the table `probes`.
     pub fn is_remarkable(&self) -> bool {
         self.outcome != Outcome::Received
             || self.is_host_late()

@@ -1,8 +1,8 @@
 //! The probe datagrams that a prober and a responder exchange. Numbers are little-endian.
 //!
 //! A *train* is a burst of probes from one node to another, each of which gets a reply. After the train, the prober
-//! sends a query, and the responder reports which probes have arrived. That tells in which direction the others were
-//! lost.
+//! sends a query, and the responder reports which probes have arrived. That gives the direction of each loss: if a
+//! probe without a reply has arrived, the reply was lost, and otherwise the probe was.
 //!
 //! A response is never longer than its request. So an attacker who sends requests with a victim's address as the source
 //! cannot make the responder multiply the traffic.
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// The most probes in a train. A reply or report has one bit for each.
 pub const TRAIN_MAX: u8 = 64;
-/// The smallest payload of a probe, because the reply must fit in the same size.
+/// The smallest payload of a probe. A reply needs this many bytes, and may not be longer than its probe.
 pub const PAYLOAD_BYTES_MIN: usize = HEADER_BYTES + 8 + 4;
 
 const MAGIC: [u8; 4] = *b"MLP1";
@@ -62,11 +62,13 @@ pub struct Head {
 pub struct Heard {
     /// A bit for each probe that the responder has received.
     pub received: u64,
-    /// Time spent at the responder by each probe, or by the one being replied to; `None` if unknown.
+    /// A probe's *stay* is the time from its arrival until its reply leaves; `None` if unknown. A report has the stay
+    /// of every probe, and a reply only that of the probe that it answers.
     pub stays: Vec<Option<Duration>>,
 }
 
-/// The query length needed for a train of this many probes, so that the report is no longer than the query.
+/// The length of a report on a train of this many probes. A query is padded to the same length, so that the report is
+/// no longer than the query.
 fn report_bytes(count: u8) -> usize {
     HEADER_BYTES + 8 + 4 * usize::from(count)
 }

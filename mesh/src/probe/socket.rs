@@ -1,7 +1,8 @@
 //! A UDP socket with kernel send and receive timestamps.
 //!
-//! Timestamps are wall-clock ns since 1970 UTC. Send timestamps come back through the socket's error queue, identified
-//! by the number that the kernel assigns to each datagram.
+//! Timestamps are wall-clock ns since 1970 UTC. A receive timestamp comes with its datagram. A send timestamp is read
+//! later from the socket's *error queue*, which Linux also uses for this purpose. The kernel numbers the sent
+//! datagrams, and labels each send timestamp with that number.
 use nix::errno::Errno;
 use nix::sys::socket::{
     ControlMessageOwned, MsgFlags, SockaddrStorage, TimestampingFlag, recvmsg, sendto, setsockopt, sockopt,
@@ -94,13 +95,14 @@ impl Stamped {
     /// Sends a datagram, without waiting.
     ///
     /// # Errors
-    /// If the kernel refuses the datagram. The numbering of [`Event::Sent`] then restarts, since it is unknown whether
-    /// this datagram was counted.
+    /// If the kernel refuses the datagram. It is then unknown whether the kernel has used up a number for the datagram,
+    /// so this method restarts the numbering of [`Event::Sent`] at 0.
     pub fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
         let to = SockaddrStorage::from(to);
         let sent = sendto(self.socket.as_raw_fd(), bytes, &to, MsgFlags::MSG_DONTWAIT).map(drop);
         if sent.is_err() {
-            // Queued timestamps would be mistaken for those of the new numbering.
+            // Discard the queued timestamps, which would be mistaken for those of the new numbering. Then turn
+            // timestamps off and on again, which restarts the numbering.
             self.stamps(|_| ());
             let _ = setsockopt(&self.socket, sockopt::Timestamping, &TimestampingFlag::empty());
             let _ = stamp(&self.socket);
@@ -177,7 +179,8 @@ fn stamp(socket: &impl AsFd) -> io::Result<()> {
 
 type Received = (usize, Option<SocketAddr>, Option<u64>, Option<u32>);
 
-/// Reads one datagram or error queue entry: its length, source, timestamp and, for an entry, its number.
+/// Reads one datagram, or one entry of the error queue. Returns its length, source and timestamp and, for a send
+/// timestamp, the number of the sent datagram.
 fn receive(socket: &UdpSocket, bytes: &mut [u8], flags: MsgFlags) -> Result<Received, Errno> {
     let mut control = Control([0; 256]);
     let mut parts = [io::IoSliceMut::new(bytes)];

@@ -1,8 +1,9 @@
 //! TCP connect probes. Each probe uses a new port, is timed by the kernel, and is closed without leaving state behind.
 //!
-//! If the handshake lost no packet, and the target's agent is known to be running, the probe involves only the target's
-//! kernel. In any other case the prober sends a four-byte *greeting*. The *responder*, the target's agent, then reports
-//! how often its SYN-ACK was retransmitted and how long the greeting waited to be read.
+//! The target's kernel completes the handshake (SYN, SYN-ACK, ACK) by itself. The probe ends there if no packet was
+//! lost and the *responder*, the mesh's process on the target, is known to be running. In any other case the prober
+//! sends a four-byte *greeting*. The responder then reports how often its SYN-ACK was retransmitted and how long the
+//! greeting waited to be read.
 use super::outcome::{Outcome, ProbeResult};
 use super::socket::wall_nanos;
 use super::tcp_info::{TcpInfo, tcp_info};
@@ -19,13 +20,14 @@ pub const GREETING: [u8; 4] = *b"MLT1";
 /// The size of the response: the greeting again, then two little-endian `u32`s with the SYN-ACKs retransmitted, and the
 /// ms that the greeting waited.
 pub const RESPONSE_BYTES: usize = 12;
-/// A handshake this long has waited for a retransmission: the initial timeout of TCP is one second.
+/// A handshake that took at least this long has waited for a retransmission, which TCP first sends after one second.
 const RETRANSMITTED_MICROS: u32 = 900_000;
 
 /// A connection whose SYN was sent.
 #[derive(Debug)]
 pub struct Connecting {
     socket: io::Result<Socket>,
+    /// The probe's result so far, which [`Connecting::finish`] completes.
     single: ProbeResult,
     started: Instant,
 }
@@ -120,9 +122,9 @@ fn connected(single: ProbeResult, info: TcpInfo, response: Option<Response>) -> 
 /// time includes the wait of about a second for the retransmission. That holds even if the target's timer fired first,
 /// so that no SYN was resent.
 ///
-/// The target's count alone is ambiguous: the target also repeats its SYN-ACK if the prober's final ACK was lost. So
-/// the count decides only if the round-trip time is 0. That happens when TCP timestamps are off, since the kernel then
-/// cannot time a handshake in which it repeated the SYN.
+/// `target` alone is ambiguous: the target also repeats its SYN-ACK if the prober's final ACK was lost. So `target`
+/// decides the direction only if the round-trip time is 0. That happens when TCP timestamps are off, since the kernel
+/// then cannot time a handshake in which it repeated the SYN.
 fn direction(info: TcpInfo, target: Option<u32>) -> Option<Outcome> {
     match (info.rtt_micros, target) {
         (RETRANSMITTED_MICROS.., None | Some(1..)) => Some(Outcome::LostReverse),

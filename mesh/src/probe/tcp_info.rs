@@ -54,8 +54,8 @@ pub fn tcp_info(socket: impl AsFd) -> io::Result<TcpInfo> {
     if status != 0 {
         return Err(io::Error::last_os_error());
     }
-    // During the handshake, the kernel has not yet updated `tcpi_total_retrans`, but `tcpi_retransmits` already counts
-    // the repeated SYNs.
+    // Take the larger of two counters. During the handshake, the kernel has not yet updated `tcpi_total_retrans`, but
+    // `tcpi_retransmits` already counts the repeated SYNs.
     let retransmits = info.tcpi_total_retrans.max(info.tcpi_retransmits.into());
     Ok(TcpInfo {
         rtt_micros: info.tcpi_rtt,

@@ -12,11 +12,11 @@ use super::outcome::{Outcome, ProbeResult};
 use super::packet::{Head, Heard, PacketKind};
 use std::time::{Duration, Instant};
 
-/// The tolerance for detecting a jump of the wall clock. A round trip is timed by the wall clock, and is discarded if
-/// it exceeds the time on the monotonic clock by more than this.
+/// The tolerance for detecting a jump of the wall clock. The kernel's timestamps use the wall clock, so each round trip
+/// is also timed with the monotonic clock. If the wall clock's time is longer by more than this, it is discarded.
 const STEP_MIN: Duration = Duration::from_millis(2);
 
-/// One probe in a train.
+/// One probe that was handed to the kernel, with the times that are known of it so far.
 #[derive(Debug, Clone, Copy)]
 struct Sent {
     /// When the probe was handed to the kernel: `at` by the wall clock in ns, and `since` by the monotonic clock.
@@ -88,8 +88,10 @@ impl Train {
         self.probes.iter().all(|probe| probe.came.is_none())
     }
 
-    /// Disregards any report so far. An early report proves no loss, because the request for the report may have
-    /// overtaken a probe.
+    /// Sets [`Train::has_report`] back to false, before a new report is requested.
+    ///
+    /// The first report is requested right after the last probe, and that request may overtake a probe. So a probe that
+    /// is missing from the first report need not be lost.
     pub fn expect_report(&mut self) {
         self.has_report = false;
     }

@@ -1,11 +1,11 @@
 //! Sends *trains*, bursts of UDP probes, and *queries*, which ask the target to report which probes have arrived. All
 //! peers share one set of sockets, and each socket has its own source port.
 //!
-//! The kernel timestamps replies, so replies can wait in the socket: the task that sent a train polls for the replies
-//! instead of being woken by each one.
+//! The kernel timestamps each reply as it arrives, so reading a reply late does not distort the measurement. Therefore
+//! the task that sent a train polls for the replies instead of being woken by each one.
 //!
-//! Segmentation offload is not used, because a whole train would get one send timestamp, and virtual networks would
-//! forward or drop the train as one packet.
+//! Segmentation offload (passing the kernel one buffer to split into many datagrams) is not used, because a whole train
+//! would get one send timestamp, and virtual networks would forward or drop the train as one packet.
 use super::outcome::ProbeResult;
 use super::packet::{self, Head, PacketKind};
 use super::socket::{Event, Stamped, wall_nanos};
@@ -30,7 +30,8 @@ const BLACK_HOLE_TRIES: usize = 2;
 const BLACK_HOLE_TRAIN_MIN: u8 = 5;
 /// The most queries that one train causes.
 pub const QUERIES_MAX: u32 = (1 + REPORT_TRIES + BLACK_HOLE_TRIES) as u32;
-/// A socket that expects more replies than this is read as replies arrive, so that its buffer cannot overflow.
+/// A socket that expects more replies than this is not just polled, but read whenever a reply arrives, so that its
+/// buffer cannot overflow.
 const UNWATCHED_REPLIES_MAX: usize = 48;
 /// Bounds the time spent on a flooded socket, in calls of `Stamped::drain`.
 const DRAINS_MAX: usize = 64;
@@ -130,8 +131,8 @@ impl Prober {
         Ok(Arc::new(Prober { ports: sockets.into_iter().map(port).collect(), state, identity: rand::random() }))
     }
 
-    /// Reads one socket's replies as they arrive, whenever so many are expected that its buffer could overflow before
-    /// the next poll. Runs for ever.
+    /// Keeps one socket's buffer from overflowing between two polls. While the socket expects more than
+    /// `UNWATCHED_REPLIES_MAX` replies, reads each reply as it arrives. Runs for ever.
     ///
     /// # Errors
     /// If the socket cannot be waited for.
@@ -146,7 +147,8 @@ impl Prober {
         }
     }
 
-    /// Sends a train, followed by a query for the responder's timestamps.
+    /// Sends a train, followed by a query. The report that answers the query says exactly how long each probe stayed at
+    /// the target, which is subtracted from the round-trip time.
     pub fn send(&self, order: Order) -> InFlight<'_> {
         let count = order.count.clamp(1, packet::TRAIN_MAX);
         let order = Order { socket: order.socket % self.ports.len(), count, ..order };
@@ -197,8 +199,8 @@ impl Prober {
                     && let Some(heard) = packet::read_heard(head, bytes)
                     && let Some(train) = state.running.get_mut(&head.train)
                 {
-                    // A reply without a kernel timestamp still counts as received. The time 0 leaves it without a
-                    // round-trip time.
+                    // A reply without a kernel timestamp still counts as received. It gets the arrival time 0, which is
+                    // before the probe was sent, so no round-trip time is computed for it.
                     train.heard(head, &heard, stamp.unwrap_or(0), Instant::now());
                 }
             }
@@ -245,8 +247,9 @@ impl InFlight<'_> {
         for socket in sockets {
             self.prober.query(*socket, self.head, self.order.to);
             tokio::time::sleep(POLL).await;
-            // Drain the train's own socket last. A responder that was stalled sends its replies just before the report.
-            // If the report were read without these replies, they would count as lost.
+            // Drain the train's own socket last, because the replies arrive there. A responder that was stalled sends
+            // its replies just before the report. In the other order, both could arrive between the two reads, and the
+            // replies would count as lost.
             sockets.iter().chain([&self.order.socket]).for_each(|socket| self.prober.drain(*socket));
             if self.train(|train| train.has_report()) {
                 return true;

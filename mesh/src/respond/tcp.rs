@@ -36,6 +36,7 @@ pub async fn respond(listener: TcpListener, introduction: Arc<[u8]>) {
     if let Err(error) = defer_accept(&listener, SILENCE_MAX.as_secs() as i32) {
         tracing::debug!(%error, "mesh: TCP_DEFER_ACCEPT is not available");
     }
+    // One permit for each connection that may be handled at once.
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let (to_grpc, connections) = mpsc::channel(GRPC_WAITING_MAX);
     tokio::join!(grpc::serve(connections), async {
@@ -60,6 +61,7 @@ pub async fn respond(listener: TcpListener, introduction: Arc<[u8]>) {
     });
 }
 
+/// Answers one connection, in the protocol that its first four bytes select.
 async fn one(mut stream: TcpStream, to_grpc: Sender<TcpStream>, introduction: &[u8]) -> io::Result<()> {
     let mut first = [0; GREETING.len()];
     while (1..first.len()).contains(&stream.peek(&mut first).await?) {

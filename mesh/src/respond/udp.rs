@@ -2,8 +2,8 @@
 //! probes have arrived.
 //!
 //! A reply can carry only an estimate of the probe's *stay*, the time from its arrival until the reply leaves, since
-//! the kernel's send timestamp exists only afterwards. So the responder remembers recent trains, and the report has the
-//! exact times.
+//! the kernel's send timestamp exists only after the reply has left. So the responder remembers the timestamps of
+//! recent trains, and puts the exact stays in the report. The prober subtracts the stays from its round-trip times.
 use crate::probe::packet::{self, Head, Heard, PacketKind};
 use crate::probe::socket::{Event, Stamped, wall_nanos};
 use std::collections::{HashMap, VecDeque};
@@ -35,12 +35,14 @@ pub struct Trains {
     seen: HashMap<Key, Seen>,
     /// The keys of `seen`, oldest first.
     order: VecDeque<Key>,
-    /// The total number of probes that the trains in `seen` have announced.
+    /// The total length of the trains in `seen`, including probes that have not arrived. Each probe's header gives the
+    /// length of its train.
     probes: usize,
     /// The kernel's number for the first datagram in `unstamped`. The kernel numbers sent datagrams from 0, and labels
     /// each send timestamp with that number.
     first: u32,
-    /// The sent datagrams that await their timestamps: a reply's train and probe number, or else `None`.
+    /// The sent datagrams that await their timestamps: a reply's train and probe number. An entry is `None` for a
+    /// report, and for a reply whose timestamp has come.
     unstamped: VecDeque<Option<(Key, u8)>>,
     /// The response that was written last, for the caller to send.
     bytes: Vec<u8>,
@@ -147,7 +149,8 @@ pub async fn respond(socket: &Stamped) -> std::io::Result<()> {
     let mut trains = Trains::default();
     let watched = socket.watch()?;
     loop {
-        // Send each response immediately: the next datagram waits in the kernel, already timestamped.
+        // Send each response before reading the next datagram. The wait does not distort that datagram's measurement,
+        // because the kernel has already timestamped its arrival.
         let heard = watched.events(|event| {
             if is_query(&event) {
                 // The report needs the timestamps of the replies that have just left.

@@ -1,5 +1,5 @@
-//! One session with ZooKeeper, which registers this node, lists the others, and waits for changes. After any error, the
-//! caller opens a new session.
+//! One session with ZooKeeper, the coordination service that holds the registry of the mesh's nodes. The session
+//! registers this node, lists the others, and waits for changes. After any error, the caller opens a new session.
 use super::Config;
 use super::record::Record;
 use std::time::Duration;
@@ -14,6 +14,7 @@ pub(super) struct Session {
     folder: String,
     /// The full path of this node's registration.
     registration: String,
+    /// Fires once when a registration is added or removed. Each listing by [`Session::records`] sets a new watcher.
     watcher: Option<OneshotWatcher>,
 }
 
@@ -29,8 +30,8 @@ impl Session {
         Ok(Session { client, folder, registration, watcher: None })
     }
 
-    /// Waits up to `longest` for a node to join or leave. Returns at once if no listing has been made since the last
-    /// wait.
+    /// Waits up to `longest` for a node to join or leave. Returns at once if [`Session::records`] has not set a watcher
+    /// since the last wait.
     pub(super) async fn changed(&mut self, longest: Duration) -> Result<(), Error> {
         if let Some(watcher) = self.watcher.take() {
             // A timeout or cancellation drops the watcher. That is harmless, because the next listing sets a new one.
@@ -71,9 +72,10 @@ impl Session {
     }
 }
 
-/// Creates this node's registration, and its parent `folder` if needed, and returns the registration's path. The name
-/// has the format of go-zookeeper's `CreateProtectedEphemeralSequential`, which the agents of the [older heartbeat
-/// service](crate) use.
+/// Creates this node's registration, and its parent `folder` if needed, and returns the registration's path.
+///
+/// The agents of the [older heartbeat service](crate) share the registry, so the name has the same format as theirs.
+/// They get it from `CreateProtectedEphemeralSequential` in the Go client library go-zookeeper.
 async fn register(client: &Client, folder: &str, record: &Record, data: &[u8]) -> Result<String, Error> {
     let open = Acls::anyone_all();
     client.mkdir(folder, &CreateMode::Persistent.with_acls(open)).await?;

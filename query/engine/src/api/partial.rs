@@ -1,10 +1,10 @@
-//! Marks an HTTP or gRPC response as *partial*: it may lack rows, because part of the store was unreadable.
+//! Marks an HTTP or gRPC response as *partial*: it may lack rows, because some of the stored data was unreadable.
 //!
-//! The mark is a header, which many clients ignore, and their users would take a partial response for a complete one.
-//! So an endpoint sends a partial response only in two cases:
+//! The mark is a header. Many clients ignore it, and their users would take a partial response for a complete one. So
+//! an endpoint sends a partial response only in two cases:
 //!
-//! - Its users are shown the reason, as with SQL, PromQL and Jaeger's API.
-//! - Its users lose nothing by overlooking the mark, as with lists of names.
+//! - Its users are shown the reason, as with SQL, PromQL and the API for Jaeger, a trace viewer.
+//! - Its users lose nothing by overlooking the mark, as with endpoints that only list names.
 //!
 //! Every other endpoint fails with 503 instead, unless the request allows partial results.
 use crate::output::{MaybePartial, harmless};

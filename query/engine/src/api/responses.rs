@@ -1,5 +1,5 @@
-//! Response handling that all APIs share. A large buffered body counts against the memory budget until it is sent, and
-//! a streamed body that fails ends with the error.
+//! Response handling that all APIs share. A large buffered body counts against the server's memory budget for results
+//! until it is sent. If a streamed body fails, the error is sent as its last line.
 use crate::error::{Error, ErrorKind};
 use crate::memory::results::ResultBudget;
 use axum::body::{Body, Bytes, HttpBody};
@@ -12,7 +12,7 @@ use std::io;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Bodies up to this size are not counted, because the general memory allowance for buffers covers them.
+/// Bodies up to this size are not counted, because the server sets other memory aside for small buffers.
 const COUNTED_BYTES_MIN: u64 = 1 << 20;
 
 /// A counted body is handed to the connection in pieces of this size.
@@ -23,7 +23,8 @@ const TAKE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The time that the connection then gets to send the error line.
 const SEND_WAIT: Duration = Duration::from_millis(100);
 
-/// Bytes that keep another value alive until the connection drops the bytes.
+/// Bytes together with a value that is dropped when the connection is done with them. The value is a memory
+/// reservation, or a channel's sender whose drop tells that the bytes were taken.
 struct Keeping<T> {
     bytes: Bytes,
     _kept: T,
@@ -62,6 +63,7 @@ pub async fn within_budget(State(budget): State<ResultBudget>, request: Request,
 /// Builds a streamed body from `chunks`. If the stream fails, the error is sent as a last line of JSON and the transfer
 /// is aborted, so that no client mistakes the body for complete.
 pub fn explained(chunks: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) -> Body {
+    // True if the body so far ends in the middle of a line, so that an error needs a line break before it.
     let mut is_in_line = false;
     Body::from_stream(chunks.flat_map(move |chunk| match chunk {
         Ok(chunk) => {

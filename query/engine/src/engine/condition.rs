@@ -20,7 +20,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Condition {
     table: Table,
-    /// The table's columns, followed by the partition columns.
+    /// The table's columns, followed by the partition columns `dt` and `hour`. These are the date and the hour of a
+    /// row's time, and [`Condition::evaluate`] computes them.
     schema: SchemaRef,
     expression: Arc<dyn PhysicalExpr>,
 }
@@ -58,6 +59,8 @@ impl Condition {
         let simplifier = ExprSimplifier::new(context.build());
         let mut scope = Scope::default();
         scope.add(table_scan(Some(table.name()), &schema, None)?.build()?);
+        // Rewrite the expression as in a query: with the rules of metlog's SQL dialect and the workarounds for
+        // DataFusion's bugs, both before and after implicit casts are inserted (*coercion*).
         let expression = rules::before_coercion(expression, &columns, &scope)?.data;
         let expression = workarounds::before_coercion(expression, &columns)?.data;
         let expression = rules::after_coercion(simplifier.coerce(expression, &columns)?, &columns)?.data;
@@ -74,7 +77,8 @@ impl Condition {
     /// [`Table::schema`].
     ///
     /// # Errors
-    /// If part of the condition, such as a cast, fails for a row that the other parts do not decide.
+    /// If part of the condition, such as a cast, fails for a row whose result depends on that part. For example, in the
+    /// condition `a and b`, a failure of `b` is ignored for a row where `a` is false.
     pub fn evaluate(&self, rows: &RecordBatch) -> Result<BooleanArray, Error> {
         let internal = |message| Error::new(ErrorKind::Internal, message);
         let times = rows.column_by_name(self.table.definition().time);

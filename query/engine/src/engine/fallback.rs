@@ -1,13 +1,15 @@
 //! Decides when a distributed query starts over on its *coordinator* alone, the server that received the query. This
 //! second run is the query's *fallback*.
 //!
-//! For example, two servers share a search. The coordinator has produced 1 MB of rows, which are still held back, when
-//! the other server is killed. The rows are discarded, and the search runs as on a single server. The client thus gets
-//! a single server's result, whether that is complete, partial or an error.
+//! For example, two servers share a search. When the other server is killed, the coordinator has 1 MB of rows that it
+//! has not yet sent to the client. The rows are discarded, and the search runs as on a single server. The client thus
+//! gets a single server's result, whether that is complete, partial or an error.
 //!
-//! A query keeps its fallback until a row has been sent to the client. From then on, a failure ends the query, and a
-//! server that only lags is waited for. A server *lags* if the coordinator has finished its own share of the work, and
-//! would by now have finished that server's share too.
+//! The query also starts over if another server *lags* for too long. A server lags if the coordinator has finished its
+//! own share of the work, and would by now have finished that server's share too.
+//!
+//! The fallback is possible only until a row has been sent to the client. From then on, a failure ends the query, and a
+//! server that lags is waited for.
 use super::result::{CurrentPlan, ResultRows};
 use crate::error::{Error, ErrorKind};
 use futures::future::BoxFuture;
@@ -42,10 +44,11 @@ impl Fallback {
         }
     }
 
-    /// Returns true if a single server might not have met `error`, which has just ended the first run.
+    /// Returns true if a run without other servers might avoid `error`, which has just ended the first run.
     pub(super) fn may_avoid(&self, error: &Error) -> bool {
         let Some(coordinator) = self.plan.coordinator() else { return false };
         if error.kind != ErrorKind::Timeout {
+            // Any other server that took part in the run may have caused the error.
             return coordinator.has_lenders();
         }
         // After a timeout, a second run helps only if another server was to blame, so check for any lag at all. A

@@ -1,7 +1,7 @@
 //! Runs parts of another server's distributed query.
 //!
-//! The server that coordinates a query *borrows* workers, and their engines, from other servers. One such borrowing is
-//! a *loan*, and has an ID.
+//! The server that coordinates a query *borrows* workers from other servers. A worker is a process that runs queries
+//! with an [`Engine`]. One such borrowing is a *loan*, and has an ID.
 use super::run::Run;
 use super::{Engine, Statement};
 use crate::error::{Error, ErrorKind};
@@ -18,7 +18,8 @@ impl Engine {
         self
     }
 
-    /// Works on another server's query until that server ends the loan of this engine.
+    /// Works on another server's query until that server ends the loan of this engine. `terms` has the query's SQL, and
+    /// the settings on which all servers must agree.
     ///
     /// # Errors
     /// If the engine has no cluster.
@@ -28,11 +29,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Prepares to run parts of the borrower's plan. The attempt needs no access check, because only queries that may
-    /// read everything are distributed. It needs no deadline either, because the borrower enforces the time limit.
+    /// Returns the [`Attempt`], which is the state that this process needs to run parts of the borrower's plan.
+    ///
+    /// No access check is needed, because only queries that may read everything are distributed. No deadline is needed
+    /// either, because the borrower enforces the time limit.
     fn lent_attempt(&self, terms: Terms) -> Result<Attempt, Error> {
         let engine = Engine { prefers_spilling: terms.prefers_spilling, ..self.clone() };
-        // A lent worker skips nothing, because the borrower may be able to read what this server cannot.
+        // Be strict: fail on unreadable data instead of skipping it. The borrower may be able to read what this server
+        // cannot.
         let gaps = Gaps::new(true);
         let run = Run::new(engine, Statement::Sql(terms.sql), Permissions::everything(), gaps, Instant::now());
         run.into_lent_attempt(terms.batch_rows)

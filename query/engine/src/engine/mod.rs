@@ -1,4 +1,9 @@
-//! The query engine: the state that all queries share (functions, limits, caches), and the ways to start a query.
+//! The query engine: the state that all queries share (functions, limits, caches), and the ways to start a query. The
+//! library DataFusion plans and executes the SQL.
+//!
+//! Rows come from two places. A *listener* is the part of a server that receives rows, and holds them until they are
+//! stored. The *warehouse* has the stored rows, as *objects* (Parquet files) in an object store. A *rollup* or
+//! *summary* is a smaller object with precomputed aggregates, which a scan can read in place of the rows.
 pub(crate) mod as_of;
 pub(crate) mod condition;
 mod fallback;
@@ -58,14 +63,15 @@ use tokio::time::Instant;
 /// Memory for object footers, which are cached across queries.
 const FOOTERS_BYTES_MAX: usize = 32 << 20;
 
-/// The plan cache gets `cache_bytes` divided by this number, on top of the memory for partial aggregates.
+/// The plan cache gets `cache_bytes` divided by this number, in addition to the `cache_bytes` that the cache of partial
+/// aggregates gets.
 const PLANS_FRACTION: usize = 4;
 
 /// How many times a query may restart because a listed object is gone, or a rollup or summary is unreadable.
 const RESTARTS_MAX: usize = 2;
 
-/// DataFusion runs a plan in parallel streams, called partitions. A query uses only as many as can each have this much
-/// of the query's memory, but at least two.
+/// DataFusion runs a plan in parallel streams, called partitions. Their number is limited so that each gets at least
+/// this much of the query's memory, but there are always at least two.
 const PARTITION_BYTES_MIN: usize = 32 << 20;
 
 /// A sort sets memory aside for merging: a partition's memory divided by this number, but no more than DataFusion's
@@ -81,7 +87,8 @@ pub struct Config {
     /// Memory per query, in bytes: for grouping, joining and sorting, and for a result that is collected.
     /// Batches passing through an operator or function are not counted; see [`crate::Pool`].
     pub memory_bytes: usize,
-    /// Memory for partial aggregates that are kept from one query to the next, in bytes; 0 for none.
+    /// Memory for caching partial aggregates (aggregates over a part of the rows) from one query to the next, in bytes;
+    /// 0 for none.
     pub cache_bytes: usize,
     /// Maximum number of rows in a result.
     pub rows_max: usize,
@@ -94,7 +101,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns how much time a query may lose to another server before doing without that server.
+    /// Returns how much time a distributed query may lose by waiting for another server, before it does without that
+    /// server.
     fn patience(&self) -> Duration {
         self.store_wait.min(self.time_max / PATIENCE_FRACTION)
     }
@@ -188,8 +196,10 @@ impl Engine {
         })
     }
 
-    /// Declares that the warehouse is this local directory. Objects that are added or deleted by hand are then noticed
-    /// at once, even in hours that have been merged.
+    /// Declares that the warehouse is this local directory.
+    ///
+    /// Objects that are added or deleted by hand are then noticed at once. That holds even for an hour whose objects
+    /// have been merged, where a stored list of the objects would otherwise be trusted.
     pub fn with_directory(mut self, directory: PathBuf) -> Engine {
         self.store.set_directory(directory);
         self
@@ -219,13 +229,13 @@ impl Engine {
         self
     }
 
-    /// Shares listings with the other engines of this server.
+    /// Shares listings of the store's objects with the other engines of this server.
     pub(crate) fn with_listing_server(mut self, server: Arc<dyn ListingServer>) -> Engine {
         self.store.listing_server = Some(server);
         self
     }
 
-    /// Returns a copy of the engine that plans queries for InfluxDB clients: see [`iox`].
+    /// Returns a copy of the engine that plans queries for clients of the database InfluxDB: see [`crate::plan::iox`].
     pub(crate) fn for_influxdb(&self) -> Engine {
         Engine { is_for_influxdb: true, ..self.clone() }
     }
@@ -256,7 +266,7 @@ impl Engine {
     }
 
     /// Runs a query with `permissions`, within `time`. Unless `is_strict` is set, unreadable parts of the store are
-    /// skipped, and [`ResultRows::partial`] reports the gap.
+    /// skipped, and [`ResultRows::partial`] then says why rows may be missing.
     ///
     /// # Errors
     /// As for [`Engine::query`].
@@ -299,7 +309,7 @@ impl Engine {
     async fn whole_result(&self, statement: Statement, permissions: Permissions) -> Result<Batches, Error> {
         let mut rows = self.start_boxed(statement, &permissions, self.config.time_max, false).await?;
         let schema = rows.schema();
-        // The scan is what finds unreadable objects, so the gaps are known only after all rows are collected.
+        // An object turns out to be unreadable only when it is scanned, so ask for `partial` after collecting all rows.
         let batches = rows.remaining().await?;
         Ok(Batches { schema, batches, partial: rows.partial() })
     }
@@ -313,7 +323,7 @@ impl Engine {
         gaps: &Gaps,
         restarts: &mut usize,
     ) -> Result<(), DataFusionError> {
-        // A *side* object is a rollup or summary, which a scan reads in place of the rows that it describes.
+        // `sides` records the rollups and summaries that could not be read. The next attempt reads their rows instead.
         let has_failed_side = gaps.sides.take_restart();
         if is_missing_object(&error) {
             self.store.invalidate();
@@ -328,7 +338,7 @@ impl Engine {
     }
 }
 
-/// What a query runs: SQL text, or a scan of spans that bypasses the SQL planner.
+/// What a query runs: SQL text, or a scan of trace spans that bypasses the SQL planner.
 #[derive(Clone)]
 pub(crate) enum Statement {
     Sql(String),
@@ -359,15 +369,16 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
     options.execution.target_partitions = partitions;
     let merge_bytes = &mut options.execution.sort_spill_reservation_bytes;
     *merge_bytes = (memory_bytes / partitions / MERGE_FRACTION).min(*merge_bytes);
-    // Without repartitioning, a join collects its whole small side before returning a row, so a query that runs out of
-    // memory there can still restart with the plan that spills. The rows of the large side are not copied between
-    // partitions either.
+    // Without repartitioning, a join collects its whole small side before it returns a row. So if that side does not
+    // fit in memory, no row has been returned yet, and the query can still restart with a plan that spills to disk. It
+    // also saves copying the rows of the large side between partitions.
     options.optimizer.repartition_joins = false;
     // If the sorts of subqueries were removed, `select … from (… order by n) limit 10` would get any ten rows.
     options.sql_parser.enable_subquery_sort_elimination = false;
     options.sql_parser.collect_spans = true;
     options.execution.time_zone = Some("UTC".to_owned());
-    // Avoid view types, so that plans keep the tables' own types, which the result formats and other readers support.
+    // Avoid Arrow's view types, such as `Utf8View`, so that plans keep the tables' own types, which the result formats
+    // and other readers support.
     options.sql_parser.map_string_types_to_utf8view = false;
     options.execution.parquet.schema_force_view_types = false;
     options.execution.parquet.bloom_filter_on_read = true;

@@ -22,19 +22,20 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// The `plan_type` of the row that EXPLAIN gains.
 const PLACEMENT: &str = "placement";
 
-/// The text of the added row for a reader who may see only some loggers. Such a reader's queries are not distributed.
+/// The text of the added row for a *restricted reader*, a user who may see only the rows of some loggers (the names
+/// under which programs send data). Such a reader's queries are not distributed.
 const RESTRICTED: &str = "on this server: the reader is restricted to some loggers";
 /// The text of the added row for a [plain export](is_plain_export).
 const PLAIN_EXPORT: &str = "on this server: a plain export, which only lists rows";
 /// The columns by which a plain export may choose its rows, besides each table's time.
 const EXPORT_COLUMNS: [&str; 7] = ["dt", "hour", "received_at", "logger", "type", "severity", "hostname"];
-/// The last line of the added row for a search for the newest rows, which [`newest_first`] rewrites to read a few hours
-/// at a time.
+/// The added row ends with this line if the query asks for the newest rows. [`newest_first`] rewrites such a query to
+/// read a few hours at a time.
 const NEWEST_FIRST: &str = "the newest hours are read first, and each run of hours is placed by its own size";
 
 /// Distributes `plan`, or describes its placement if the statement is an `EXPLAIN`. `written` is the statement before
-/// optimisation. `optimized` is the source of `plan`: either the whole statement or one of the `WITH` steps that get a
-/// plan of their own.
+/// optimisation. `optimized` is the logical plan from which `plan` was made. It covers either the main query, or a
+/// *step* (a common table expression in `WITH`) that is planned separately.
 pub(super) async fn place(
     plan: Plan,
     optimized: &LogicalPlan,
@@ -65,8 +66,11 @@ pub(super) async fn place(
     }
 }
 
-/// True if a query only lists the rows of some times or sources, as in `select * from messages where logger = 'shop'`.
-/// Those rows pass through the coordinator at the client's pace, so other servers would add little but ways to fail.
+/// True for a *plain export*: a query that only lists rows, and filters them at most by time and [`EXPORT_COLUMNS`]. An
+/// example is `select * from messages where logger = 'shop'`.
+///
+/// All of these rows must pass through the coordinator, no faster than the client reads them. So other servers would
+/// hardly speed up the query, but could make it fail.
 fn is_plain_export(query: &LogicalPlan) -> bool {
     let is_broad =
         |name: &str| EXPORT_COLUMNS.contains(&name) || Table::ALL.iter().any(|table| table.definition().time == name);

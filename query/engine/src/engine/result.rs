@@ -2,6 +2,9 @@
 //!
 //! A result that is passed on while the query still runs is an *export*. Its time limit is renewed as long as the query
 //! makes progress: see [`ResultRows::into_export`].
+//!
+//! A query can restart before it has returned rows, for example with a plan that *spills* data to disk if memory ran
+//! out. Each start is an *attempt*.
 use super::Config;
 use super::fallback::Fallback;
 use crate::error::{Error, ErrorKind, too_late};
@@ -22,8 +25,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// An export's time limit starts afresh whenever the export has returned this many bytes, or has read and spilled this
-/// many before the limit expires.
+/// The bytes that count as progress for an export. Its time limit starts afresh each time it has returned this many
+/// bytes. An expired limit is also renewed if the export has meanwhile read or spilled this many.
 const PROGRESS_BYTES: usize = 1 << 20;
 
 /// A shared handle to the plan that a query is running. The plan is replaced when the query restarts.
@@ -33,7 +36,7 @@ pub(crate) struct CurrentPlan(Arc<Mutex<Current>>);
 #[derive(Clone, Default)]
 struct Current {
     plan: Option<Arc<dyn ExecutionPlan>>,
-    /// Present only if the current attempt at the query is allowed to use other servers.
+    /// Hands out the plan's work to other servers. Present only if the current attempt is allowed to use them.
     coordinator: Option<Arc<dyn Coordinator>>,
 }
 
@@ -69,8 +72,9 @@ impl CurrentPlan {
         sum
     }
 
-    /// Returns the bytes that the attempt has read from objects and spilled, or `None` if there is no plan, or the plan
-    /// has a limit, an aggregate or a recursion.
+    /// Returns the bytes that the attempt has read from storage plus those that it has spilled, which count as an
+    /// export's progress. Returns `None` if there is no plan, or if the plan does more than list rows: it has a
+    /// `LIMIT`, an aggregate or a recursive query.
     fn export_work(&self) -> Option<u64> {
         Some(spilled_by_export(&self.get()?)? as u64 + self.scanned().bytes)
     }
@@ -159,9 +163,11 @@ impl ResultRows {
         &self.gaps
     }
 
-    /// Lets the query run for as long as it makes progress. [`Config::time_max`] then applies to each MiB of rows, and
-    /// the time between calls of [`ResultRows::next`] does not count. If the plan has no aggregate or limit, a MiB that
-    /// is read or spilled is progress too, since a filter or a sort may return nothing for a long time.
+    /// Lets the query run for as long as it makes progress.
+    ///
+    /// [`Config::time_max`] then applies to each MiB of rows, and the time between calls of [`ResultRows::next`] does
+    /// not count. If the plan has no aggregate or `LIMIT`, a MiB that is read or spilled is progress too, since a
+    /// filter or a sort may return nothing for a long time.
     #[must_use]
     pub fn into_export(self) -> ResultRows {
         ResultRows { export: Some(Export { bytes: 0, returned_at: Instant::now(), work: 0 }), ..self }

@@ -1,17 +1,21 @@
-//! Plans and runs one query. Until the first row is returned, the query restarts whenever another attempt can do
+//! Plans and runs one query. Until the first row is returned, the query restarts whenever another *attempt* can do
 //! better:
 //!
-//! - An object is gone, since merging and retention delete objects all the time, or a rollup or summary is unreadable.
+//! - An object (a stored file of rows) has vanished since it was listed. That is normal: objects are deleted when they
+//!   are merged or expire.
+//! - A rollup or summary is unreadable. These hold precomputed aggregates, and the next attempt reads the rows instead.
 //! - DataFusion has failed to optimise the query. The second plan is
 //!   [more cautious](workarounds::after_failed_planning).
 //! - The rows are too long for the [batch size](BatchSize). The next attempt uses smaller batches.
-//! - The query has run out of memory. The second plan is slower, but [can spill](spilling).
-//! - An expression such as a cast has failed in a query that computes a `WITH` step once for all uses. The next attempt
-//!   computes the [steps] that only aggregate separately for each use.
-//! - A join without an equality cannot hold the side that seemed smaller in memory. The next attempt holds the other
-//!   side.
+//! - The query has run out of memory. The second plan is slower, but [can spill](spilling) data to disk.
+//! - An expression such as a cast has failed in a query with a *shared [step](steps)*: a common table expression
+//!   (`WITH`) that is computed once for all its uses. In the next attempt, each use gets its own copy of any step that
+//!   only aggregates.
+//! - A join without an equality condition holds one side in memory, and the side that seemed smaller did not fit. The
+//!   next attempt holds the other side.
 //!
-//! A failure on another server ends the run. The query's [`Fallback`] then makes a new run on this server alone.
+//! If the query is distributed, a failure on another server ends the run. The query's [`Fallback`] then makes a new run
+//! on this server alone.
 use super::fallback::Fallback;
 use super::result::{Bounds, CurrentPlan, ResultRows};
 use super::{Engine, RESTARTS_MAX, Statement, placement};
@@ -76,7 +80,8 @@ pub(super) struct Run {
     batch: Arc<BatchSize>,
     /// True once the query uses the plan that spills.
     prefers_spilling: bool,
-    /// Which sides the joins without an equality hold in memory. `None` means the sides that seemed smaller.
+    /// A join without an equality condition holds one side in memory, and this says which. `None` means the side that
+    /// seems smaller.
     held_sides: Option<HeldSides>,
     /// Which `WITH` steps are computed once for all their uses, instead of separately for each use.
     sharing: Sharing,
@@ -149,7 +154,7 @@ impl Run {
         Ok(ResultRows::new(Box::pin(RecordBatchStreamAdapter::new(schema, rows)), bounds, gaps, plan, fallback))
     }
 
-    /// Prepares the run that a single server would make of this query, with a time limit of its own.
+    /// Prepares a second run of this query on this server alone, with a time limit of its own.
     fn fallback(&self) -> Fallback {
         let engine = self.engine.clone().with_cluster(None);
         let gaps = Gaps::new(self.gaps.is_strict());
@@ -205,6 +210,8 @@ impl Run {
         *state.config_mut() = config.with_extension(Arc::clone(&self.batch));
     }
 
+    /// Returns the settings for the last rewrites of a physical plan, which each server applies to its own part. These
+    /// rewrites make aggregates use the cache and buckets.
     fn local_passes(&self, state: &SessionState) -> LocalPasses {
         LocalPasses {
             aggregates: Arc::clone(&self.engine.aggregates),
@@ -217,9 +224,10 @@ impl Run {
         }
     }
 
-    /// Gives an attempt's session a *coordinator*, which distributes the plan over other servers. The query of a reader
-    /// who is restricted to some loggers stays local, because the plan node that hides other loggers' rows exists only
-    /// in this process.
+    /// Gives an attempt's session a *coordinator*, which distributes the plan over other servers.
+    ///
+    /// A *restricted reader* is a user who may see only some rows. Such a user's query stays local, because the plan
+    /// node that hides the other rows exists only in this process.
     fn allow_distribution(&self, state: &mut SessionState, store: Arc<QueryStore>) -> Result<(), Error> {
         if let Some(cluster) = &self.engine.cluster
             && !self.permissions.is_restricted()
@@ -286,8 +294,9 @@ impl Run {
     ) -> Result<SendableRecordBatchStream, Error> {
         let (main, steps) = steps::extract(&logical, &state, self.sharing)?;
         self.has_shared_step.fetch_or(!steps.is_empty(), Ordering::Relaxed);
-        // A step computes only the columns and rows that its readers need, so the readers must be optimised first: the
-        // main plan, and then the steps from last to first.
+        // A step computes only the columns and rows that are needed by the plans that read it, so those plans must be
+        // optimised first. A step can be read by the main plan and by later steps. So start with the main plan, and
+        // then take the steps from last to first.
         let mut plans = vec![self.optimize(&main, &mut state, is_cautious)?];
         let mut read_steps = Vec::new();
         for step in steps.iter().rev() {
@@ -321,8 +330,9 @@ impl Run {
         if is_cautious {
             workarounds::after_failed_planning(state.config_mut().options_mut());
         }
-        // Three cases bypass the plan cache. A restricted reader's tables accept different filters, and both the plan
-        // that spills and the cautious plan use different rules.
+        // Three cases bypass the plan cache, because the same query is optimised differently in them. For a restricted
+        // reader, other filters can be pushed down into the tables. The plan that spills and the cautious plan use
+        // other optimiser rules.
         let optimized = match self.permissions.is_restricted() || self.prefers_spilling || is_cautious {
             true => state.optimize(written),
             false => self.engine.plans.optimize(written, state),
@@ -470,11 +480,11 @@ impl Run {
         Ok(())
     }
 
-    /// Makes the next attempt compute the `WITH` steps that only aggregate separately for each use. Returns the error
-    /// for the user if that cannot help.
+    /// Stops sharing the `WITH` steps that only aggregate: in the next attempt, each use gets its own copy. Returns the
+    /// error for the user if that cannot help.
     ///
     /// A shared step computes every aggregate for the groups of all its uses, so a cast can fail in a value that no use
-    /// reads. A separate step computes only what its own use reads.
+    /// reads. A copy computes only what its own use reads.
     fn copy_steps(&mut self, error: DataFusionError) -> Result<(), DataFusionError> {
         if self.has_returned_rows || self.sharing != Sharing::All || !*self.has_shared_step.get_mut() {
             return Err(error);

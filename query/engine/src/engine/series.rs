@@ -1,5 +1,5 @@
-//! Scans the rows of time series without SQL. This serves the PromQL evaluator, which gathers all rows before it uses
-//! any.
+//! Scans the rows of time series without SQL. This serves the evaluator of PromQL (Prometheus's query language), which
+//! gathers all rows before it uses any.
 use super::{Engine, RESTARTS_MAX};
 use crate::error::{Error, too_late};
 use crate::output::MaybePartial;
@@ -22,8 +22,11 @@ use std::time::Instant;
 type ScannedRows = BoxStream<'static, Result<(Table, RecordBatch), DataFusionError>>;
 
 impl Engine {
-    /// Runs `scans` concurrently on one snapshot, and passes each batch to `add`, along with an accumulator made by
-    /// `new`. If an object is replaced in the meantime, the scans restart with a fresh accumulator.
+    /// Runs `scans` concurrently on one snapshot of the data, and passes each batch to `add`, along with an accumulator
+    /// made by `new`.
+    ///
+    /// A stored file can vanish during the scans, for example because it was merged into another. The scans then
+    /// restart with a fresh accumulator, so that no row is added twice.
     ///
     /// # Errors
     /// If `add` or a scan fails, or if part of the data cannot be read.

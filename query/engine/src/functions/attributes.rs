@@ -1,8 +1,9 @@
-//! Functions that reach into a span's events, links and attributes: `attribute_values`, `event_names` and
+//! Functions that reach into a trace span's events, links and attributes: `attribute_values`, `event_names` and
 //! `exception_text`.
 //!
-//! `attribute_values(events, 'exception.type')` returns all values of a key as a list of strings. Plain SQL can reach
-//! maps inside lists only by unnesting, and a repeated key only by its stored name (`key#2`).
+//! `attribute_values(events, 'exception.type')` returns all values of a key as a list of strings. That is awkward in
+//! plain SQL, for two reasons. Each event has its own map of attributes, so the list of events would have to be
+//! unnested. And if a key occurs twice in one map, the second is stored under another name, `key#2`.
 use super::simple;
 use arrow::array::{
     Array, ArrayRef, AsArray, ListArray, ListBuilder, MapArray, StringArray, StringBuilder, new_empty_array,

@@ -46,8 +46,9 @@ pub(super) fn guarded(function: Arc<ScalarUDF>, growth: Growth) -> Arc<ScalarUDF
         ("arrow_cast" | "arrow_try_cast", _) => types::guarded(function),
         ("to_char", _) => formats::guarded(Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth)))),
         ("regexp_like", _) => regex::like(function),
-        // `to_timestamp`, `log` and `power` cannot grow, but need the wrapper's corrections. For example, the wrapper
-        // turns off DataFusion's simplifications that hold only for some numbers, such as `log(x, x)` to 1.
+        // A function with `Growth::Fixed` has results of a fixed size, and needs no guard. `to_timestamp`, `log` and
+        // `power` get the wrapper anyway, for its corrections. For example, the wrapper turns off DataFusion's
+        // simplifications that hold only for some numbers, such as `log(x, x)` to 1.
         (name, Growth::Fixed) if !name.starts_with("to_timestamp") && !matches!(name, "log" | "power") => function,
         _ => Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth))),
     }
@@ -117,7 +118,7 @@ impl ScalarUDFImpl for Guarded {
         match self.name() {
             "array_has_all" | "array_has_any" => null_for_null_lists(&self.inner, call),
             // For a text column, DataFusion's `to_timestamp` functions declare a time in UTC, but return a time without
-            // a zone.
+            // a zone. So cast the result to the declared type.
             name if name.starts_with("to_timestamp") => {
                 let promised = call.return_field.data_type().clone();
                 self.inner.invoke_with_args(call)?.cast_to(&promised, None)
@@ -144,8 +145,10 @@ impl ScalarUDFImpl for Guarded {
     }
 }
 
-/// Calls one of the [`SHORTENING`] functions, and checks the size of the result. Constant arguments are checked
-/// beforehand, because the function first repeats them for each row. Columns are in memory already.
+/// Calls one of the [`SHORTENING`] functions, and checks the size of the result.
+///
+/// A constant argument is checked before the call, because the function first copies it for each row. An argument that
+/// is a column is in memory already, and needs no check.
 fn shorten(function: &ScalarUDF, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
     let rows = call.number_rows;
     for constant in call.args.iter().filter(|value| matches!(value, ColumnarValue::Scalar(_))) {
@@ -159,10 +162,11 @@ fn shorten(function: &ScalarUDF, call: ScalarFunctionArgs) -> Result<ColumnarVal
 /// Rebuilds the arguments whose memory layout `function` would misread. The values stay the same.
 fn normalize(function: &str, arguments: &mut [ColumnarValue]) -> Result<()> {
     match (function, arguments) {
-        // With a constant time, DataFusion would apply the first row's format to every row (datafusion#25700).
+        // With a constant time, DataFusion would apply the first row's format to every row (datafusion#25700). So turn
+        // the constant into a column.
         ("to_char", [time, ColumnarValue::Array(formats)]) => *time = time.to_array(formats.len())?.into(),
         // A list that `CASE` has made null still holds its items, which would reappear in the result
-        // (datafusion#25229).
+        // (datafusion#25229). Copying the lists with `take` drops those items.
         ("array_append", [ColumnarValue::Array(lists), _]) | ("array_prepend", [_, ColumnarValue::Array(lists)])
             if lists.null_count() > 0 =>
         {
@@ -330,6 +334,7 @@ impl ExprPlanner for Operators {
             | BinaryOperator::PGRegexIMatch
             | BinaryOperator::PGRegexNotMatch
             | BinaryOperator::PGRegexNotIMatch => {
+                // Keep DataFusion from wrongly simplifying the pattern.
                 raw.right = regex::kept(raw.right);
                 Ok(PlannerResult::Original(raw))
             }
@@ -352,8 +357,8 @@ impl ExprPlanner for Operators {
     }
 }
 
-/// The guard around each operand of `||`. Returns the operand unchanged, unless it is too large to be concatenated with
-/// another of the same size.
+/// The guard around each operand of `||`. Returns the operand unchanged, but fails if the operand is so large that the
+/// concatenation might exceed [`MADE_BYTES_MAX`].
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Short {
     signature: Signature,

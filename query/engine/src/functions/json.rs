@@ -9,8 +9,9 @@ use datafusion::logical_expr::{ScalarUDF, Signature, TypeSignature, Volatility};
 use datafusion_functions_json::udfs;
 use std::sync::Arc;
 
-/// Returns all JSON functions. Each is wrapped in a *guard* that limits the size of its output, because one large
-/// constant string can be combined with a different path in every row.
+/// Returns all JSON functions. Each is wrapped in a *guard* that limits the size of its output, because the output can
+/// be far larger than the input: with one large constant string and a path from a column, every row can get a copy of
+/// most of the string.
 pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
     let others = [
         udfs::json_get_str_udf(),
@@ -41,8 +42,8 @@ fn guarded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     renamed(&name, function)
 }
 
-/// Guards a JSON function under `name`. The signature accepts any arguments, and has the exact forms only for
-/// `SHOW FUNCTIONS` to list.
+/// Guards a JSON function under `name`. The function accepts any arguments. The exact signatures are there only so that
+/// `SHOW FUNCTIONS` lists it.
 fn renamed(name: &str, function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     let forms = vec![
         TypeSignature::Exact(vec![DataType::Utf8, DataType::Utf8]),

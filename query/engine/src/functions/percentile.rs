@@ -60,7 +60,7 @@ impl AggregateUDFImpl for Percentile {
         Ok(DataType::Float64)
     }
 
-    /// The state is DataFusion's: one list of all values.
+    /// The intermediate state is the same as in DataFusion's version: one list of all values.
     fn state_fields(&self, arguments: StateFieldsArgs) -> Result<Vec<FieldRef>> {
         self.inner.state_fields(arguments)
     }
@@ -79,7 +79,7 @@ impl AggregateUDFImpl for Percentile {
     }
 }
 
-/// Returns the wanted percentile as a fraction of the way from the smallest value to the largest.
+/// Returns the wanted position among the values in ascending order: 0 is the smallest, and 1 the largest.
 fn fraction(arguments: &AccumulatorArgs) -> Result<f64> {
     let no_columns = RecordBatch::new_empty(Arc::new(Schema::empty()));
     let is_descending = arguments.order_bys.first().is_some_and(|key| key.options.descending);
@@ -163,7 +163,8 @@ impl Accumulator for Values {
     }
 }
 
-/// The values of many groups, which DataFusion's accumulator collects.
+/// The values of many groups. DataFusion's accumulator, `inner`, collects them, and only the final interpolation is
+/// replaced.
 struct Groups {
     fraction: f64,
     inner: Box<dyn GroupsAccumulator>,

@@ -15,11 +15,12 @@ use datafusion::logical_expr::{
 use regex::Regex;
 use std::sync::Arc;
 
-/// Wraps a `~` pattern in a group if DataFusion would otherwise change its meaning.
+/// Keeps the meaning of a pattern of the operator `~`, by putting the pattern in parentheses if DataFusion would
+/// rewrite it wrongly.
 ///
-/// DataFusion rewrites a pattern that is plain text to `LIKE`. There a backslash escapes the next character, so a
+/// DataFusion rewrites a pattern that is plain text to `LIKE`. In `LIKE`, a backslash escapes the next character, so a
 /// pattern that matches a backslash changes its meaning. DataFusion also rewrites `.*` to a test that gives false for a
-/// null, instead of null. Patterns with groups are never rewritten.
+/// null, instead of null. DataFusion leaves a pattern in parentheses alone.
 pub(super) fn kept(pattern: Expr) -> Expr {
     match pattern {
         Expr::Literal(ScalarValue::Utf8(Some(text)), metadata) if is_rewritten_wrongly(&text) => {
@@ -80,8 +81,10 @@ impl ScalarUDFImpl for Like {
     }
 }
 
-/// `regexp_match` for a constant pattern, with a null for each group that took no part in the match. The pattern stays
-/// the second argument, so that plans show the pattern.
+/// `regexp_match` for a constant pattern, with a null for each group that took no part in the match.
+///
+/// `regex` is the compiled pattern. The function still takes the pattern as its second argument, unused, so that
+/// `EXPLAIN` shows it.
 pub(super) fn all_groups(regex: Regex) -> ScalarUDF {
     let list = DataType::new_list(DataType::Utf8, true);
     simple::function("regexp_match", vec![DataType::Utf8; 2], list, move |arguments| {

@@ -55,8 +55,11 @@ pub(super) fn with_check(
 }
 
 /// Builds a function of one argument that does not show in column names: `count(DISTINCT f(x))` is named like
-/// `count(DISTINCT x)`. A rewrite can therefore insert the call without an alias to restore the name. Such an alias
-/// would keep DataFusion from turning a distinct aggregate into a `GROUP BY`.
+/// `count(DISTINCT x)`.
+///
+/// This is for rewrites that insert a call into a query. With an ordinary function, the rewrite would need an alias to
+/// restore the column's name. That alias would disable an optimisation of DataFusion, which computes a distinct
+/// aggregate with a `GROUP BY`.
 pub(super) fn hidden(name: &'static str, returns: DataType, evaluate: Evaluate) -> ScalarUDF {
     ScalarUDF::new_from_impl(Hidden(with_check(name, 1, returns, |_| Ok(()), evaluate)))
 }
@@ -100,8 +103,9 @@ impl Debug for Simple {
     }
 }
 
-/// Compares by name, because closures cannot be compared. A closure may therefore capture only values that the call's
-/// arguments determine.
+/// Compares by name, because closures cannot be compared. Two calls with the same name and arguments then count as
+/// equal, and the optimiser may use one for the other. So whatever a closure captures must follow from the call's
+/// arguments, as a compiled pattern does.
 impl PartialEq for Simple {
     fn eq(&self, other: &Simple) -> bool {
         self.name == other.name

@@ -1,7 +1,7 @@
 //! `time_bucket(interval, timestamp[, origin])`: the start of the interval that a time is in.
 //!
-//! The function is `date_bin` with intervals counted from a Monday, so that weeks start on Mondays. An interval that
-//! divides a day, such as an hour, is unaffected. Months and years count from January 1970.
+//! The function is DataFusion's `date_bin`, but with intervals counted from a Monday, so that weeks start on Mondays.
+//! An interval that divides a day, such as an hour, is unaffected. Months and years count from January 1970.
 pub(crate) mod calendar;
 
 use super::documents;
@@ -72,8 +72,8 @@ impl ScalarUDFImpl for TimeBucket {
 /// rows of a batch are usually close together in time, so this is the usual case.
 fn shared_bucket(function: &TimeBucket, call: &ScalarFunctionArgs) -> Result<Option<ColumnarValue>> {
     let [ColumnarValue::Scalar(_), ColumnarValue::Array(times)] = call.args.as_slice() else { return Ok(None) };
-    // Stored times are in µs. But `calendar_bucket` takes nanoseconds, and passes them on when it is rewritten to
-    // `time_bucket`.
+    // Two units are common. Stored times are in µs. Times in nanoseconds come from calls of `calendar_bucket`, which
+    // casts its argument to nanoseconds and is then rewritten to use `time_bucket`.
     let found = ends::<TimestampMicrosecondType>(times).or_else(|| ends::<TimestampNanosecondType>(times));
     let Some(found) = found else { return Ok(None) };
     let args = vec![call.args[0].clone(), ColumnarValue::Array(found)];

@@ -1,12 +1,13 @@
 //! `trace_calls(trace_id, span_id, parent_span_id, service, kind, status)`: an aggregate that counts the calls between
-//! services, over any number of traces. A span of `db` whose parent is a span of `web` counts as one call from `web` to
-//! `db`.
+//! services, over any number of traces. For example, a span of the service `db` whose parent is a span of the service
+//! `web` counts as one call from `web` to `db`.
 //!
 //! An SQL join of spans with their parents would hold a row of strings for each span. Here a span takes 12 bytes: the
 //! service as a number, and a 64-bit hash of the trace ID and span ID. The reference to the span's parent takes another
 //! 12 bytes, or 20 for a server span. With ten million spans, a hash collision occurs once in about 370,000 queries.
 //!
-//! `summary_calls(trace_id, shape, span_ids)` gives the same result from rows of `trace_summaries`.
+//! `summary_calls(trace_id, shape, span_ids)` gives the same result from the table `trace_summaries`, in which one row
+//! describes many spans of a trace.
 use arrow::array::{Array, ArrayRef, BinaryArray, Int64Array, ListArray, StringArray, StructArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Field, Fields};
@@ -50,9 +51,12 @@ trait State: Default + std::fmt::Debug + Send + Sync + 'static {
     fn written(self) -> Vec<u8>;
     /// Merges a serialised state into this one. Returns `None` if the bytes are truncated.
     fn read(&mut self, bytes: &[u8]) -> Option<()>;
-    /// Counts the calls between services. If a server and a client share a span ID, the client is the server's caller,
-    /// and the server is the parent of that span's children. Spans whose parent is missing, and services without a
-    /// name, are part of no call.
+    /// Counts the calls between services.
+    ///
+    /// Some tracers give the client span and the server span of one call the same ID. The client then counts as the
+    /// server's caller, and a span that names this ID as its parent counts as called by the server.
+    ///
+    /// No call is counted if the parent span is missing, or if either service has no name.
     fn calls(self) -> Calls;
 }
 

@@ -31,6 +31,8 @@ pub(super) fn function() -> AggregateUDF {
     create_udaf("trace_tree", arguments, Arc::new(list()), Volatility::Immutable, new, state)
 }
 
+/// The fields of one entry of the result. `position` is the span's place in depth-first order, `self_nanos` is its time
+/// during which no child was running, and `critical_nanos` is its time on the critical path.
 fn fields() -> Fields {
     let number = |name| Field::new(name, DataType::Int64, false);
     Fields::from(vec![

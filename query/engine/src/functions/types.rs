@@ -1,7 +1,8 @@
 //! Limits on type names in a query, checked before anything recurses into them or allocates values for them.
 //!
-//! `arrow_cast(null, 'List(List(…` overflows the parser's stack, and one `int[2000000000]` value takes 8 GB, so nesting
-//! is bounded and types that specify their own value size are refused.
+//! A deeply nested type, as in `arrow_cast(null, 'List(List(…`, would overflow the parser's stack, so nesting is
+//! limited. A single value of `int[2000000000]` would take 8 GB, so types whose name sets the size of a value are
+//! refused.
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{plan_datafusion_err, plan_err};
 use datafusion::error::Result;

@@ -24,8 +24,11 @@ use tokio::sync::Notify;
 /// The most rows in a batch, however short they are.
 const ROWS_MAX: usize = 8 * 1024;
 
-/// The target size of a batch is a partition's memory divided by this number. A sort that has spilled needs a batch of
-/// each file that it merges, so batches must be small for it to merge many files at a time.
+/// The target size of a batch is a partition's memory divided by this number. A *partition* is one of the parallel
+/// streams in which a query runs.
+///
+/// A sort that has spilled to disk holds one batch of each file that it merges, so batches must be small for it to
+/// merge many files at a time.
 const MEMORY_FRACTION: usize = 64;
 /// The smallest target size of a batch.
 const BYTES_MIN: usize = 128 << 10;
@@ -56,8 +59,9 @@ const DECODING_TOLERANCE: usize = 8;
 pub(crate) struct BatchSize {
     pub(crate) rows: usize,
     bytes: usize,
-    /// The number of rows per batch that would suit the longest rows measured so far.
+    /// How many of the longest rows measured so far fit in the target size.
     fitting_rows: AtomicUsize,
+    /// Notified when a scan finds its rows too long for `rows` per batch.
     exceeded: Notify,
 }
 
@@ -79,8 +83,9 @@ impl BatchSize {
 
     /// Applies this batch size to all filters of a plan.
     ///
-    /// A table is a union of its stored and unstored rows. A filter that DataFusion pushes into a union gathers 8,192
-    /// rows whatever the configuration says, so its batch size has to be set afterwards.
+    /// When DataFusion pushes a filter into a union, the new filter gathers 8,192 rows whatever the configuration says.
+    /// That is common, because each table is a union of its stored rows and those not stored yet. So the batch size has
+    /// to be set again in the finished plan.
     pub(crate) fn limit_filters(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         let limited = plan.rewrite_up(|plan| match plan.downcast_ref::<FilterExec>() {
             Some(filter) if filter.batch_size() > self.rows => {
@@ -91,11 +96,11 @@ impl BatchSize {
         Ok(limited?.data)
     }
 
-    /// Returns how many rows of an object to decode at a time, judging by the footer's sizes of the columns for which
-    /// `is_read` holds.
+    /// Returns how many rows of a Parquet file to decode at a time. The estimate uses the column sizes in the file's
+    /// `footer`, for the columns that `is_read` selects.
     ///
-    /// Measuring the rows after decoding would come too late. A plan's scans decode at the same time, and one row group
-    /// for each of them may already be more than the process can hold.
+    /// Measuring the rows after decoding would come too late. All scans of a plan decode at the same time. If each
+    /// decoded a whole row group of long rows, that could already be more than the process can hold.
     pub(crate) fn rows_to_decode(&self, footer: &ParquetMetaData, is_read: impl Fn(&str) -> bool) -> usize {
         let bytes_max = self.bytes * DECODING_TOLERANCE;
         let decoded_bytes = |chunk: &ColumnChunkMetaData| {

@@ -4,8 +4,8 @@
 //! while it holds nothing, or while it merges spilled data. DataFusion's own pools let one operator take the memory
 //! that another needs for these steps.
 //!
-//! This pool guarantees each operator a small share, even if the total then exceeds the limit for a while. Even that
-//! share is refused if the total would exceed twice the limit, which is what the query's worker process may use.
+//! This pool guarantees each such operator a small share, even if the total then exceeds the query's limit for a while.
+//! The guarantee ends at twice the limit, which is the most that the process that runs the query may use.
 //!
 //! Hash joins and windows cannot spill at all. If one is refused, the query restarts with a slower plan that can spill.
 //! The pool records what was refused, so that the query can choose its next plan.
@@ -26,8 +26,8 @@ enum Consumer {
     Spilling,
     /// A sort that is merging its sorted runs of rows. If the runs are on disk, the sort reads fewer of them at a time.
     Merging,
-    /// The operator fails. Such an operator also copies all its data into one batch, without reserving memory for the
-    /// copy.
+    /// A hash join or a window, which fails. It also copies all its data into one batch without reserving memory for
+    /// the copy, and so uses twice what it reserves.
     Copying,
     /// The operator fails.
     Holding,
@@ -78,7 +78,7 @@ pub(crate) struct QueryMemory {
 }
 
 impl QueryMemory {
-    /// Creates a pool for a plan in which each operator runs in about `partitions` partitions.
+    /// Creates a pool for a plan in which each operator runs in about `partitions` parallel streams.
     pub(crate) fn new(bytes_max: usize, partitions: usize, can_spill: bool) -> QueryMemory {
         QueryMemory { bytes_max, partitions, can_spill, state: Mutex::default(), sets_refused: Notify::new() }
     }
@@ -134,8 +134,10 @@ impl QueryMemory {
             Consumer::Spilling => of_partition / 4,
             Consumer::Merging => of_partition / 2,
         };
-        // A hash table doubles in size before asking for the memory, so a third is left free for that.
+        // A hash table first doubles in size, and only then asks for the memory. So there is room only up to two
+        // thirds, which leaves the rest for such growth.
         let has_room = own <= of_partition / 3 * 2 && total <= self.bytes_max / 3 * 2;
+        // The guarantee covers the operator's share, and the first request of an operator that has nothing to spill.
         let is_needed = own <= assured || (has == 0 && more <= self.bytes_max);
         has_room || (is_needed && total <= self.bytes_max.saturating_mul(2))
     }
@@ -150,8 +152,8 @@ impl State {
 
 impl fmt::Display for QueryMemory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The code that words errors for the user parses the limit from this text, so keep the form of DataFusion's
-        // pools.
+        // This text ends up in DataFusion's errors, from which the limit is parsed for the user's error message. So
+        // keep the same form as DataFusion's own pools.
         write!(f, "(pool_size: {})", size_text(self.bytes_max as u64))
     }
 }

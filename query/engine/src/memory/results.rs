@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// All results together may take the budget divided by this number, which leaves room for incoming data.
 const BUDGET_FRACTION: u64 = 2;
 
-/// A result up to this size reserves nothing, and never waits. The budget sets some memory aside for buffers in
-/// general, which covers such results.
+/// A result up to this size reserves nothing, and never waits. The server sets other memory aside for small buffers,
+/// which covers such results.
 const SMALL_BYTES: u64 = 1 << 20;
 
 /// How long a result waits for others to release memory.
@@ -25,8 +25,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How often a waiting result asks for the memory again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long a result waits for its turn, while earlier results are being read. Results that grow in several steps do so
-/// one at a time: see [`ResultMemory::take_turn`].
+/// How long a result waits for its turn, while earlier results are still growing: see [`ResultMemory::take_turn`].
 const TURN_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The share of the server's memory budget that results may take. Clones use the same share. The default has no limit.
@@ -58,8 +57,8 @@ impl ResultBudget {
     /// Counts a response that has already been built, without waiting.
     ///
     /// The response is refused only if results have used up their share. It is charged to the server's whole budget
-    /// even if that is full, as when query workers have reserved it. Waiting for room there would be useless, since the
-    /// response takes its memory in the meantime anyway.
+    /// even if that is full, for example because running queries have reserved it. Waiting for room there would be
+    /// useless, since the response takes its memory in the meantime anyway.
     pub(crate) fn admit(&self, bytes: u64) -> Result<ResultMemory, Error> {
         let part = self.part.reserve(Use::Queries, bytes).ok_or_else(|| self.refusal(bytes))?;
         let whole = self.whole.charge(Use::Queries, bytes);

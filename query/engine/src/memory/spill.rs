@@ -1,7 +1,7 @@
 //! The disk space to which a query spills the data that does not fit into its memory.
 //!
 //! All of a query's spill files consist of blocks in one unnamed file. Any number of spill files therefore take one
-//! descriptor, and the kernel frees the space even if the worker is killed.
+//! descriptor, and the kernel frees the space even if the process is killed.
 use super::size_text;
 use crate::error::{Error, ErrorKind};
 use bytes::Bytes;
@@ -123,8 +123,8 @@ struct Blocks {
 impl SpillSpace {
     pub(crate) fn new(spill: Spill) -> SpillSpace {
         let space = Space { spill, file: OnceLock::new(), blocks: Mutex::default(), obstacle: OnceLock::new() };
-        // Check the disk now. A query that can spill leaves part of its memory free for that, so a query that knows
-        // from the start that it cannot spill may use all of its memory instead.
+        // Check the disk now. A query that expects to spill keeps part of its memory free. If it is known from the
+        // start that spilling is impossible, the query can use all of its memory instead.
         if let Err(obstacle) = space.spill.check_room(0) {
             space.fail(obstacle);
         }

@@ -1,8 +1,8 @@
 //! Encodes a result's schema and rows as JSON lines, with each row as an array. These lines belong to the `frames`
 //! format of `/api/sql`, which `api/sql/frames.rs` describes.
 //!
-//! 64-bit integers and decimals are written as strings, since JSON readers keep only 53 bits. Floats that JSON cannot
-//! represent, such as infinity, are strings too.
+//! 64-bit integers and decimals are written as strings, since many JSON readers parse every number as a double, which
+//! has only 53 bits of precision. Floats that JSON cannot represent, such as infinity, are strings too.
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type, Int64Type, Schema, UInt64Type};
 use arrow::error::ArrowError;
@@ -46,7 +46,8 @@ pub(crate) fn rows_line(batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
     Ok(line)
 }
 
-/// Writes values that JSON numbers cannot hold as strings, at any depth.
+/// Writes a number as a string if a JSON number might not preserve it. This also applies within lists, maps and
+/// structs.
 #[derive(Debug)]
 struct Exact;
 

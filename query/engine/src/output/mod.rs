@@ -111,6 +111,7 @@ pub struct Writer<W: Write>(Inner<W>);
 
 enum Inner<W: Write> {
     Table(table::Table<W>),
+    /// The result of `EXPLAIN` in [`Format::Table`], which is written as plain text instead of in cells.
     Plan(W),
     Json { writer: JsonWriter<W, JsonArray>, schema: SchemaRef },
     Ndjson { writer: JsonWriter<W, LineDelimited>, schema: SchemaRef },
@@ -142,7 +143,8 @@ impl<W: Write> Writer<W> {
             Format::Ndjson => Inner::Ndjson { writer: builder.build(out), schema: with_names_of_their_own(schema) },
             Format::Csv => {
                 let mut writer = csv::WriterBuilder::new().with_header(true).build(out);
-                // The header comes with the first batch, and there may be none.
+                // Arrow writes the header along with the first batch, but a result may have no batches. So write an
+                // empty one.
                 writer.write(&flat(&RecordBatch::new_empty(Arc::clone(schema)))?)?;
                 Inner::Csv(Box::new(writer))
             }

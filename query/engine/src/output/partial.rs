@@ -1,5 +1,5 @@
-//! Wraps a result that may lack rows because part of the store was unreadable. A caller cannot get the value without
-//! deciding how to treat the gap.
+//! Wraps a result that may be *partial*: it may lack rows, because some of the stored data was unreadable. A caller
+//! cannot get the value without deciding what to do in that case.
 use crate::error::{Error, ErrorKind};
 use arrow::array::RecordBatch;
 use std::cell::OnceCell;
@@ -17,9 +17,9 @@ pub fn is_partial_allowed() -> bool {
     ALLOWED.try_with(|_| ()).is_ok()
 }
 
-/// A result, with the reason why part of the store is missing from it, if any part is.
+/// A result and, if it is partial, the reason.
 ///
-/// To get the value, either reject a partial result ([`MaybePartial::complete`]) or pass the reason on to the reader
+/// To get the value, either reject a partial result ([`MaybePartial::complete`]) or pass the reason on to the user
 /// ([`MaybePartial::report`]). Only complete results may be cached.
 #[derive(Debug)]
 #[must_use]
@@ -42,9 +42,10 @@ impl<T> MaybePartial<T> {
         self.reason.map_or(Ok(self.value), |reason| Err(Error::new(ErrorKind::Storage, reason)))
     }
 
-    /// Runs `work` for a reader who has asked for partial results. The outcome is partial if `work` took any partial
-    /// result with [`MaybePartial::complete_unless_allowed`]. In tasks that `work` spawns, a partial result is still an
-    /// error.
+    /// Runs `work` for a user who accepts partial results.
+    ///
+    /// The outcome is partial if `work` took any partial result with [`MaybePartial::complete_unless_allowed`]. In
+    /// tasks that `work` spawns, a partial result is still an error.
     pub async fn allowing(work: impl Future<Output = T>) -> MaybePartial<T> {
         let noted = async {
             let value = work.await;

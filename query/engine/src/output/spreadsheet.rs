@@ -41,7 +41,8 @@ fn texts(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
 }
 
 fn text(value: &str) -> Cow<'_, str> {
-    // Where the comma is the decimal sign, a spreadsheet begins a new cell after each semicolon.
+    // In locales with a decimal comma, a spreadsheet splits CSV at semicolons. A formula can then begin after any
+    // semicolon, so check each piece.
     if !value.split(';').any(is_formula) {
         return Cow::Borrowed(value);
     }
@@ -50,7 +51,8 @@ fn text(value: &str) -> Cow<'_, str> {
 }
 
 fn is_formula(cell: &str) -> bool {
-    // A message's fields are text even if they hold numbers, and a negative number must stay a number.
+    // Text columns often hold numbers, for example the fields of log messages. `-5` is harmless, and an apostrophe
+    // would keep the spreadsheet from treating it as a number.
     let is_negative_number = cell.starts_with('-') && cell.parse().is_ok_and(f64::is_finite);
     cell.starts_with(['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠']) && !is_negative_number
 }

@@ -163,8 +163,8 @@ fn pad(text: &str, columns: usize, is_right: bool) -> String {
     if is_right { blanks + text } else { text.to_owned() + &blanks }
 }
 
-/// Chooses the layout for a terminal of `total` columns. Columns get their natural width, or are truncated to fit. If
-/// they still do not fit, rows are written as blocks.
+/// Chooses the layout for a terminal that is `total` characters wide. Each column gets its *natural* width, that of its
+/// name or its widest value in `sample`, or is truncated to fit. If they still do not fit, rows are written as blocks.
 fn layout(columns: &[Column], sample: &[Vec<String>], total: Option<usize>) -> Layout {
     let widest = |at: usize| sample.iter().filter_map(|cells| cells.get(at)).map(|cell| width(cell)).max();
     // Each column's natural and minimum width.

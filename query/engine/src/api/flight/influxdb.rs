@@ -1,8 +1,10 @@
-//! Adapts results for InfluxDB clients, above all Grafana's data source. Such a client sends the header `database`.
+//! Adapts results for clients of InfluxDB, a time series database that also speaks Flight SQL. The main such client is
+//! the dashboard tool Grafana. These clients are recognised by the header `database`.
 //!
 //! Grafana reads every timestamp as nanoseconds, makes a row of each element of a list, and leaves columns of most
-//! other types empty. Grafana also overlooks an error after the last batch, and never shows that a result is partial.
-//! These clients therefore get only types that Grafana reads correctly, and only complete results.
+//! other types empty. Grafana also overlooks an error after the last batch, and never shows that a result is *partial*,
+//! which means that rows may be missing because stored data was unreadable. These clients therefore get only types that
+//! Grafana reads correctly, and only complete results.
 use super::{Flight, status};
 use crate::output::{Batches, MaybePartial, json_text};
 use crate::worker::Query;
@@ -67,7 +69,8 @@ fn convert_column(column: &ArrayRef, field: &FieldRef, to: &DataType) -> Result<
         return json_text(field, column);
     }
     if from == to || *to != DataType::Utf8 {
-        // A time beyond the year 2262 must not become null.
+        // A time beyond the year 2262 does not fit in 64 bits of nanoseconds. `safe: false` makes that an error, where
+        // the default would silently give null.
         return cast_with_options(column, to, &CastOptions { safe: false, ..CastOptions::default() });
     }
     let options = FormatOptions::default();

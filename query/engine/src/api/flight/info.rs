@@ -1,7 +1,8 @@
-//! Answers Flight SQL's `GetSqlInfo`, which lists the server's capabilities by numeric code.
+//! Answers `GetSqlInfo`, the call of Flight SQL (Arrow's gRPC protocol for queries) that lists the server's
+//! capabilities by numeric code.
 //!
-//! Drivers read codes without checking that they exist, so every code has a value. Flags are booleans, sets are 32-bit
-//! masks, and lengths are 64-bit numbers in which 0 means no limit.
+//! Database drivers look up codes without checking that the server has sent them, so every code of the protocol gets a
+//! value. Flags are booleans, sets are 32-bit masks, and lengths are 64-bit numbers in which 0 means no limit.
 use super::broken;
 use crate::worker::Pool;
 use arrow_flight::sql::SqlInfo;
@@ -93,10 +94,11 @@ const NUMBERS: [(SqlInfo, i32); 18] = [
     // Transactions are not supported.
     (SqlInfo::FlightSqlServerTransaction, 0),
     (SqlInfo::FlightSqlServerTransactionTimeout, 0),
-    // Unquoted identifiers are folded to lower case, and quoted ones are kept as written.
+    // Unquoted identifiers are folded to lower case (3). Quoted ones are kept as written. The protocol has no value for
+    // that, so it is reported as unknown (0).
     (SqlInfo::SqlIdentifierCase, 3),
     (SqlInfo::SqlQuotedIdentifierCase, 0),
-    // Nulls sort high.
+    // Nulls sort as if they were greater than all other values.
     (SqlInfo::SqlNullOrdering, 0),
     // `GROUP BY` accepts both selected and unselected columns.
     (SqlInfo::SqlSupportedGroupBy, 0b11),
@@ -108,7 +110,7 @@ const NUMBERS: [(SqlInfo, i32); 18] = [
     (SqlInfo::SqlSchemasSupportedActions, 0),
     (SqlInfo::SqlCatalogsSupportedActions, 0),
     (SqlInfo::SqlSupportedPositionedCommands, 0),
-    // Subqueries are allowed in comparisons, `EXISTS`, `IN` and quantified expressions.
+    // Subqueries are allowed in comparisons, `EXISTS`, `IN`, and with `ANY` or `ALL`.
     (SqlInfo::SqlSupportedSubqueries, 0b1111),
     // Both `UNION` and `UNION ALL` are supported.
     (SqlInfo::SqlSupportedUnions, 0b11),

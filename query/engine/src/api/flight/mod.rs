@@ -1,4 +1,4 @@
-//! Flight SQL: queries over gRPC, for ADBC, JDBC and other Arrow tools.
+//! Serves Flight SQL, Arrow's protocol for queries over gRPC. Its clients include the database drivers ADBC and JDBC.
 //!
 //! A client asks for a result in two calls. `get_flight_info_…` returns the schema and a *ticket*, and `do_get_…`
 //! exchanges the ticket for the rows. A query's ticket contains a *handle*, which identifies the statement.
@@ -50,8 +50,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-/// The largest message that a client may send. The limit leaves room for the longest query, wrapped in a command and a
-/// descriptor.
+/// The largest message that a client may send. The limit leaves room for the longest query, plus the protocol's
+/// messages that wrap it.
 const MESSAGE_BYTES_MAX: usize = 4 * crate::plan::prepare::SQL_BYTES_MAX;
 
 /// Starts a session with these permissions and returns the bearer token for later calls.
@@ -107,7 +107,8 @@ fn leads(schema: &Schema, ticket: Ticket, descriptor: FlightDescriptor) -> Resul
     Ok(Response::new(info.with_endpoint(endpoint).with_descriptor(descriptor)))
 }
 
-/// Builds the `FlightInfo` for a metadata command. The ticket is the command itself.
+/// Builds the `FlightInfo` for a command that asks for metadata, such as the list of tables. The ticket is the command
+/// itself.
 fn repeats(
     command: impl ProstMessageExt,
     schema: &Schema,
@@ -138,11 +139,13 @@ impl Flight {
     /// Returns a query's schema. The query is planned, but not run.
     async fn schema(&self, sql: &str, permissions: &Permissions) -> Result<SchemaRef, Status> {
         let planned = self.pool.query(Query::schema_of(sql, permissions)).await;
-        // The schema is complete even if the store is unreadable, so a partial result is no concern here.
+        // Ignore the warning that rows may be missing because stored data is unreadable. The schema is complete even
+        // then.
         planned.map(|planned| planned.report(|_| ()).schema).map_err(|error| status(&error))
     }
 
-    /// Returns a query's schema as this caller will get it. InfluxDB clients get converted types.
+    /// Returns a query's schema as this caller will get it. Clients of the database InfluxDB get simpler column types:
+    /// see [`influxdb`].
     async fn schema_for<T: Sync>(&self, sql: &str, request: &Request<T>) -> Result<SchemaRef, Status> {
         let permissions = permissions(request)?;
         match influxdb::is_client(request) {

@@ -1,4 +1,7 @@
-//! Tracks running queries, so that whoever started one can cancel it.
+//! Tracks running Flight SQL queries, so that whoever started one can cancel it.
+//!
+//! A cancel request carries the `FlightInfo` that the client got for the query. That contains the *ticket* for fetching
+//! the rows, and the ticket contains the query's *handle*, which is its SQL text.
 use super::{Flight, broken};
 use crate::permissions::Permissions;
 use arrow_flight::flight_service_server::FlightService;
@@ -20,6 +23,7 @@ pub(super) struct Running {
     next: std::sync::atomic::AtomicU64,
 }
 
+/// One running query.
 struct One {
     handle: Bytes,
     permissions: Permissions,

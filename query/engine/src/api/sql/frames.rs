@@ -2,10 +2,11 @@
 //!
 //! - `{"schema": [{"name", "type", "nullable"}, …]}`, first;
 //! - `{"rows": [[…], …]}`, as soon as there are rows;
-//! - `{"progress": {…}}`, while the query runs: `seconds`, `rows`, and `read`, which says what was read and pruned.
-//!   `read` is null for a user who is restricted to some loggers;
-//! - `{"done": {…, "partial"}}` with the same counts, or `{"error": {"kind", "message", "line", "column"}}`, last. A
-//!   result that ends with neither was cut off.
+//! - `{"progress": {…}}`, while the query runs: `seconds`, `rows`, and `read`, the amounts of stored data that were
+//!   scanned and skipped. `read` is null for a user who may see only some of the rows;
+//! - `{"done": {…, "partial"}}` or `{"error": {"kind", "message", "line", "column"}}`, last. A result that ends with
+//!   neither was cut off. `done` has the same counts as `progress`. Its `partial` is null, or the reason why rows may
+//!   be missing.
 use super::negotiate::FRAMES_TYPE;
 use crate::error::{Error, ErrorKind};
 use crate::output::frames::{rows_line, schema_line};

@@ -49,7 +49,7 @@ pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 #[serde(deny_unknown_fields)]
 struct Request {
     query: String,
-    /// True if a partial result is not acceptable.
+    /// True if the query must fail when some stored data is unreadable, instead of returning a partial result.
     #[serde(default)]
     strict: bool,
 }
@@ -128,7 +128,8 @@ async fn answer(
         query.is_strict = request.strict;
         return Ok(frames::respond(pool, query).await?);
     };
-    // Before HTTP/1.1, a client cannot detect an aborted result unless its length is known.
+    // Before HTTP/1.1, a body of unknown length ends when the connection closes, so an aborted result would look
+    // complete. Such a client therefore gets the result only once it is whole, and with its length.
     let is_whole = version < Version::HTTP_11;
     let reply = pool.submit(Query::new(request.query, permissions, format, request.strict, is_whole)).await?;
     Ok(response(reply, format))

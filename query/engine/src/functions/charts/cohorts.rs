@@ -1,7 +1,10 @@
-//! `cohorts(user, period, is_first, is_again)`: the aggregate behind retention charts.
+//! `cohorts(user, period, is_first, is_again)`: the aggregate behind retention charts, which show how many users come
+//! back after their first visit.
 //!
-//! A cohort is the set of users whose earliest row with `is_first` lies in the same period. The result counts how many
-//! users of each cohort have a row with `is_again` in each later period. A user is given as a [hash](super::hash).
+//! A period is, for example, a day. `is_first` marks the rows that count as a beginning, such as a sign-up, and
+//! `is_again` those that count as a return. A cohort is the set of users whose earliest row with `is_first` lies in the
+//! same period. The result counts how many users of each cohort have a row with `is_again` in each later period. A user
+//! is given as a [hash](super::hash).
 //!
 //! If three users begin on Monday, and one of them has a row with `is_again` on Tuesday, the result is:
 //!
@@ -11,6 +14,7 @@
 //! | Monday | Tuesday | 1 | 1 |
 //!
 //! In a cohort's own period, `users` is the size of the cohort, and `returned` counts only the users with `is_again`.
+//! In later periods, the two are equal.
 use arrow::array::{ArrayRef, Int64Array, StructArray, TimestampNanosecondArray};
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use datafusion::common::cast::{as_binary_array, as_boolean_array, as_int64_array, as_timestamp_nanosecond_array};
@@ -53,7 +57,8 @@ pub(crate) fn function() -> AggregateUDF {
 struct User {
     /// The user's cohort: the earliest period with an `is_first` row.
     first: Option<u8>,
-    /// One bit for each period in which the user came back. The alignment of a `u128` would make `User` much larger.
+    /// One bit for each period in which the user came back. This is not a `u128`, whose alignment would pad `User` to
+    /// nearly twice the size.
     again: [u8; PERIODS_MAX / 8],
 }
 
@@ -116,14 +121,16 @@ impl Accumulator for Cohorts {
                 visits.push((self.place(period)?, visit(user, is_first == Some(true), is_again == Some(true))));
             }
         }
-        // Most lookups miss the CPU cache. A separate, short loop lets the CPU wait for several misses at once.
+        // Most lookups in `users` miss the CPU cache. A separate, short loop lets the CPU wait for several misses at
+        // once.
         for (place, visit) in visits {
             self.add(place, visit);
         }
         Ok(())
     }
 
-    /// Encodes each period as its start, the number of visits, and the visits. Every value takes eight bytes.
+    /// Returns the partial result, which `merge_batch` reads. Each period is encoded as its start, the number of
+    /// visits, and the visits. Every value takes eight bytes.
     fn state(&mut self) -> Result<Vec<ScalarValue>> {
         let mut words = Vec::new();
         for (place, period) in self.periods.iter().enumerate() {

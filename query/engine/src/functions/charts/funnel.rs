@@ -1,6 +1,8 @@
-//! `funnel_steps(events, within[, before])`: how many steps of a funnel one user took in order, within the time
-//! `within` of the first step. Each event that matches the first step begins an *attempt*. With `before`, only attempts
-//! that began before that time count.
+//! `funnel_steps(events, within[, before])`: how far one user got in a *funnel*, a sequence of steps such as "view, add
+//! to cart, pay". The steps must be taken in order, and no later than `within` after the first.
+//!
+//! Each event that matches the first step begins an *attempt*. With `before`, only attempts that began before that time
+//! count.
 //!
 //! An event is one number, so that `array_agg` can collect events cheaply: the time multiplied by 256, plus one bit for
 //! each step that the event matches. The lowest bit is the first step. For example, an event at time 10 that matches
@@ -42,7 +44,8 @@ fn steps_taken(events: &mut [i64], within: i64, before: i64) -> i64 {
     for simultaneous in events.chunk_by_mut(|one, two| one >> STEPS == two >> STEPS) {
         simultaneous.sort_by_key(|event| event.trailing_zeros());
     }
-    // For each step, the latest start of an attempt that has reached it. That attempt has the most time left.
+    // For each step, the latest start of an attempt that has reached it. Earlier attempts need not be kept, because the
+    // latest has the most time left.
     let mut starts = [None::<i64>; STEPS];
     for &event in &*events {
         let time = event >> STEPS;

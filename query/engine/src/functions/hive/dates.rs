@@ -1,5 +1,5 @@
-//! Hive's date functions: `datediff`, `date_add`, `date_sub`, `unix_timestamp`, and extractors such as `year`. Each
-//! accepts dates, timestamps and text.
+//! The date functions of Apache Hive, an SQL data warehouse: `datediff`, `date_add`, `date_sub`, `unix_timestamp`, and
+//! extractors such as `year`. Each accepts dates, timestamps and text.
 use crate::functions::operators::seconds;
 use arrow::array::{ArrayRef, AsArray, Date32Array, Int32Array, Int64Array, TimestampMicrosecondArray};
 use arrow::compute::kernels::cast_utils::{Parser, string_to_datetime};
@@ -74,7 +74,8 @@ fn times(values: &ArrayRef, needs_day: bool) -> Result<ArrayRef> {
     }
 }
 
-/// Parses a date, or a date with a time, whose seconds may be left out. Unless `needs_day`, a time of day is enough.
+/// Parses a date, or a date with a time, whose seconds may be left out. Unless `needs_day`, a time of day without a
+/// date is accepted too, as in `hour('12:30')`.
 fn parse_micros(text: &str, needs_day: bool) -> Option<i64> {
     let whole = string_to_datetime(&Utc, &seconds::completed(text)).ok().map(|time| time.timestamp_micros());
     let day = || i64::from(Date32Type::parse(text)?).checked_mul(DAY);
@@ -93,7 +94,8 @@ fn parse_micros(text: &str, needs_day: bool) -> Option<i64> {
 fn parse_seconds(text: &str, format: &str) -> Option<i64> {
     let mut parts = Parsed::new();
     parse(&mut parts, text, StrftimeItems::new(format)).ok()?;
-    // Fill in defaults for missing parts. chrono rejects a default if the text has already set that part.
+    // Fill in defaults for missing parts. If the text has given a part another value, the call fails and leaves that
+    // value, so the errors are ignored.
     _ = parts.set_month(1);
     _ = parts.set_day(1);
     _ = parts.set_ampm(false);
@@ -103,7 +105,8 @@ fn parse_seconds(text: &str, format: &str) -> Option<i64> {
     Some(parts.to_datetime().ok()?.timestamp())
 }
 
-/// What a date pattern is for. Parsing accepts more than printing gives: `MMM` prints `Jan`, but also parses `January`.
+/// What a date pattern is for. The same letters can need different formats for the two: `MMM` prints `Jan`, but also
+/// parses `January`.
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose {
     Parse,

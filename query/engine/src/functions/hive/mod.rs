@@ -1,5 +1,5 @@
-//! The scalar functions of Apache Hive's SQL, such as `datediff` and `parse_url`. As in Hive, text that cannot be
-//! parsed gives null.
+//! The scalar functions of Apache Hive, an SQL data warehouse, such as `datediff` and `parse_url`. As in Hive, text
+//! that cannot be parsed gives null.
 //!
 //! A Hive function is added only if its name has no other meaning in DataFusion. The exceptions are `lpad`, `rpad` and
 //! `repeat`, which replace DataFusion's versions.
@@ -67,8 +67,9 @@ pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
     fixed.map(Arc::new).into_iter().chain(guarded).collect()
 }
 
-/// Returns the signatures of a function that converts its own arguments, of which the first `required` must be given.
-/// The exact signature with the usual `types` is needed only so that `SHOW FUNCTIONS` lists the function.
+/// Returns the signatures of a function that accepts arguments of any type, and converts them itself. The first
+/// `required` arguments must be given, and the others are optional. The exact signature with the usual `types` is
+/// needed only so that `SHOW FUNCTIONS` lists the function.
 fn usually(types: &[DataType], required: usize) -> Vec<TypeSignature> {
     (required..=types.len()).map(Any).chain([Exact(types.to_vec())]).collect()
 }
@@ -77,7 +78,8 @@ fn usually(types: &[DataType], required: usize) -> Vec<TypeSignature> {
 /// list was rewritten.
 pub(crate) fn join_lists(arguments: &mut [Expr], schema: &DFSchema) -> bool {
     let [separator, values @ ..] = arguments else { return false };
-    // Each list gets a copy of the separator, so a `concat_ws` nested in the separator would grow exponentially.
+    // The rewrite copies the separator's expression for each list. If the separator contained a `concat_ws` that is
+    // rewritten too, the expression would grow exponentially with the nesting. So leave such a call alone.
     let is_nested = |part: &Expr| Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == "concat_ws"));
     if separator.has_node(is_nested).unwrap_or(true) {
         return false;

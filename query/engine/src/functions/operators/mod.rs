@@ -5,8 +5,8 @@
 //! | `fields ->> 'key'` | a lookup in a map, rather than in JSON text |
 //! | `now() - '1 hour'` | the text is an interval |
 //!
-//! The internal operator that marks a [`named_cast`] is planned here too. A named cast is a cast whose column name
-//! shows the target type.
+//! A [`named_cast`] is a cast whose result column has the target type in its name. Such a cast is marked with an
+//! internal operator before planning, and that operator is planned here too.
 pub(crate) mod named_cast;
 pub(crate) mod number_order;
 pub(crate) mod row_key;

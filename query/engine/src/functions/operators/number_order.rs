@@ -1,11 +1,11 @@
 //! The order in which `min` and `max` compare texts, so that `'9'` comes before `'10'`.
 //!
-//! The order is total: two texts compare the same way whichever other texts there are. So a maximum of maximums is the
-//! maximum. The order has four parts:
+//! The order is total: two texts compare the same way whichever other texts there are. So the maximum can be computed
+//! piece by piece, as the greatest of the pieces' maximums. The order has four parts:
 //!
 //! | part | examples | ordered |
 //! |---|---|---|
-//! | other texts that sort before the digits | `''`, `/cart` | as text |
+//! | non-numbers that sort before the digits | `''`, `/cart` | as text |
 //! | negative numbers | `-10`, `-9` | by value |
 //! | other numbers, and texts that begin with a digit | `9`, `10`, `8a41c07` | by length of first word, then as text |
 //! | texts that sort after the digits | `ann`, `f3e9a01` | as text |
@@ -45,10 +45,11 @@ const DIGITS: char = '2';
 /// The first character of the key of a text that sorts after the digits, such as `ann`.
 const AFTER_DIGITS: char = '3';
 
-/// A word of this length or more, such as `123e45`, may be a short hash, and is not read as having an exponent.
+/// A text of at least this many letters and digits may be a short hash. For example, `123e45` is therefore not read as
+/// a number with an exponent.
 const HASH_BYTES_MIN: usize = 6;
 
-/// Returns the functions that [`to_key`] and [`from_key`] build calls of.
+/// Returns the two SQL functions behind [`to_key`] and [`from_key`].
 pub(crate) fn functions() -> [Arc<ScalarUDF>; 2] {
     [Arc::new(key_function()), Arc::new(text_function())]
 }
@@ -110,7 +111,7 @@ fn write_prefix(key: &mut impl Write, text: &str) -> std::fmt::Result {
     }
 }
 
-/// Writes the length of the first word, and then the text up to any NUL. Leading zeros count for neither.
+/// Writes the length of the first word, and then the text up to any NUL. Leading zeros are left out of both.
 fn write_rank(key: &mut impl Write, text: &str) -> std::fmt::Result {
     let significant = text.split('\0').next().unwrap_or_default().trim_start_matches('0');
     let word_bytes = significant.bytes().take_while(u8::is_ascii_alphanumeric).count();

@@ -11,8 +11,8 @@ use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ScalarUDF};
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Literal};
 
-/// Common functions that never fail, and so are *total*, in addition to the JSON functions. The entry `""` is the
-/// nameless function that checks the size of each operand of `||`.
+/// Common functions that are *total*: they fail for no value. The JSON functions are total too, and are recognised by
+/// their prefix. The entry `""` is the nameless function that checks the size of each operand of `||`.
 #[rustfmt::skip]
 const TOTAL: &[&str] = &[
     "", "array_element", "array_has", "array_has_all", "array_has_any", "array_length", "array_to_string",
@@ -81,8 +81,10 @@ pub(crate) fn is_regex(operator: Operator) -> bool {
     )
 }
 
-/// True if a function call can fail for some rows. `second` is the second argument if that is a constant. A constant
-/// regular expression is valid for all rows or for none.
+/// True if a function call can fail for some rows. `second` is the second argument if that is a constant.
+///
+/// The second argument of a `regexp_` function is its pattern. A constant pattern is valid for all rows or for none, so
+/// the call cannot fail because of a row's values.
 fn call_can_fail(function: &ScalarUDF, second: Option<&ScalarValue>) -> bool {
     match (function.inner().downcast_ref::<Sealed>(), function.name()) {
         (Some(sealed), _) => sealed.outline.can_fail,

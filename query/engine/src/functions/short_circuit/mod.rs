@@ -5,8 +5,9 @@
 //! ```
 //!
 //! Here the first operand is the *guard* of the cast: the query must not fail because another logger's `v` is not a
-//! number. DataFusion skips the cast only if the guard leaves few rows of a batch, and scans apply conditions in the
-//! order of their cost. With this module, neither the order of the operands nor the other rows of a batch matter.
+//! number. DataFusion alone does not ensure that. It spares the rejected rows the cast only if few rows of a batch pass
+//! the guard. And a scan applies conditions in the order of their cost, so the cast may even come first. With this
+//! module, neither the order of the operands nor the other rows of a batch matter.
 pub(crate) mod fallible;
 pub(crate) mod sealed;
 
@@ -46,8 +47,10 @@ pub(crate) fn guards_first<'e>(
     Ok((guards, conjunction_opt(fallible).map(|all| protect(&all, schema, true)).transpose()?))
 }
 
-/// Replaces each `AND` and `OR` that has a fallible operand with the short-circuit version. With `is_filter`, null
-/// rejects a row just as false does, so an operand that is null also guards the others.
+/// Replaces each `AND` and `OR` with a [`ShortCircuit`], if one of its operands can fail.
+///
+/// `is_filter` says that the expression only selects rows, so null rejects a row just as false does. An operand of
+/// `AND` that is null for a row then decides that row, and a failure of another operand is ignored.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt expression, which would be a defect.
@@ -69,8 +72,10 @@ pub(crate) fn protect(expr: &Expression, schema: &Schema, is_filter: bool) -> Re
     Ok(Arc::new(ShortCircuit { logic, operands }))
 }
 
-/// Returns a condition that never fails, and keeps at least the rows that `condition` keeps. The result is safe to
-/// apply before the guards.
+/// Returns a condition that never fails, and keeps at least the rows that `condition` keeps.
+///
+/// If `condition` fails, the whole batch is kept. So the result can discard rows early, before the guards have been
+/// applied, as long as the exact condition is applied later.
 pub(crate) fn lenient(condition: &Expression) -> Expression {
     Arc::new(ShortCircuit { logic: Logic::Lenient, operands: vec![Arc::clone(condition)] })
 }
@@ -100,10 +105,12 @@ pub(crate) enum Logic {
     /// `AND` for a filter. A filter rejects null just as it rejects false, so a null operand already decides a row.
     AllTrue,
     Or,
-    /// Like [`Logic::AllTrue`], but a failure makes the result true for the whole batch.
+    /// A single condition that only discards rows early, ahead of the exact filter. If it fails, it keeps the whole
+    /// batch, and leaves the decision to that filter: see [`lenient`].
     Lenient,
 }
 
+/// An `AND` or `OR` of any number of operands, which ignores an operand's failure in rows that the others decide.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ShortCircuit {
     pub(crate) logic: Logic,
@@ -111,7 +118,8 @@ pub(crate) struct ShortCircuit {
 }
 
 impl ShortCircuit {
-    /// Returns a mask of the rows whose outcome further operands can still change.
+    /// Returns a mask of the rows whose outcome further operands can still change. `known` is the combined value of the
+    /// operands so far.
     fn undecided(&self, known: &BooleanArray) -> BooleanArray {
         let rows = match (self.logic, known.nulls()) {
             (Logic::Or, None) => !known.values(),

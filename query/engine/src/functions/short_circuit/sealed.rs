@@ -36,10 +36,11 @@ pub(crate) enum Seal {
     /// The whole expression is sealed. Its `AND` and `OR` [short-circuit](super): an operand's failure is ignored for
     /// the rows that another operand decides.
     Value,
-    /// Like [`Seal::Value`], for the whole condition of a filter. The function claims to be volatile, so that the
-    /// physical optimiser does not move the condition.
+    /// Like [`Seal::Value`], for the whole condition of a filter. The function claims to be *volatile*, like
+    /// `random()`, because DataFusion's physical optimiser does not move such a condition elsewhere in the plan.
     Held,
-    /// The whole condition is sealed and made [`lenient`]: if it fails, it is true for every row of the batch.
+    /// The whole condition is sealed and made [`lenient`]: if it fails, it keeps every row of the batch. This is for a
+    /// copy of a condition that only discards rows early, while the exact condition is applied later.
     Lenient,
 }
 
@@ -47,6 +48,7 @@ pub(crate) enum Seal {
 pub(crate) struct Sealed {
     pub(super) outline: SealedOutline,
     signature: Signature,
+    /// The arguments, to which the body refers as columns.
     columns: SchemaRef,
     /// The body is in an array, since `PartialEq` cannot be derived for a bare `Arc<dyn _>`.
     body: [Expression; 1],
@@ -107,10 +109,10 @@ impl SealedParts {
 }
 
 impl Seal {
-    /// Returns a sealed call with the same value as `expr`, whose types must already be coerced.
+    /// Returns a sealed call with the same value as `expr`, which must already have its implicit casts (type coercion).
     ///
     /// # Errors
-    /// If the sealed part has more than scalar operations, such as `EXISTS`.
+    /// If the sealed part has an operation that cannot be evaluated row by row, such as `EXISTS`.
     pub(crate) fn apply(self, expr: Expr, schema: &DFSchema, props: &ExecutionProps) -> Result<Expr> {
         let returns = expr.get_type(schema)?;
         let is_nullable = expr.nullable(schema)?;
@@ -177,8 +179,10 @@ pub(crate) fn is_literal(expr: &Expr) -> bool {
     }
 }
 
-/// True for an expression that must stay outside the body, as an argument: a value that only the plan can provide, or
-/// one that a scan can take from an index.
+/// True for an expression that must stay outside the body, as an argument.
+///
+/// A column or a subquery must, because only the surrounding plan can provide its value. A call of `get_field` or
+/// `log_pattern` on a column must stay visible, because a scan may be able to take its value from an index.
 fn is_input(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(call) if matches!(call.name(), "get_field" | "log_pattern") => {

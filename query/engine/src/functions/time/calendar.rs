@@ -19,6 +19,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 const NAME: &str = "calendar_bucket";
+/// 1970-01-05, in µs since 1970. Buckets are counted from here, so that weeks start on Mondays.
 const FIRST_MONDAY: i64 = 4 * DAY;
 
 /// Returns the start of the bucket of `length` that contains `at`, or `None` beyond the years that the calendar
@@ -27,9 +28,9 @@ pub fn calendar_bucket(length: i64, at: i64, zone: Tz) -> Option<i64> {
     let round_down = |at: i64| at.checked_sub(at.checked_sub(FIRST_MONDAY)?.checked_rem_euclid(length)?);
     let ahead = offset(zone, at)?;
     let local = round_down(at.checked_add(ahead)?)?;
-    // `local` is the bucket's start on the zone's clocks. When the clocks go back, that start may occur twice. A bucket
-    // such as an hour then exists twice, so take the start that has the same UTC offset as `at`. A bucket of whole days
-    // stays one bucket, which begins at the first occurrence.
+    // `local` is the bucket's start on the zone's clocks. When the clocks go back, they may show that time twice. For a
+    // length such as an hour, these are two separate buckets, so take the start that has the same UTC offset as `at`. A
+    // bucket of whole days stays one bucket, which begins at the first occurrence.
     if length % DAY != 0 && offset(zone, local - ahead)? == ahead {
         return Some(local - ahead);
     }
@@ -148,12 +149,13 @@ impl ScalarUDFImpl for CalendarBucket {
         Ok(time_type())
     }
 
-    /// Rewrites the call to use `time_bucket`, because rollups (precomputed aggregates) and indexes can answer that
-    /// function but not `calendar_bucket`.
+    /// Rewrites the call to use `time_bucket`. A query that groups by `time_bucket` can be answered from rollups
+    /// (precomputed aggregates) or indexes, while one that groups by `calendar_bucket` alone cannot.
     ///
     /// If the zone makes no difference, as for hourly buckets in Tokyo, `time_bucket` replaces the call. Otherwise
-    /// `time_bucket` first rounds each row's time to a step that cannot change the result. A day in Tokyo begins at a
-    /// whole hour of UTC, so its buckets can be computed from times that are rounded to the hour.
+    /// `time_bucket` is applied to the argument, and rounds each time down by so little that its bucket stays the same.
+    /// For example, a day in Tokyo begins at a whole hour of UTC, so its buckets can be computed from times that are
+    /// rounded to the hour.
     fn simplify(&self, arguments: Vec<Expr>, _: &SimplifyContext) -> Result<ExprSimplifyResult> {
         let [Expr::Literal(interval, _), time, Expr::Literal(zone, _)] = arguments.as_slice() else {
             return Ok(ExprSimplifyResult::Original(arguments));

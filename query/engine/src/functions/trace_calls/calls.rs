@@ -1,8 +1,9 @@
-//! The state of `trace_calls`: spans packed into numbers, and the hash join that finds each span's caller.
+//! The state of `trace_calls`, the aggregate that counts calls between services. It packs spans into numbers, and finds
+//! each span's caller with a hash join.
 //!
 //! A span is stored as a hash of its trace and span ID, and a `u32` of its service number and flags. The hash assigns
-//! the span to one of several *parts*. A child is also stored under its parent's hash, and so in its parent's part.
-//! Each part can then be joined separately.
+//! the span to one of several *parts*. A span that has a parent is stored a second time, as a child, under its parent's
+//! hash. That entry lands in the same part as the parent, so each part can be joined separately.
 //!
 //! ```text
 //! span           stored in the part of hash(1)    stored in the part of hash(2)
@@ -13,9 +14,9 @@
 //!
 //! Joining `children` with `spans` in the first part finds the call from `web` to `db`.
 //!
-//! In a *shared span*, as Zipkin's tracers send, the client and the server of one call report the same span ID. The
-//! server's caller is then that client rather than its parent. Server spans are therefore kept apart from other
-//! children, and are counted last, once it is known which IDs are shared.
+//! With some tracing libraries, such as Zipkin's, the client and the server of one call report the same span ID: a
+//! *shared span*. The server's caller is then that client, and not the span that the server names as its parent. Server
+//! spans are therefore kept apart from other children, and are counted last, once it is known which IDs are shared.
 use super::State;
 use crate::trace::find::text;
 use arrow::array::{Array, ArrayRef, AsArray, StringArray};
@@ -46,7 +47,8 @@ const EMPTY: u32 = u32::MAX;
 /// Maximum distinct services; any others are merged into an unnamed one, which appears in no call.
 const SERVICES_MAX: u32 = 1 << 24;
 
-/// One hasher for the whole process, because the states of different partitions are merged by their hashes.
+/// One hasher, and so one random seed, for the whole process. States that were built in parallel are merged, so an ID
+/// must have the same hash in all of them.
 static HASHER: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
 
 /// Statistics for one service calling another.
@@ -171,7 +173,7 @@ impl Spans {
 
     fn named(&mut self, service: &str) -> u32 {
         let next = u32::try_from(self.names.len()).unwrap_or(SERVICES_MAX);
-        // The unnamed service always gets a number, so it may be one more than the maximum.
+        // Beyond the limit, use the number of the unnamed service. That service itself is exempt from the limit.
         if next >= SERVICES_MAX && !service.is_empty() {
             return self.number("");
         }
@@ -275,8 +277,9 @@ impl State for Spans {
             for (key, what) in part.spans.iter().filter(|(_, what)| what & SERVER != 0) {
                 if let Some(client) = table.client(key) {
                     shared.insert(key);
-                    // Milo, a tracer for Thrift, gives both sides of a shared span the called service's name. Do not
-                    // count that as a call of the service to itself: the real caller is the client's parent.
+                    // Milo, a tracing library for the RPC framework Thrift, gives both sides of a shared span the
+                    // called service's name. Do not count that as a call of the service to itself: the real caller is
+                    // the client's parent.
                     if client >> FLAGS_BITS != what >> FLAGS_BITS {
                         count(client, what);
                     }
@@ -288,8 +291,8 @@ impl State for Spans {
                 }
             }
             // Look up each server's parent while this part's table is filled, and store the parent's service and flags
-            // in place of its hash. The call cannot be counted yet: a client with the server's own ID may be in a later
-            // part.
+            // in place of its hash. The call cannot be counted yet, because a later part may show that the server
+            // shares its ID with a client. That client would then be the caller, instead of the parent.
             for key in &mut part.servers.keys {
                 *key = u64::from(table.parent(*key).unwrap_or(EMPTY));
             }
@@ -360,8 +363,8 @@ impl Table {
         (client != EMPTY).then_some(client)
     }
 
-    /// Returns the span that is the parent for children of this hash. If a client and a server share the hash, that is
-    /// the server.
+    /// Returns the parent for a child whose parent ID has this hash. If a client and a server share that ID, the server
+    /// is the parent.
     fn parent(&self, key: u64) -> Option<u32> {
         let [client, other] = self.slots[self.slot(key)];
         let parent = if other == EMPTY { client } else { other };

@@ -13,7 +13,8 @@
 //! B        0: web, 1: db (child of 0)     b1, b2
 //! ```
 //!
-//! Here the one shape has a call from `web` to `db`, which is counted twice without a look at the IDs.
+//! Here both traces have the same shape, with one call from `web` to `db`. That gives two calls, without a look at the
+//! IDs.
 use super::State;
 use super::calls::{Call, Calls};
 use arrow::array::ArrayRef;
@@ -27,8 +28,8 @@ const BUCKETS: usize = 256;
 /// Span IDs are kept in blocks of this many, so that growing never copies them.
 const BLOCK_IDS: usize = 32 * 1024;
 
-/// A span. In a [`Shape`], `Id` is an index into a row's list of span IDs. When rows are joined, `Id` is the span ID
-/// itself.
+/// A span. In a [`Shape`], `id` and `parent` are indexes into a row's list of span IDs. When rows are joined, they are
+/// the span IDs themselves.
 #[derive(Debug, Clone, Copy)]
 struct Span<Id> {
     id: Id,
@@ -203,16 +204,17 @@ fn by_number<T>(numbered: HashMap<T, u32>) -> Vec<T> {
 
 /// Adds the calls within one trace to `counted`, each multiplied by `times`.
 fn count<Id: Ord + Copy>(spans: &mut [Span<Id>], times: u64, counted: &mut HashMap<(u32, u32), Call>) {
-    // Among spans that share an ID, the client sorts last, and the first span is the parent of that ID's children.
+    // The client span and the server span of one call may share an ID. Sort the client last, so that `find` returns the
+    // server as the parent of that ID's children. The server's own caller is the client.
     spans.sort_unstable_by_key(|span| (span.id, span.flags & CLIENT));
     let spans = &*spans;
     let find = |id: Id| spans.get(spans.partition_point(|span| span.id < id)).filter(|span| span.id == id);
     for same in spans.chunk_by(|a, b| a.id == b.id) {
         for span in same {
             let client = same.last().filter(|last| span.flags & SERVER != 0 && last.flags & CLIENT != 0);
-            // Milo, a tracer for Thrift, reports a call's client and server under one span ID, both with the called
-            // service's name. Do not count that as a call of the service to itself: the real caller is the client's
-            // parent.
+            // Milo, a tracing library for the RPC framework Thrift, reports a call's client and server under one span
+            // ID, both with the called service's name. Do not count that as a call of the service to itself: the real
+            // caller is the client's parent.
             if client.is_some_and(|client| client.service == span.service) {
                 continue;
             }

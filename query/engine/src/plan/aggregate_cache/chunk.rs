@@ -1,10 +1,10 @@
-//! Cuts a scan into *chunks*, each of which is aggregated and cached separately. A chunk is a run of
-//! [parts](super::part), which are small objects or stretches of large ones.
+//! Cuts a scan of *objects* (stored files of rows) into *chunks*, each of which is aggregated and cached separately. A
+//! chunk is a run of [parts](super::part), which are small objects or stretches of large ones.
 //!
 //! A cache entry is found again only if the next query forms the same chunk. So each day is cut separately, starting
 //! from its oldest object. New objects then usually change only the last chunk, and a sliding time range changes only
-//! the chunks of its first day. *Daily* objects, which each hold a whole day, are the exception: up to `DAILY_DAYS` of
-//! them can share a chunk.
+//! the chunks of its first day. A chunk spans several days only if it consists of *daily* objects, which each hold a
+//! whole day. Up to `DAILY_DAYS` of these can share a chunk.
 //!
 //! The chunks that do change are the last one, and any in which the time range begins or ends. These are cut further
 //! into [`blocks`], so that most of their work can still be reused.
@@ -23,11 +23,11 @@ const DAILY_WEIGHT: usize = 4;
 const DAILY_DAYS: i64 = 32;
 /// The number of chunks is limited, because each chunk gets its own copy of the operators.
 const CHUNKS_MAX: usize = 1_024;
-/// The upper limit of the size at which a chunk ends, in compressed bytes. A scan that would then have too many chunks
-/// gets larger ones.
+/// A chunk ends when it reaches a target size, in compressed bytes. This is the largest target, unless a scan would
+/// then have more than `CHUNKS_MAX` chunks.
 const CHUNK_BYTES_MAX: u64 = 64 << 20;
-/// The lower limit of that size. A thread reads one chunk at a time, so smaller chunks would leave few requests in
-/// flight.
+/// The smallest target size. A thread reads one chunk at a time, so with smaller chunks too few requests to the store
+/// would run in parallel.
 const CHUNK_BYTES_MIN: u64 = 2 << 20;
 
 /// Groups a scan's parts into chunks that are small enough to keep `threads` busy. Returns `None` if the scan is too
@@ -38,6 +38,7 @@ pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>>
     if count < SCAN_OBJECTS_MIN && parts.iter().map(size).sum::<u64>() < SCAN_BYTES_MIN {
         return None;
     }
+    // `OPEN_BYTES` expresses the cost of opening an object as a number of bytes.
     let bytes = |part: &Part| size(part) + OPEN_BYTES;
     // Only parts of the same period can share a chunk.
     let period = |Part { object, .. }: &Part| {
@@ -47,7 +48,8 @@ pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>>
     let total: u64 = parts.iter().map(bytes).sum();
     // Aim for about four chunks per thread.
     let share = total / (4 * threads as u64);
-    // A power of two rarely changes as the scan grows, so the chunks of earlier queries stay valid.
+    // Round the target size to a power of two. It then rarely changes as the scan grows, so the next query forms the
+    // same chunks.
     let bytes_max = share.next_power_of_two().clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
     // A very large scan gets larger chunks than `CHUNK_BYTES_MAX`, so that it stays within `CHUNKS_MAX`.
     let bytes_max = bytes_max.max((2 * total / CHUNKS_MAX as u64).next_power_of_two());
@@ -66,7 +68,8 @@ pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>>
     (chunks.len() <= CHUNKS_MAX).then_some(chunks)
 }
 
-/// A run of neighbouring parts that are all within the query's time range, all outside it, or all cut by it.
+/// A run of neighbouring parts that are all within the query's time range, all outside it, or all possibly cut by one
+/// of its ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Block {
     pub(super) parts: Range<usize>,
@@ -75,10 +78,11 @@ pub(super) struct Block {
 
 /// Cuts a chunk into blocks, which are cached separately. `overlaps` has an entry for every part of the scan.
 ///
-/// If a chunk gains or loses parts from one query to the next, its blocks have 1, 2, 4… parts, and each begins at a
-/// multiple of its length. For example, 6 parts are cut into 4 and 2. When a seventh arrives, the blocks are 4, 2 and
-/// 1, so only the new part is read. Most blocks thus survive a change, and there are still only a few. Daily objects
-/// change too rarely to benefit, and are better fetched together.
+/// A chunk that is likely to gain or lose parts by the next query is cut into blocks of 1, 2, 4… parts. Each block
+/// begins at a multiple of its length. For example, 6 parts are cut into 4 and 2. When a seventh arrives, the blocks
+/// are 4, 2 and 1, so only the new part is read. Most blocks thus survive a change, and there are still only a few. A
+/// chunk of daily objects is not cut in this way, because it rarely changes, and its objects are better fetched
+/// together.
 pub(super) fn blocks(chunk: Range<usize>, overlaps: &[Overlap], is_daily: bool) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut start = chunk.start;

@@ -1,7 +1,9 @@
-//! Stores the cached partial aggregates, within a limit on memory. The least recently used entries are evicted first.
+//! Stores the cached *partial aggregates*, which are intermediate results of an aggregate over some *objects* (stored
+//! files of rows). Memory is limited. The least recently used entries are evicted first.
 //!
 //! The cache also remembers the earliest and latest time in each [part](super::part), a small object or a stretch of a
-//! large one. A later query can then tell, without reading a footer, whether its time range covers the whole part.
+//! large one. A later query can then tell, without reading the object's Parquet footer, whether its time range covers
+//! the whole part.
 use super::recipe::Recipe;
 use super::window::Window;
 use arrow::array::RecordBatch;
@@ -11,9 +13,10 @@ use std::sync::Arc;
 
 /// The number of entries is limited, because a lookup is a linear search.
 const ENTRIES_MAX: usize = 4_096;
-/// An entry that no lookup has found yet is dropped after this many queries. The key of an entry for the end of a time
-/// range includes the exact bound, and a bound such as `now()` never recurs. Such entries would otherwise fill the
-/// cache.
+/// An entry that no lookup has found yet is dropped after this many queries.
+///
+/// If a query's time range begins or ends within an entry's rows, that exact time is part of the entry's key. A time
+/// such as `now()` never recurs, so these entries are never found, and would otherwise fill the cache.
 const FIRST_USE_QUERIES_MAX: u64 = 512;
 /// One entry may take at most the cache's size divided by this number.
 const ENTRY_FRACTION: usize = 4;
@@ -27,7 +30,8 @@ pub(super) struct Key {
     /// What was computed: the aggregate and the operators below it, without their conditions on time. Equal recipes
     /// share one allocation (see [`Session::intern`]), so a lookup compares only addresses.
     pub(super) recipe: Arc<Recipe>,
-    /// The time range of the rows that were aggregated.
+    /// The ends of the query's time range that may cut through the parts. An end that excludes none of their rows is
+    /// left open.
     pub(super) window: Window,
     /// For each comparison with the time column that is not a plain filter, such as one in a selected column, the time
     /// range in which the comparison was true.
@@ -130,7 +134,7 @@ impl Session {
     }
 
     /// Adds an entry if there is room. A query never evicts its own entries. Otherwise, a query that needs more than
-    /// the whole cache would evict each entry before the next run could use it.
+    /// the whole cache would push out its first entries with its last ones, and find none of them when it is repeated.
     pub(super) fn put(&self, key: Key, states: RecordBatch) {
         let bytes = states.get_array_memory_size() + key.recipe.bytes;
         if bytes > self.entry_bytes_max() {

@@ -1,8 +1,8 @@
 //! The operator that replaces a partial aggregate whose results are cached.
 //!
 //! A partial aggregate outputs *states*, such as a sum and a count for each group of an average. The scan below it has
-//! been cut into [chunks](super::chunk) of neighbouring objects. The operator replays the states of the chunks that are
-//! in the cache, and computes and records the states of the others.
+//! been cut into [chunks](super::chunk) of neighbouring objects (stored files of rows). The operator replays the states
+//! of the chunks that are in the cache, and computes and records the states of the others.
 use super::Plan;
 use super::entries::Session;
 use super::source::Source;
@@ -28,18 +28,19 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The work for one cache entry, which covers a chunk. A chunk that changes between queries has several entries.
+/// The work for one cache entry. An entry covers a whole chunk, or a portion of a chunk that is likely to change
+/// between queries.
 #[derive(Debug, Clone)]
 pub(super) enum Task {
     /// The cache has the partial aggregate, which covers this many objects.
     Hit { states: RecordBatch, objects: usize },
-    /// The cache lacks the partial aggregate, which `plan` computes in a single partition. `parts` says which objects,
-    /// or stretches of large objects, of the scan `source` are covered.
+    /// The cache lacks the partial aggregate, which `plan` computes in a single partition. `source` is the whole scan,
+    /// and `parts` selects the objects, or stretches of large objects, that this task covers.
     Miss { source: Arc<Source>, parts: Range<usize>, plan: Plan },
 }
 
-/// Produces the same states as a partial aggregate. Each partition first aggregates its share of the input that cannot
-/// be cached, and then takes tasks from a shared list until none are left.
+/// Produces the same states as a partial aggregate. Each partition (parallel stream) first aggregates its share of the
+/// input that cannot be cached, and then takes tasks from a shared list until none are left.
 #[derive(Debug, Clone)]
 pub(crate) struct CachedAggregateExec {
     properties: Arc<PlanProperties>,
@@ -49,7 +50,7 @@ pub(crate) struct CachedAggregateExec {
     tasks: Arc<[Task]>,
     /// The index of the first task that no partition has taken.
     next_task: Arc<AtomicUsize>,
-    /// Detects a partition that is executed again after the tasks have been used up.
+    /// Detects a second execution of a partition, which would silently lack rows because the tasks have been used up.
     started: Arc<Started>,
     session: Session,
     gaps: Gaps,
@@ -94,8 +95,8 @@ impl CachedAggregateExec {
     }
 }
 
-/// Gives a stream the original aggregate's schema. A rewritten aggregate has the same types, but may declare more
-/// columns nullable.
+/// Gives a stream the original aggregate's schema. The aggregate of a task may have been [rewritten](super::weighted).
+/// It then has the same types, but may declare more columns nullable.
 fn with_schema(states: SendableRecordBatchStream, schema: SchemaRef) -> SendableRecordBatchStream {
     let wanted = Arc::clone(&schema);
     let states = states.map(move |batch| Ok(RecordBatch::try_new(Arc::clone(&wanted), batch?.columns().to_vec())?));

@@ -1,12 +1,15 @@
-//! A cache of partial aggregates, so that a repeated report, dashboard or alert reads only the objects that are new.
+//! A cache of partial aggregates, so that a repeated report, dashboard or alert reads only the new *objects* (stored
+//! files of rows).
 //!
 //! DataFusion aggregates in two steps: partial aggregates over portions of the input, then a merge. A partial aggregate
 //! outputs *states*, such as a sum and a count for each group of an average. Where the input is a scan of stored
 //! objects, this module cuts the scan into [chunks](chunk) of neighbouring objects, and caches each chunk's states.
 //!
 //! A chunk consists of [parts](part), each a small object or a stretch of a large one. When a time range slides, only
-//! the parts at its two ends give other states than before: see [`source`]. For a chunk that is not cached yet, the
-//! scan returns equal rows as one row with a count where possible: see [`weighted`].
+//! the parts at its two ends must be aggregated again: see [`source`].
+//!
+//! A chunk that is not cached yet is computed with a shortcut where possible. Rows that the query does not tell apart
+//! are read as one row with a count: see [`weighted`].
 //!
 //! For example, a dashboard that counts the messages of the last 24 hours does this when it refreshes:
 //!
@@ -60,8 +63,9 @@ type Plan = Arc<dyn ExecutionPlan>;
 
 /// Rewrites the partial aggregates of an optimised plan to use the cache. `threads` is the query's parallelism.
 ///
-/// `gaps` records what the query could not read. If the query had to fall back on an old listing of the store, the
-/// cache is not used, since its entries may include rows that have been erased since.
+/// `gaps` records what the query could not read. If the store could not be listed, the query may use an old list of
+/// objects. The cache is then bypassed, because that list may name outdated versions of objects, whose entries can
+/// include rows that have since been erased.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt operator, which would be a defect.
@@ -126,6 +130,7 @@ impl Split<'_> {
         Ok(Some(Arc::clone(plan)))
     }
 
+    /// Visits the input of an operator that is part of `recipe`, and so is copied into each task's plan.
     fn below(&mut self, operator: &Plan, recipe: &Recipe) -> Result<Option<Plan>> {
         self.operators.push(Arc::clone(operator));
         let rest = self.input_of(operator, recipe);
@@ -133,6 +138,7 @@ impl Split<'_> {
         rest
     }
 
+    /// Visits an operator's input, and rebuilds the operator over what remains of that input.
     fn input_of(&mut self, operator: &Plan, recipe: &Recipe) -> Result<Option<Plan>> {
         let tasks = self.tasks.len();
         let rest = self.visit(operator.children()[0], recipe)?;

@@ -1,7 +1,7 @@
 //! Divides a scan into *parts*, the smallest units whose partial aggregates can be cached.
 //!
-//! A part is a small object, or one piece of a large object. A *piece* is a stretch of a few MiB, with the row groups
-//! that start in it.
+//! A scan reads *objects*, which are stored Parquet files. A part is a small object, or one piece of a large object. A
+//! *piece* is a stretch of a few MiB, with the row groups that start in it.
 //!
 //! A time range keeps a part whole, cuts through it, or leaves it out. Because large objects have several parts, a
 //! query whose range begins within a large object rereads only the piece in which the range begins.
@@ -12,7 +12,8 @@ use sha2::{Digest, Sha256};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// An object with at most this many pieces may be fetched with one request, so it stays one part.
+/// An object with at most this many pieces stays one part. It may be fetched whole with a single request, so reading
+/// only one piece would save little.
 const WHOLE_PIECES_MAX: usize = 2;
 
 #[derive(Debug, Clone)]
@@ -31,9 +32,9 @@ impl Part {
         for (place, object) in scan.objects().iter().enumerate() {
             let part = |pieces| Part { object: Arc::clone(object), place, pieces };
             let count = count_pieces(object);
-            // A part's time range is taken from the row groups that start in it. But if the object has a separate
-            // search index, a piece reads the rows of some index sections instead of these row groups. So such an
-            // object stays one part.
+            // An object with a separate search index stays one part. Its rows are divided among the pieces by sections
+            // of the index, not by row groups. A part's time range is taken from its row groups, and so would not match
+            // the rows that the part reads.
             if is_cut && count > WHOLE_PIECES_MAX && object.side(Side::Search).is_none() {
                 parts.extend((0..count).map(|piece| part(piece..piece + 1)));
             } else {

@@ -2,10 +2,11 @@
 //! *recipe*, is part of the key under which the aggregate's result is cached.
 //!
 //! A recipe lists the steps from a partial aggregate down to its scan. Comparisons of the time column with constants
-//! are taken out. So `select count(*) … where timestamp >= '10:00'` has the same recipe as the same query from 10:05.
+//! are taken out. So `select count(*) … where timestamp >= '10:00'` has the same recipe as that query with `'10:05'`.
 //!
 //! Only operators and expressions on an allow-list are accepted. A computation that depends on more than the row itself
-//! (`random()`, a subquery, a dynamic filter, a limit, a reader's permissions) has no recipe and is never cached.
+//! has no recipe, and is never cached. Examples are `random()`, a subquery, a limit, a user's permissions, and a filter
+//! that DataFusion changes while the query runs.
 use super::Plan;
 use super::window::Window;
 use crate::functions::short_circuit::ShortCircuit;
@@ -35,7 +36,7 @@ type Expression = Arc<dyn PhysicalExpr>;
 /// Estimated memory of one node of an expression, without the value of a literal.
 const NODE_BYTES: usize = 256;
 
-/// The steps from a partial aggregate down to its scan. Equal recipes give equal results over equal objects.
+/// The steps from a partial aggregate down to its scan. Equal recipes give equal results over the same stored files.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Recipe {
     /// A hash of the expressions without their time constants. The hash is compared first, since most recipes differ
@@ -72,7 +73,8 @@ impl Times {
         self.window == Window::ALWAYS && self.comparisons.is_empty()
     }
 
-    /// Records each comparison of the time column with a constant, and replaces the constant with 0.
+    /// Records each comparison of the time column with a constant, and replaces the constant with 0, so that recipes
+    /// that differ only in such constants are equal.
     fn take_comparisons(&mut self, expression: Expression, is_time: &dyn Fn(&Column) -> bool) -> Result<Expression> {
         let rewritten = expression.rewrite_up(|node| {
             let Some(window) = Window::of_predicate(&node, is_time) else { return Ok(Transformed::no(node)) };
@@ -86,8 +88,8 @@ impl Times {
 }
 
 impl Recipe {
-    /// Starts a recipe for a partial aggregate whose output may come in any order and partition. Returns `None` for any
-    /// other operator.
+    /// Starts a recipe for a partial aggregate that promises nothing about the order or the partitioning of its output,
+    /// since cached results could not keep such a promise. Returns `None` for any other operator.
     pub(super) fn of_aggregate(plan: &Plan) -> Option<Recipe> {
         let aggregate = plan.downcast_ref::<AggregateExec>()?;
         let is_plain = *aggregate.mode() == AggregateMode::Partial
@@ -105,7 +107,7 @@ impl Recipe {
         let mut recipe =
             Recipe::default().then(Step::Group { output: plan.schema() }, aggregate.group_expr().input_exprs())?;
         for (function, filter) in aggregate.aggr_expr().iter().zip(aggregate.filter_expr()) {
-            // DataFusion ignores these two properties when it compares aggregate functions.
+            // DataFusion ignores these two properties when it compares aggregate functions, so record them separately.
             let is_distinct = function.is_distinct();
             let ignores_nulls = function.ignore_nulls();
             let step = Step::Aggregate { function: Arc::clone(function), is_distinct, ignores_nulls };

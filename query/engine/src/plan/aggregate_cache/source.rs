@@ -1,10 +1,10 @@
 //! A scan below an aggregate, and the cache keys of the scan's partial aggregates.
 //!
-//! A key covers a run of [parts](super::part), which are small objects or stretches of large ones. If the key always
-//! included the query's time range, a range that slides would never find an entry again. So a key includes an end of
-//! the range only if that end cuts through the key's parts. For example, parts with rows from 10:00 to 11:00 have the
-//! same key for a range from 09:00 as for a range from 09:05. The same holds for any other comparison with the time
-//! column.
+//! A key covers a run of [parts](super::part), which are small objects (stored Parquet files) or stretches of large
+//! ones. If the key always included the query's time range, a range that slides would never find an entry again. So a
+//! key includes an end of the range only if that end cuts through the key's parts. For example, parts with rows from
+//! 10:00 to 11:00 have the same key for a range from 09:00 as for a range from 09:05. The same holds for any other
+//! comparison with the time column.
 //!
 //! A part's own time range is learned from the object's footer when the part is first read.
 use super::entries::{Key, Session};
@@ -75,9 +75,9 @@ impl Source {
 
     /// Returns the key for what was just computed from `parts`, whose times are now known from the footers.
     ///
-    /// Parts are cached together only if the query's time range overlaps them all in the same way. If the footers show
-    /// otherwise, or that the parts are outside the range, the next query will not ask for this key. The result is then
-    /// `None`, and nothing is cached.
+    /// Returns `None` if the next query would not ask for this key, so that nothing is cached. That query will know the
+    /// parts' times. It skips the parts outside its time range, and groups parts only if the range overlaps them all in
+    /// the same way.
     pub(super) fn key_after_reading(&self, parts: Range<usize>) -> Option<Key> {
         let overlap = |part| self.times.window.overlap(self.known_times(part).unwrap_or(Window::ALWAYS));
         let overlaps: Vec<Overlap> = self.parts[parts.clone()].iter().map(overlap).collect();

@@ -1,5 +1,6 @@
 //! Rewrites a partial aggregate over a scan so that the aggregate reads [tallied](crate::scan::objects::search::tally)
-//! rows. A tallied row stands for several equal rows, and has their count.
+//! rows. A tallied row stands for several rows that are equal in all that the query groups by or aggregates, and has
+//! their count.
 //!
 //! For `select logger, count(*) … group by 1`, the scan then returns one row per logger with a count, instead of a
 //! row per message. The filters and projections between the aggregate and the scan move into the scan. Each function is
@@ -10,9 +11,9 @@
 //! | `count(*)` | `sum(count)` |
 //! | `sum(x)` | `sum(x * count)` |
 //!
-//! The equal rows may still differ in their exact time and duration. For `min` and `max` of the time, and the `sum` of
-//! the durations, the scan therefore supplies *totals*: the earliest time, the latest time and the summed duration of
-//! the rows behind each tallied row.
+//! The exact time and duration are exceptions, and may differ among the rows behind a tallied row. For `min` and `max`
+//! of the time, and the `sum` of the durations, the scan therefore supplies *totals*: the earliest time, the latest
+//! time and the summed duration of the rows behind each tallied row.
 //!
 //! An `unnest` stays between the aggregate and the scan, and repeats each tallied row for the items of its list.
 use super::Plan;
@@ -40,8 +41,8 @@ use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// The most nodes that an expression may have after inlining. Nested projections could otherwise make it grow
-/// exponentially.
+/// The most nodes that an expression may have after *inlining*, which replaces each column with the expression that
+/// computes it. Nested projections could otherwise make it grow exponentially.
 const INLINED_NODES_MAX: usize = 1_000;
 
 /// Builds a plan over tallied rows that gives the same states as `operators`, which lead from a partial aggregate down
@@ -75,8 +76,8 @@ pub(super) fn plan(operators: &[Plan], scan: &ObjectScan) -> Option<Plan> {
     as_states(Arc::new(partial), key_count, &rewrite.states, &original.schema())
 }
 
-/// Gives the rewritten aggregate's columns the names of the `original` states, and checks the types. A sum that stands
-/// for a count must be 0 instead of null.
+/// Gives the rewritten aggregate's columns the names of the `original` states, and checks the types. A sum of no rows
+/// is null, so a sum that stands for a count gets 0 in place of null.
 fn as_states(partial: Plan, key_count: usize, states: &[State], original: &Schema) -> Option<Plan> {
     let schema = partial.schema();
     (schema.fields().len() == key_count + states.len() && schema.fields().len() == original.fields().len())
