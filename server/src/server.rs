@@ -1,4 +1,8 @@
-//! Serves the web UI and the query APIs, beside the routes that every listener has.
+//! Binds the HTTP and Flight SQL (SQL over gRPC) addresses, and serves the web UI, the query APIs and the status
+//! routes.
+//!
+//! A *listener* is the part of metlog that receives data. The *warehouse* is the storage that several listeners and
+//! servers can share.
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn};
@@ -56,7 +60,8 @@ impl Server {
         &mut self.ports
     }
 
-    /// Returns the gate with which a stop refuses new queries, and waits for those under way.
+    /// Returns the gate that queries pass through. A shutdown uses it to refuse new queries and to wait for running
+    /// ones.
     pub fn gate(&self) -> Gate {
         self.gate.clone()
     }
@@ -71,12 +76,14 @@ impl Server {
         self.ports.flight_addresses()
     }
 
-    /// Serves Zipkin's read API on the address that receives Zipkin spans, under this server's access rules.
+    /// Serves the read API of Zipkin, a tracing system, on the address that receives spans in Zipkin's format, under
+    /// this server's access rules.
     fn serve_zipkin(&self, listener: &Listener, pool: &Arc<Pool>) {
         let bound = listener.addresses().into_iter().filter(|(key, _)| key == "zipkin");
         let bound: Vec<SocketAddr> = bound.filter_map(|(_, address)| address.parse().ok()).collect();
-        // Guard the routes as for the most exposed address. Beyond loopback, queries are served only if clients must
-        // authenticate, or the configuration allows anyone to read.
+        // One set of routes serves all these addresses, so protect it for the most exposed one. If that is not a
+        // loopback address, queries are served only if clients must authenticate, or the configuration allows anyone to
+        // read.
         let is_open = |address: &&SocketAddr| !address.ip().to_canonical().is_loopback();
         let open = bound.iter().find(is_open);
         let Some(address) = open.or(bound.first()) else { return };
@@ -102,7 +109,7 @@ impl Server {
     }
 
     /// Serves the web UI until the returned tasks are dropped. Also serves the status routes if there is a listener,
-    /// and the query APIs if the site has a pool.
+    /// and the query APIs if `site` has a pool of query workers.
     pub fn serve(
         self,
         listener: Option<&Listener>,

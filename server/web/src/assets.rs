@@ -1,10 +1,12 @@
 //! Serves the scripts, styles and images that are embedded in the binary. Each file is compressed when it is first
 //! needed, and the result is kept.
 //!
-//! All files are in one folder, whose name is a hash of all their contents. Modules can therefore import each other by
-//! plain name, and browsers can cache each file forever.
+//! All files are in one folder, whose name is a hash of all their contents. Any change gives every file a new URL, so
+//! browsers can cache each file forever. The file names need no hash, so JavaScript modules can import each other by
+//! plain name.
 //!
-//! An import map would have to be an inline script, which the content security policy forbids.
+//! A hash in each file's name would need an import map. That would have to be an inline script, which the content
+//! security policy forbids.
 use crate::site::Site;
 use axum::Router;
 use axum::extract::Path;
@@ -27,6 +29,7 @@ const HASH_DIGITS: usize = 16;
 struct Asset {
     name: &'static str,
     plain: &'static [u8],
+    /// `plain`, compressed with gzip.
     packed: OnceLock<Bytes>,
 }
 
@@ -103,7 +106,7 @@ async fn icon(headers: HeaderMap) -> Response {
 }
 
 async fn serve(Path((_, name)): Path<(String, String)>, headers: HeaderMap) -> Response {
-    // Ignore the hash, so that a page still open from the previous version gets the closest match.
+    // Ignore the hash, so that a page still open from the previous version gets the current file of that name.
     respond(&name, &headers)
 }
 

@@ -1,7 +1,7 @@
 //! Tracks why a part of a page is missing rows. A *part* is a section of a page that is built and streamed on its own.
 //!
-//! A query with a partial result records the reason in a task-local, so the part gets one banner even if the view
-//! ignores the flag on the result.
+//! A query with a partial result records the reason in a task-local, so the part gets a warning banner even if the code
+//! that renders it ignores `ResultSet::partial`.
 use crate::query::ViewError;
 use futures::future::{BoxFuture, FutureExt, Shared};
 use std::cell::RefCell;

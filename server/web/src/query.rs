@@ -67,7 +67,7 @@ impl From<Error> for ViewError {
     }
 }
 
-/// The complete result of a query, in memory.
+/// The result of a query, held in memory.
 #[derive(Debug, Clone)]
 pub struct ResultSet {
     /// The names and types of the columns.

@@ -1,4 +1,4 @@
-//! A request for a view: the state in its URL, and links that preserve that state.
+//! A request for a *view*, a page of the web UI: the state in its URL, and links that preserve that state.
 use crate::query::{ResultSet, ViewError};
 use crate::site::Site;
 use arrow::array::RecordBatch;
@@ -62,7 +62,8 @@ impl FromRequestParts<Site> for RequestContext {
             Some(_) => None,
         };
         if let Some(zone) = implied {
-            // Every link in a browser names its zone, so that a shared link shows the same days to every recipient.
+            // Add the zone to the parameters, so that every link on the page names it. Days then begin at the same time
+            // for everyone with whom a link is shared.
             parameters.retain(|(key, _)| key != "zone");
             parameters.push(("zone".to_owned(), zone.to_owned()));
         }
@@ -226,8 +227,8 @@ impl RequestContext {
         self.run(&Statement { language: Language::Sql, text: sql }.over(range)).await
     }
 
-    /// Builds the query to send to a query worker. Fills in the time zone, and the lists of exceptions and incidents if
-    /// the query refers to them, since these must be looked up first.
+    /// Builds the query to send to a query worker, with the time zone filled in. If the query uses the table
+    /// `:new_exceptions` or `:incidents`, looks up that table's rows and fills them in too.
     ///
     /// `make` is [`Query::batches`] for a result in memory, or [`Query::streamed`].
     pub(crate) async fn query_of(
@@ -278,8 +279,8 @@ impl RequestContext {
         Ok(ResultSet { schema, batches, partial })
     }
 
-    /// Runs a query with a small result for a section of a page. Also returns how much stored data the query read,
-    /// unless the user may read only some loggers.
+    /// Runs a query with a small result for a section of a page. Also returns how much stored data the query read. That
+    /// is withheld from a user who may read only some loggers.
     pub(crate) async fn query_with_statistics(&self, sql: &str) -> Result<(ResultSet, Option<Scanned>), ViewError> {
         if let Some(pool) = self.site.pool.as_ref().filter(|_| !self.rights.is_restricted()) {
             // Only a streamed query reports how much it has read.

@@ -1,4 +1,6 @@
-//! The state that all views share: the query pool, the running listener, reports and alerts.
+//! The state that all pages share: the query workers, the running listener, reports and alerts.
+//!
+//! A *listener* is the part of metlog that receives data. The *warehouse* is where listeners store it.
 use crate::live::Live;
 use crate::watch::Watch;
 use metlog_engine::Pool;
@@ -25,8 +27,8 @@ pub struct Site {
 }
 
 impl Site {
-    /// Creates the shared state. If there is a listener, starts a task that samples the listener, which needs a Tokio
-    /// runtime.
+    /// Creates the shared state. If there is a listener, starts a task that records the listener's state in `watch`,
+    /// and so must be called within a Tokio runtime.
     pub fn new(
         pool: Option<Arc<Pool>>,
         live: Option<Arc<dyn Live>>,

@@ -1,5 +1,6 @@
-//! The interface through which the UI reads a running listener. The server implements [`Live`], so that this crate does
-//! not depend on the listener's crate.
+//! The interface through which the UI reads a running *listener*, the part of metlog that receives data.
+//!
+//! The server implements [`Live`], so that this crate does not depend on the listener's crate.
 pub mod compat;
 
 use arrow::array::RecordBatch;
@@ -11,7 +12,7 @@ use std::collections::BTreeMap;
 pub trait Live: Send + Sync {
     /// Returns a snapshot of the listener's state.
     fn status(&self) -> compat::Status;
-    /// Returns the counters of each sender of numbered datagrams.
+    /// Returns the counters of each process that sends datagrams with sequence numbers.
     fn senders(&self) -> Vec<compat::Sender>;
     /// Returns a bounded sample of rejected input, newest first.
     fn rejected(&self) -> Vec<Rejected>;
@@ -33,7 +34,8 @@ pub trait Live: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the path of each followed log, with the lines that describe the plan for parsing the log.
+    /// Returns the path of each followed log, with a description of where the time, level and text were found in its
+    /// lines.
     fn log_plans(&self) -> Vec<(String, Vec<String>)> {
         Vec::new()
     }
@@ -57,9 +59,9 @@ pub struct Snapshot {
     pub problems: Vec<String>,
     /// The counts of messages that were received, stored and lost, and of those that still wait to be stored.
     pub ledger: Ledger,
-    /// The state of each sink.
+    /// The state of each *sink*, a destination that the listener delivers data to.
     pub sinks: Vec<SinkRow>,
-    /// The state of the journal, which holds data until the sinks have it.
+    /// The state of the journal, which holds received data on the local disk until the sinks have it.
     pub journal: JournalRow,
     /// The name and bound address of each socket.
     pub addresses: Vec<(String, String)>,
@@ -78,7 +80,7 @@ pub struct Snapshot {
 pub struct Rejected {
     /// When the input arrived, in µs since 1970 UTC.
     pub received_at: i64,
-    /// The reason for the rejection, as named in the ledger.
+    /// The reason for the rejection, as named in [`Snapshot::ledger`].
     pub reason: String,
     /// The sender's address, or empty if unknown.
     pub source: String,

@@ -25,8 +25,8 @@ pub(crate) fn state(alert: &Alert, is_silenced: Option<bool>) -> Markup {
 
 /// Returns the name, state and definition of each rule that the user may see.
 ///
-/// If there are alerts, reads the silences first, so that silenced alerts are shown as such. The server itself reads
-/// silences only if it has somewhere to send notifications.
+/// If there are alerts, reads the silences first, so that silenced alerts are shown as such. They may not be loaded
+/// yet, because the server reads them by itself only if it has somewhere to send notifications.
 pub(crate) async fn with_silences(request: &RequestContext) -> Vec<(String, RuleState, Option<Rule>)> {
     let Some(alerts) = &request.site.alerts else { return Vec::new() };
     if alerts.snapshot_for(&request.rights).iter().any(|(_, state, _)| !state.alerts.is_empty()) {
@@ -47,8 +47,8 @@ pub(crate) fn link(request: &RequestContext, rule: &str, tracked: &Tracked) -> S
     exception_link(request, tracked).unwrap_or_else(|| report_link(request, rule))
 }
 
-/// Returns the URL of a rule's report. The built-in rules have no report: outages link to the pipeline's state, and
-/// incidents to the incidents page.
+/// Returns the URL of the report (the saved query) that defines a rule. The built-in rules have no report: outages link
+/// to the pipeline's state, and incidents to the incidents page.
 pub(crate) fn report_link(request: &RequestContext, rule: &str) -> String {
     let path = match rule {
         OUTAGE => "/overview/pipeline".to_owned(),

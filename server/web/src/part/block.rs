@@ -11,7 +11,7 @@ use metlog_reports::number::{bytes, counted, grouped};
 use metlog_reports::range::Micros;
 
 /// Renders the placeholder for a part that has not arrived. The style sheet shows it only after a short delay, so that
-/// it does not flash, and hides it once the part follows.
+/// it does not flash, and hides it once the part has arrived.
 pub fn loading() -> Markup {
     html! { p.loading role="status" { "Loading…" } }
 }

@@ -18,7 +18,7 @@ pub const SERIES_MAX: usize = 20;
 /// The most rows in a chart's data table, which keeps the latest points.
 const TABLE_ROWS_MAX: usize = 200;
 
-/// A series is sparse if more than one in this many values is followed by a gap.
+/// A series is sparse if more than 1/`SPARSE_GAP_EVERY` of its values are followed by a gap.
 const SPARSE_GAP_EVERY: usize = 6;
 /// Even a sparse line breaks at a gap of more than this many times the usual distance between points.
 const USUAL_DISTANCES_MAX: i64 = 4;
@@ -124,7 +124,7 @@ impl Chart {
     }
 
     /// Returns the CSS colour class of each series. The first `current` series belong to the chart's time range. Any
-    /// further ones show an earlier period for comparison, and repeat those colours in order.
+    /// further ones are the same series in an earlier period, and get the same colours.
     pub(crate) fn colours(&self, current: usize, links: &Links) -> Vec<&'static str> {
         let names: Vec<&str> = self.series.iter().take(current.min(SERIES_MAX)).map(|series| &*series.name).collect();
         let colours = colour::of_chart(&self.caption, &names, links.series.is_empty());

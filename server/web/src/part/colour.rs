@@ -43,8 +43,8 @@ fn is_about_failures(text: &str) -> bool {
     is_named && !is_denied
 }
 
-/// Like [`of_series`], which explains `is_fixed`, but gives neighbouring series different hues. A single series is also
-/// red if the caption mentions failures.
+/// Like [`of_series`], but gives neighbouring series different hues, and makes a single series red if the caption
+/// mentions failures.
 pub(crate) fn of_chart(caption: &str, names: &[&str], is_fixed: bool) -> Vec<&'static str> {
     // An alert names a series `service=web` where the chart says `web`. Both must get the same colour.
     if let Some(values) = names.iter().copied().map(value_of_label).collect::<Option<Vec<&str>>>()
@@ -155,7 +155,9 @@ fn of_statuses(names: &[&str]) -> Option<Vec<&'static str>> {
 }
 
 /// Returns the colour of each series. If two names hash to the same colour, the later in the alphabet takes the next
-/// free colour. `is_fixed` means that the chart always has these series, which then use the palette in order.
+/// free colour.
+///
+/// `is_fixed` means that the chart always has these series. They then use the palette in order, without a hash.
 pub(crate) fn of_series(names: &[&str], is_fixed: bool) -> Vec<&'static str> {
     if let Some(colours) = of_statuses(names) {
         return colours;
@@ -172,7 +174,8 @@ pub(crate) fn of_series(names: &[&str], is_fixed: bool) -> Vec<&'static str> {
         }
     }
     let own = |at: usize| if is_fixed { at } else { place(names[at]) };
-    // In the first pass, names take only their own colours. The second pass gives the remaining names free colours.
+    // In the first pass, a name takes only its first choice (`own`), if that is free. The second pass gives the
+    // remaining names free colours.
     for tries in [1, PALETTE.len()] {
         for at in order.iter().copied() {
             let mut choices = (0..tries).map(|next| Some(PALETTE[(own(at) + next) % PALETTE.len()]));

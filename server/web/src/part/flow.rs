@@ -1,4 +1,4 @@
-//! Draws a pipeline as a row of stages, with the losses of each stage below.
+//! Draws the stages that data passes through as a row. Below each stage are the counts of what was lost there.
 use maud::{Markup, html};
 use metlog_reports::number::grouped;
 

@@ -17,8 +17,8 @@ pub(crate) fn periods(request: &RequestContext) -> Periods<Range> {
     [pinned(request.range.start, request.range.end), request.shift().period(&request.range)]
 }
 
-/// Returns the time range, and an equally long period just before, which begins no earlier than 1970. Comparing the two
-/// shows what is new in the range.
+/// Returns the time range, and an equally long period just before it. Comparing the two shows what is new in the range.
+/// The earlier period is cut off at 1970.
 pub(crate) fn with_lead_up(range: &Range) -> Periods<Range> {
     let start = (range.start - (range.end - range.start)).max(range.start.min(0));
     [pinned(range.start, range.end), pinned(start, range.start)]
@@ -29,7 +29,7 @@ pub(crate) fn pinned(start: i64, end: i64) -> Range {
     Range { from: iso(start), to: iso(end), start, end }
 }
 
-/// Returns the URL of the view at `path` for the given range.
+/// Returns the URL of the page at `path` for the given range.
 pub(crate) fn link(request: &RequestContext, range: &Range, path: &str, more: &[(&str, &str)]) -> String {
     request.link(path, &[more, &[("from", &range.from), ("to", &range.to)]].concat())
 }

@@ -16,7 +16,7 @@ use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::number::{grouped, span};
 
-/// The number of buckets that a trend aims for.
+/// About how many intervals of time a pattern's trend line has.
 const BUCKETS: i64 = 30;
 /// The most patterns that the table lists.
 const PATTERNS_MAX: usize = 100;

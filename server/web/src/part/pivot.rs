@@ -1,4 +1,4 @@
-//! Pivots rows of time, name and value into chart series.
+//! Pivots rows of time, name and value into chart series. Each time is the start of a *bucket*, such as a minute.
 //!
 //! ```text
 //! time   name  value               10:00  10:01
@@ -14,7 +14,8 @@ use metlog_reports::chart::POINTS_MAX;
 use metlog_reports::range::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When the bucket length is unknown, a line breaks at a gap of more than this many times the median distance.
+/// When the bucket length is unknown, a line breaks at a gap of more than this many times the median distance between
+/// points.
 const DISTANCES_MAX: i64 = 5;
 
 /// What a time without a row means.
@@ -55,7 +56,7 @@ impl Pivot<'_> {
         self.chart_at(rows, &request.range, Some(request.bucket_starts(self.bucket_seconds)))
     }
 
-    /// Builds the chart. `starts` lists the range's buckets if they may be unevenly spaced.
+    /// Builds the chart. `starts` lists the range's buckets if they may be unevenly spaced, as local days are.
     fn chart_at(&self, rows: &ResultSet, range: &Range, starts: Option<Vec<i64>>) -> Result<Chart, ViewError> {
         let missing = |name: &str| ViewError::new(format!("the result has no column `{name}` to plot"));
         let position = |name: &str| rows.column(name).ok_or_else(|| missing(name));
@@ -104,7 +105,8 @@ impl Pivot<'_> {
         !rows.iter().all(|row| points.insert((time.and_then(|at| row[at].time()), name.map(|at| row[at].text()))))
     }
 
-    /// Returns the value of the name column that a series was made from, without the title of the value column.
+    /// Returns the value of the name column that a series was made from. With several value columns, a series has a
+    /// name such as `web p95`, for which this returns `web`.
     pub(crate) fn name_of<'s>(&self, series: &'s str) -> &'s str {
         let without = |title: &&str| series.strip_suffix(*title)?.strip_suffix(' ');
         self.values.iter().find_map(without).filter(|_| self.values.len() > 1).unwrap_or(series)

@@ -31,7 +31,8 @@ static FROM_WHOLE_BUCKET: LazyLock<Regex> = LazyLock::new(|| {
 /// The query that a chart is drawn from.
 pub(crate) struct Origin<'o> {
     pub(crate) request: &'o RequestContext,
-    /// The statement with `:from`, `:to` and `:bucket` not yet filled in.
+    /// The statement, with its parameters not yet filled in: `:from` and `:to` for the time range, and `:bucket` for
+    /// the interval of time that each point covers.
     pub(crate) statement: &'o Statement,
     /// The table and the condition of the query, or `None` for PromQL and for SQL that is too complex to tell.
     source: Option<Source>,
@@ -71,9 +72,10 @@ impl<'o> Origin<'o> {
         block::incomplete(self.request, from, &times, seconds)
     }
 
-    /// Returns the time from which the query counts rows, and the bucket length in seconds, which together show whether
-    /// the first bucket is complete. Returns `None` unless the query is SQL that uses `:from` and states a bucket
-    /// length.
+    /// Returns the time from which the query counts rows, and the bucket length in seconds. The first bucket is
+    /// incomplete if it starts before that time.
+    ///
+    /// Returns `None` unless the query is SQL that uses `:from` and states a bucket length.
     fn counting(&self, times: &[i64]) -> Option<(i64, i64)> {
         let sql = &self.statement.text;
         let length = self.declared(times).filter(|_| self.step().is_none() && names(sql).contains(&"from"))?;
@@ -81,7 +83,8 @@ impl<'o> Origin<'o> {
         Some((from, length / 1_000_000))
     }
 
-    /// Returns the URL of the rows behind the given values of result columns, if the query's source is known.
+    /// Returns the URL of the rows behind one result row, which `values` gives as pairs of a column and a value.
+    /// Returns `None` if the query's table and condition are unknown.
     pub(crate) fn link(&self, values: &[(&str, &str)]) -> Option<String> {
         self.source.as_ref().map(|source| source.link(self.request, values))
     }

@@ -11,7 +11,8 @@ pub(crate) use metlog_reports::report::Summary;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
-/// A series' latest value is stale once it is older than this many buckets, and also older than [`AGE_MIN`].
+/// A series' latest value is stale once it is older than this many times the distance between points, and also older
+/// than [`AGE_MIN`].
 const BUCKETS_MAX: i64 = 3;
 /// A value that is younger than this is never stale. Two minutes exceed the usual interval between a sender's metrics.
 const AGE_MIN: Micros = 120_000_000;

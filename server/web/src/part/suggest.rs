@@ -48,7 +48,7 @@ pub fn suggest(rows: &ResultSet, range: &Range) -> Option<Markup> {
 pub(crate) fn suggest_for(rows: &ResultSet, origin: &Origin<'_>) -> Option<Drawn> {
     let range = &origin.request.range;
     let Some(step) = origin.step() else { return suggested(rows, range, Some(origin)) };
-    // A step without a value must show as a gap.
+    // Only PromQL has a step. Its result always has these three columns, and a step without a value must show as a gap.
     let pivot = Pivot {
         time: "time",
         name: Some("series"),
@@ -99,7 +99,8 @@ fn lines(rows: &ResultSet, range: &Range, origin: Option<&Origin<'_>>, mut pivot
     let is_stack = is_count && pivot.name.is_some();
     pivot.missing = if is_stack { Missing::Zero } else { Missing::Gap };
     let mut chart = pivot.chart(rows, range).ok()?;
-    // A single time makes a chart only if the query has buckets, because the empty buckets then fill the range.
+    // A chart needs two points in time. One is enough if the query groups by a known interval, because the empty
+    // intervals then fill the rest of the range.
     let least = if origin.is_some_and(|origin| origin.spans_range && origin.declared(&[]).is_some()) { 1 } else { 2 };
     if chart.series.len() > LINES_MAX || chart.times.len() < least || pivot.has_repeats(rows) {
         return None;

@@ -98,7 +98,7 @@ pub(crate) fn trace_link(column: &str, cell: &Cell) -> Option<String> {
     Some(format!("/traces/{}", id.short()))
 }
 
-/// Returns the name of a type as written in `schemas/tables.md`.
+/// Returns the SQL name of an Arrow type, such as `bigint`, as written in `schemas/tables.md`.
 pub fn kind(kind: &DataType) -> String {
     match kind {
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => "string".to_owned(),

@@ -73,9 +73,10 @@ pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<M
     maud::PreEscaped(format!("<body>{}<main id=\"main\" tabindex=\"-1\">{}", bar.into_string(), top.into_string()))
 }
 
-/// Renders the URL from which charts fetch the deploys (changes of a service's version) to mark. Long ranges get no
-/// marks. Finding deploys reads every span and message of the range and of the period before, which would cost far more
-/// than the charts, whose numbers come from precomputed aggregates.
+/// Renders the URL from which charts fetch the deploys (changes of a service's version) to mark.
+///
+/// Long ranges get no marks, because finding deploys reads every span and message of the range and of the period
+/// before. That would cost far more than the charts, whose numbers come from precomputed aggregates.
 fn deploys_address(request: &RequestContext) -> Markup {
     let chosen = request.all("service").flat_map(view::reports::fields::chosen);
     let services: Vec<(&str, &str)> = chosen.map(|service| ("service", service)).collect();
@@ -152,8 +153,8 @@ fn editable(request: &RequestContext, typed: &str, at: Micros) -> String {
     if typed.trim().parse::<u64>().is_ok() { iso(at) } else { visible_plain(typed) }
 }
 
-/// Returns the name of this view's paging parameter. The path decides, because a report could have a parameter of the
-/// same name.
+/// Returns the name of the URL parameter with which this page turns to later rows. That depends on the path, because on
+/// a report's page, `skip` or `offset` could be one of the report's own parameters.
 fn paging(request: &RequestContext) -> Option<&'static str> {
     match request.path.as_str() {
         "/messages" => Some("skip"),

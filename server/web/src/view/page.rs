@@ -63,8 +63,8 @@ impl Page {
         self.status = status;
     }
 
-    /// Uses the section's name as the heading, so that the tabs beside the heading stay in place across the section's
-    /// pages.
+    /// Uses the name of a section, a group of pages with tabs, as the heading. The heading is then the same on all
+    /// these pages, so the tabs beside it do not move.
     pub(crate) fn in_section(mut self, name: &'static str) -> Page {
         self.section = Some(name);
         self
@@ -173,8 +173,8 @@ impl IntoResponse for Page {
             format!("<!doctype html><html lang=\"en\">{head}{opened}")
         };
         chunks.push_back(frame.map(whole).boxed());
-        // The queries of all parts form one `Round`: they share one listing of the store, instead of each making its
-        // own.
+        // The queries of all parts form one `Round`: they share one listing of the stored files, instead of each making
+        // its own.
         let round = Arc::default();
         for part in self.parts {
             chunks.push_back(match part {

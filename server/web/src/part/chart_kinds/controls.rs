@@ -100,7 +100,7 @@ impl<'c> Controls<'c> {
     /// Renders the controls of measure number `at`: a menu of the `offered` functions, such as count or sum, and a box
     /// for the field that the function reads.
     ///
-    /// A chart of counters supports only a count, so it gets these controls only if the caller offers nothing else.
+    /// A chart of counters supports only a count, so the controls are left out if `offered` has other functions too.
     fn measure(&self, at: usize, offered: &Choices<'_>) -> Markup {
         let [key, field, _] = MEASURE_KEYS[at];
         let label = if at == 0 { "Measure".to_owned() } else { format!("Measure {}", at + 1) };
@@ -114,7 +114,7 @@ impl<'c> Controls<'c> {
     /// Renders a line for each measure, and a menu for dividing one measure by another.
     fn measures(&self) -> Markup {
         let offered = if self.source == Source::Counters { &MEASURES[..1] } else { &MEASURES[..] };
-        // List the pairs of the earlier measures first: 2/1, 1/2, 3/1, and so on.
+        // Order the quotients by the higher of their two measure numbers: 2/1, 1/2, 3/1, and so on.
         let pairs = (2..=MEASURE_KEYS.len()).flat_map(|high| (1..high).flat_map(move |low| [(high, low), (low, high)]));
         let quotients = pairs.map(|(above, below)| (format!("{above}/{below}"), format!("measure {above} by {below}")));
         let quotients = Vec::from_iter([(String::new(), "nothing".to_owned())].into_iter().chain(quotients));
@@ -150,8 +150,10 @@ impl<'c> Controls<'c> {
         } }
     }
 
-    /// Renders the controls of a ratio, which shows the rows of one search as a share of those of another. [`KINDS`]
-    /// has no ratio, since dividing two measures does the same, but links and saved reports still describe such charts.
+    /// Renders the controls of a ratio, which shows the rows of one search as a share of those of another.
+    ///
+    /// [`KINDS`] does not offer a ratio, since dividing two measures does the same. The controls are for links and
+    /// saved reports that describe one.
     fn ratio(&self) -> Markup {
         let part = self.example(["severity<=error", "status=error", "name=orders.failed"]);
         html! {
@@ -258,7 +260,8 @@ impl<'c> Controls<'c> {
             }
             (by)
             (self.display(&shows))
-            // Links and saved reports can have these keys, which the user must be able to clear.
+            // These two controls appear only if a link or a saved report has set their keys, so that the user can clear
+            // them.
             @if self.value("gaps", 0) == "zero" { (self.select("Missing values", "gaps", &[("", "gap"), ("zero", "0")])) }
             @if self.value("milliseconds", 0) == "true" { (self.check("Convert to ms", "milliseconds")) }
         } }

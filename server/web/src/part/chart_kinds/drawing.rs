@@ -135,7 +135,8 @@ impl<'d> Drawing<'d> {
         pairs.chunk_by(|one, two| unit(one) == unit(two)).map(<[_]>::to_vec).collect()
     }
 
-    /// Renders the plots, and a warning for a column of times. With `can_stack`, sums are stacked by default.
+    /// Renders the plots, and a warning for a column of times. With `can_stack`, totals may be stacked even if the
+    /// report does not ask for that.
     pub(super) fn over_time(&self, buckets: &Buckets, can_stack: bool) -> Markup {
         html! {
             @for column in self.shown.iter().map(|at| &self.table.columns[*at]).filter(|it| it.is_time) { p.banner.warn {
@@ -168,7 +169,7 @@ impl<'d> Drawing<'d> {
         };
         if table.previous.is_some() {
             let earlier = series_of(PREVIOUS);
-            // A stack of bars is compared with one line, for the sum.
+            // With stacked bars, the previous period is drawn as a single line: the sum of its series.
             let sum = |bucket: usize| earlier.iter().filter_map(|it| it.values[bucket]).reduce(|one, two| one + two);
             let all =
                 Series { name: table.in_period("all", PREVIOUS), values: (0..buckets.starts.len()).map(sum).collect() };
@@ -193,7 +194,7 @@ impl<'d> Drawing<'d> {
 
     /// Returns true if the series should be drawn as stacked bars when the report does not say. That suits a single
     /// column of totals, without negative values or a previous period. Distinct counts become bars only without groups,
-    /// because one user can be in several groups.
+    /// because a stack would count a user twice who is in two groups.
     fn stacks_by_itself(&self, columns: &[usize], series: &[Series]) -> bool {
         let [column] = columns else { return false };
         let column = &self.table.columns[*column];
@@ -218,7 +219,8 @@ impl<'d> Drawing<'d> {
     pub(super) fn ranked(&self, order: &Order) -> Markup {
         let table = self.table;
         let barred = if self.shown.contains(&order.column) { order.column } else { self.shown[0] };
-        // The "(other)" line gets no bar, because the sum would often dwarf every other bar.
+        // The "(other)" line combines all remaining groups. It gets no bar, because its value would often dwarf every
+        // other bar.
         let size = |line: &Line| table.value(line, CURRENT, 0, barred).filter(|it| *it > 0.0 && !line.group.is_empty());
         let most = table.lines.iter().filter_map(size).fold(0.0, f64::max);
         let subject = if self.shown.len() == 1 { &table.title } else { &table.columns[barred].name };

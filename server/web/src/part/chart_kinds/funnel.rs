@@ -44,7 +44,8 @@ pub(super) struct Drawing<'d> {
 }
 
 impl Drawing<'_> {
-    /// Renders the funnel, or the list of the users who left after a step if the chart's key `left` names one.
+    /// Renders the funnel, or, if the chart's setting `left` has the number of a step, the users who left after that
+    /// step.
     pub(super) async fn draw(&self) -> Result<Markup, ViewError> {
         let Drawing { request, funnel, shift, .. } = *self;
         if funnel.left.is_some() {
@@ -154,7 +155,7 @@ impl Drawing<'_> {
     fn groups(&self, field: &str, groups: &[Steps]) -> Markup {
         let (named, others) = groups.split_at(groups.len().min(GROUPS_MAX));
         let row = |label: &str, users: &[u64], value: Option<&str>| {
-            // A blank key in a URL counts as absent, so no link can select a group whose value is blank.
+            // A blank parameter in a chart's URL counts as absent, so no link can select a group whose value is blank.
             let value = value.filter(|value| !value.trim().is_empty());
             html! { tr {
                 th scope="row" { (visible(label)) }

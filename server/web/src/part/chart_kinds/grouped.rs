@@ -1,4 +1,4 @@
-//! Draws a chart of measures, such as the count and the mean duration by service, or of a ratio. Adds notes on how the
+//! Draws a chart of measures (such as the count and the mean duration by service) or of a ratio, with notes on how the
 //! numbers are counted.
 use super::ONLY_STORED;
 use super::drawing::{Drawing, Form, Look, Order};
@@ -25,7 +25,8 @@ pub(super) async fn draw(reader: Reader<'_>, keys: &Keys, look: &Look) -> Result
     }
     let chart = &chart;
     let count = chart.names().len();
-    // If one measure is divided by another, only a table shows both as well. Other charts show just the quotient.
+    // If one measure is divided by another, a table shows the measures and the quotient. Other charts show just the
+    // quotient, which is the last column.
     let shown = if chart.has_quotient() && chart.show != Show::Top { count - 1..count } else { 0..count };
     // Each group takes a series for each shown measure, or two with a previous period. Name only as many groups as fit
     // in the limit on series, leaving room for the group "(other)".

@@ -21,12 +21,13 @@ const OTHER: &str = "(other)";
 /// The group and bucket that a row of [`Grouped::folded_sql`] belongs to.
 #[derive(Deserialize)]
 struct Position {
-    /// The group's index among those given to the query, or their number for the remaining rows.
+    /// The group's index among those given to the query. The remaining rows have the index after the last group.
     place: usize,
     time: Option<Micros>,
 }
 
-/// Reads the table of one chart. `request` must already have the time range that the chart reads.
+/// Reads the table of one chart. `request` must come from [`described::with_its_range`], which adjusts the time range
+/// for the chart.
 pub(super) struct Reader<'r> {
     pub(super) request: &'r RequestContext,
     pub(super) chart: &'r Grouped,
@@ -86,9 +87,10 @@ impl Reader<'_> {
         ChartTable { title: chart.title(), keys: chart.key_names(), columns: chart.columns(), ..empty }
     }
 
-    /// Reads the current values of the top groups and of a line for the rest. With `needs_field`, a chart of one
-    /// measure ranks the groups only by the rows that have the measured field. Also returns whether any other groups
-    /// exist. A chart without grouping fields has all rows in the line for the rest.
+    /// Reads the current values of the top groups and of the line "(other)". Also returns whether any rows are left for
+    /// that line, which holds all rows if the chart has no grouping fields.
+    ///
+    /// With `needs_field`, a chart of one measure ranks the groups only by the rows that have the measured field.
     async fn ranked(&self, top: usize, needs_field: bool) -> Result<(ChartTable, bool), ViewError> {
         let Reader { request, chart, .. } = *self;
         let mut table = self.empty_table();
@@ -115,7 +117,8 @@ impl Reader<'_> {
     /// Adds the values of one period to the lines of [`Reader::ranked`].
     async fn measure(&self, table: &mut ChartTable, period: usize, range: &Range) -> Result<(), ViewError> {
         let named = table.lines.len() - 1;
-        // Sort the groups by name, so that the SQL stays the same, and stays cached, when the ranking changes.
+        // Sort the groups by name, so that the SQL stays the same when they only swap places, and a cached result can
+        // be used.
         let mut ranks = Vec::from_iter(0..named);
         ranks.sort_by_key(|rank| &table.lines[*rank].group);
         let groups = Vec::from_iter(ranks.iter().map(|rank| table.lines[*rank].group.clone()));

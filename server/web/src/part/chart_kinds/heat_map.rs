@@ -79,8 +79,8 @@ fn of_sketches(rows: &ResultSet) -> Result<Vec<Bin>, ViewError> {
             *counts.entry((time, bounds.partition_point(|bound| *bound <= 1.0102 * value))).or_default() += count;
         }
     }
-    // Bin 0 holds the zeros, and is stretched up to the lowest other bin in use. From there to the highest, add a cell
-    // with no time and a count of 0 for each bin, so that empty bins get a row too.
+    // Bin 0 holds the zeros. Its upper bound is raised to where the lowest other bin in use begins. Each bin from that
+    // one to the highest gets a cell with no time and a count of 0, so that empty bins get a row too.
     let used = BTreeSet::from_iter(counts.keys().map(|(_, bin)| *bin).filter(|bin| *bin > 0));
     let [first, last] = [used.first(), used.last()].map(|bin| bin.copied().unwrap_or(1));
     counts.extend((first..last).map(|bin| ((None, bin), 0.0)));
@@ -135,7 +135,7 @@ pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &
     let names = Vec::from_iter(bins.iter().map(|bin| bin.bounds(&unit)));
     let x = |column: usize| format!("{:.3}%", 100.0 * column as f64 / grid.len() as f64);
     let y = |rows: usize| format!("{:.3}%", 100.0 * rows as f64 / bins.len() as f64);
-    // The part of `2026-01-02 03:04:05` that tells the labels apart.
+    // Which characters of a time such as `2026-01-02 03:04:05` the axis shows: those that tell its labels apart.
     let label = match seconds {
         _ if is_whole_days(seconds) => 0..10,
         ..60 => 11..19,
@@ -152,7 +152,7 @@ pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &
                     " The top row is " (top.bounds(&unit)) "."
                 }
             }
-            // The table has the same numbers, for keyboards and screen readers.
+            // Keyboards and screen readers skip the drawing, since the data table below has the same numbers.
             svg aria-hidden="true" {
                 @for (column, (start, counts)) in grid.iter().enumerate() {
                     @let when = calendar.readable(*start);

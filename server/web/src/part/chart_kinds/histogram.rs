@@ -1,4 +1,4 @@
-//! Draws a histogram, with a column for each bin that links to the bin's rows.
+//! Draws a histogram, with a column for each *bin* (a range of values). Each column links to the rows that it counts.
 use super::ONLY_STORED;
 use crate::part::bars::link_to;
 use crate::part::block;
@@ -87,7 +87,7 @@ pub(super) async fn draw(
     Ok(html! { div.grouped {
         figure.histogram {
             figcaption.note { "The highest column has " (with_unit(most, "")) " of " (with_unit(total, "")) "." }
-            // The table has the same numbers and links, for keyboards and screen readers.
+            // Keyboards and screen readers skip the drawing, since the data table below has the same numbers and links.
             ol aria-hidden="true" { @for (at, bin) in bins.iter().enumerate() { li.rest[bin.at_least.and(bin.below).is_none()] {
                 @let height = 100.0 * bin.count / most;
                 @let tip = format!("{}: {} ({})", bin.bounds(unit), with_unit(bin.count, ""), share(bin));

@@ -1,8 +1,8 @@
 //! Draws metrics, whether they were sent or scraped: over time, as bars or as big numbers.
 //!
-//! *Sent* metrics are pushed to metlog, as with statsd, and are queried with SQL. *Scraped* metrics are Prometheus
-//! samples, and are queried with PromQL. Both are read into a [`ChartTable`], which has a *line* for each metric and
-//! group, and a column for each statistic.
+//! *Sent* metrics are pushed to metlog, for example in the statsd protocol, and are queried with SQL. *Scraped* metrics
+//! are Prometheus samples, and are queried with PromQL. Both are read into a [`ChartTable`], which has a *line* for
+//! each metric and group, and a column for each statistic.
 use super::drawing::{Drawing, Form, Look, Order};
 use super::points::{self, Point, Survey};
 use super::table::{Buckets, CURRENT, ChartTable, Line};
@@ -176,7 +176,8 @@ async fn read(Reader { request, chart, metric, shift }: Reader<'_>, every: Optio
     let empty = ChartTable::new(request, every, metric.previous, shift);
     let keys = vec!["series".to_owned()];
     let mut table = ChartTable { title: chart.title(), keys, columns: chart.columns(), link: link(None), ..empty };
-    // Without groups, the lines are known beforehand, so a total is 0 even if it has no rows at all.
+    // Without grouping, each metric has exactly one line. Add these lines now, so that a count or a sum shows 0 even if
+    // the query finds no rows.
     let mut ranks = HashMap::new();
     for name in metric.names.iter().filter(|_| metric.by.is_none()) {
         let series = if scraped.is_some() { "{}" } else { name };

@@ -1,9 +1,10 @@
-//! Draws *described charts*, which are defined by keys such as `kind` and `by` instead of by SQL. The kinds with a
-//! drawing of their own have a file here, and `controls` has the form for the keys.
+//! Draws *described charts*, which are defined by keys such as `kind=funnel` and `by=service` instead of by SQL.
 //!
-//! [`metlog_reports::chart`] parses the description and writes the queries. Measures and metrics are read into the
-//! structure in `table`, which `drawing` renders. Their downloads use that structure too, unless one query already
-//! gives the rows. The other kinds use their query results directly.
+//! Each kind that is more than a plain table has a file here, and `controls` has the form for the keys.
+//!
+//! [`metlog_reports::chart`] parses the description and writes the queries. Charts of measures (such as a count of log
+//! messages) and of metrics are read into a `ChartTable`, which `drawing` renders. Their downloads use that table too,
+//! unless one query already gives the rows. The other kinds use their query results directly.
 pub(crate) mod controls;
 mod drawing;
 mod funnel;
@@ -48,10 +49,11 @@ pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &L
     }
 }
 
-/// The numbers that [`draw`] shows, with every group.
+/// The numbers of a chart, as for a download. Unlike [`draw`], this has every group, not only the top ones.
 pub(crate) enum Numbers {
     /// The numbers are the result of this one query, so a download can stream them.
     Query(Box<Prepared>),
+    /// The numbers had to be put together in memory.
     Read(ResultSet),
 }
 
@@ -70,7 +72,8 @@ pub(crate) async fn numbers(request: &RequestContext, chart: &Description) -> Re
         Kind::Funnel(it) if it.previous.is_some() && it.left.is_none() => {
             return funnel::Drawing { request, chart, funnel: it, shift }.compared().await.map(Numbers::Read);
         }
-        // With no empty buckets to fill and no periods to join, reading the rows into memory would gain nothing.
+        // The other charts need no empty time buckets filled in and no previous period joined, so the query's rows can
+        // be used as they are.
         _ => return Ok(Numbers::Query(prepared(request, chart).into())),
     };
     table.to_rows().map(Numbers::Read)

@@ -54,14 +54,14 @@ pub(super) async fn scraped(
         for (point, values) in rows.parse::<Point>()?.into_iter().zip(rows.numbers(&["value".to_owned()])) {
             // PromQL dates a value at the end of its bucket, but a `Point` has the start.
             let time = every.zip(point.time).map(|(seconds, end)| calendar.start(seconds, end - 1));
-            // The mean of an idle histogram is NaN.
+            // Skip values that are not finite. For example, the mean of a histogram without new samples is NaN.
             points.extend(values[0].is_some_and(f64::is_finite).then_some(Point { time, values, ..point }));
         }
     }
     Ok(points)
 }
 
-/// A row of [`Metric::survey_sql`].
+/// A unit in which a metric is sent, and how often. This is a row of [`Metric::survey_sql`].
 #[derive(Deserialize)]
 struct Sent {
     name: String,
@@ -70,7 +70,7 @@ struct Sent {
     seconds: Option<f64>,
 }
 
-/// In which units, and how often, a chart's metrics are sent. Empty for any other source.
+/// In which units, and how often, a chart's metrics are sent. Empty if the chart is not of sent metrics.
 pub(super) struct Survey(Vec<Sent>);
 
 impl Survey {
@@ -96,7 +96,8 @@ impl Survey {
     pub(super) fn buckets(&self, metric: &Metric, range: &Range) -> Option<i64> {
         let has_total = metric.kind != "gauge" && metric.statistics.iter().any(Statistic::is_total);
         let windows = self.0.iter().filter(|_| has_total).filter_map(|it| it.seconds);
-        // Take a tenth off, so that a window that closed a little late does not force the next longer round length.
+        // `bucket_seconds` rounds up to a round length. Take a tenth off first, so that a window of 60.1 s, which
+        // closed a little late, still gives buckets of one minute.
         let least = Range::from_instants(0, (0.9 * 1e6 * windows.fold(0.0, f64::max)) as Micros).bucket_seconds(1);
         metric.buckets(range).map(|seconds| seconds.max(least))
     }

@@ -1,5 +1,5 @@
-//! Draws a retention table: a row for each cohort (the users who began in one period), and a column for each period
-//! since.
+//! Draws a retention table, which shows how many users come back. It has a row for each *cohort* (the users who began
+//! in one period, such as a week), and a column for each period since.
 use super::ONLY_STORED;
 use crate::part::block;
 use crate::part::measure::percent;

@@ -1,5 +1,5 @@
-//! Holds the numbers of a grouped chart. Pages and panels are drawn from this table whatever the type of chart, and so
-//! are the downloads that one query cannot produce.
+//! Holds the numbers of a grouped chart. Every way of drawing the chart starts from this table. So does a download,
+//! unless a single query gives its rows.
 //!
 //! The table has a *line* for each group, and a *cell* for each line and time bucket. A cell has a value for each
 //! *column*, which is a measure such as a count. Requests by service, in two buckets, give two lines:
@@ -77,8 +77,8 @@ pub(super) struct ChartTable {
 }
 
 impl ChartTable {
-    /// Creates a table without columns or lines, in buckets of `seconds` if given. If an earlier period is named,
-    /// `shift` finds that period, and each bucket's counterpart there.
+    /// Creates a table without columns or lines, in buckets of `seconds` if given. With `previous_name`, the chart is
+    /// compared with an earlier period. `shift` finds that period, and each bucket's counterpart there.
     pub(super) fn new(
         request: &RequestContext,
         seconds: Option<i64>,
@@ -108,7 +108,8 @@ impl ChartTable {
         line.units.get(column).unwrap_or(&self.columns[column].unit)
     }
 
-    /// Returns the index of the line for `key`, after adding a `new` line if `ranks` has none yet.
+    /// Returns the index of the line for `key`. `ranks` has the indexes of the keys so far. For any other key, adds the
+    /// line that `new` builds.
     pub(super) fn line_of<K: Hash + Eq>(
         &mut self,
         ranks: &mut HashMap<K, usize>,
@@ -143,8 +144,8 @@ impl ChartTable {
         if let Some(values) = line.cells[period].get(&bucket) {
             return values[column];
         }
-        // There is no cell. A total is then 0, provided that its bucket exists and has begun, or has ended if the
-        // column shows only finished buckets.
+        // There is no cell. A total is then 0, provided that its bucket exists and has begun. In a column that shows
+        // only finished buckets, the bucket must also have ended.
         let exists = match &self.buckets {
             None => period == CURRENT || self.previous.is_some(),
             Some(buckets) if period == PREVIOUS => buckets.earlier.get(bucket).is_some_and(Option::is_some),

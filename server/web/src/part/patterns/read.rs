@@ -15,7 +15,7 @@ pub(super) struct Pattern {
     pub(super) counts: [f64; 2],
     pub(super) first: i64,
     pub(super) last: i64,
-    /// The number of messages in each bucket, by the bucket's start.
+    /// The number of messages in each *bucket* (an interval of time), by the bucket's start.
     pub(super) trend: BTreeMap<i64, f64>,
 }
 
@@ -24,6 +24,7 @@ pub(super) struct Pattern {
 struct Bucket {
     pattern: String,
     n: u64,
+    /// The pattern's count in the previous period. `n` is its count in the time range.
     before: u64,
     earliest: i64,
     latest: i64,
@@ -52,8 +53,8 @@ pub(super) async fn most_frequent(
             filter.to_sql()
         )
     });
-    // `period` is 0 for the time range, and 1 for the previous period. Fold each pattern's buckets into arrays, so that
-    // the limit counts patterns, and then unnest the arrays into rows again.
+    // `over` has added the column `period`, which is 0 for the time range, and 1 for the previous period. Fold each
+    // pattern's buckets into arrays, so that the limit counts patterns, and then unnest the arrays into rows again.
     let sql = format!(
         "select pattern, n, before, earliest, latest, patterns, unnest(ats) as at, unnest(ns) as in_bucket from ( \
            select *, count(*) over () as patterns from ( \

@@ -1,5 +1,5 @@
-//! Builds the links of a described chart (a chart defined by keys instead of SQL): to the chart's controls, rows and
-//! query, and to the forms that save the chart.
+//! Builds the links of a *described chart*, which is defined by keys instead of SQL. They lead to the chart's controls,
+//! rows and query, and to the forms that save the chart.
 //!
 //! The *keys* are settings such as `kind=measure` and `by=service`. They appear as the parameters of a chart page's
 //! URL, and with a prefix as the fields of the report form.
@@ -41,7 +41,8 @@ pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
         ("exceptions", _) => "/exceptions",
         ("incidents", _) => metlog_incidents::PAGE,
         ("metric", _) => "/series",
-        // PromQL gives OTLP metrics names that the Metrics page does not list, so link to the chart page.
+        // This chart uses PromQL, where OpenTelemetry metrics have other names than the Metrics page (`/series`) lists.
+        // So link to the page that shows only the chart.
         ("scraped", _) => return request.link_with_range("/series/chart", &Vec::from_iter(keys.pairs())),
         (_, Ok(Source::Spans)) => "/traces/chart",
         (_, Ok(Source::Counters)) => "/series/chart",
@@ -73,7 +74,8 @@ pub(crate) fn fields(keys: &Keys, title: &str) -> Fields {
 
 /// Returns the initial fields of the alert form for a chart.
 fn alert_fields(chart: &Description) -> Fields {
-    // An alert has one value, so it takes the last of several statistics or percentiles.
+    // An alert compares a single value with its threshold. If the chart has several statistics or percentiles, take the
+    // last.
     let single = match &chart.kind {
         Kind::Metric(metric) => metric.statistics.last().map(|last| chart.with("stat", &last.name())),
         _ => chart.keys.get("measure").and_then(|all| Some(chart.with("measure", all.rsplit_once(',')?.1))),

@@ -1,4 +1,4 @@
-//! Links from a view to the forms that save the view's query as a report, an alert or a dashboard panel.
+//! Links from a page to the forms that save the page's query as a report, an alert or a dashboard panel.
 pub(crate) mod described;
 
 use crate::request::RequestContext;
@@ -11,8 +11,9 @@ pub(crate) const NEW_ALERT: &str = "/alerts/new";
 /// The URL parameter that makes the form continue to the choice of a dashboard.
 pub(crate) const FOR_DASHBOARD: &str = "for-dashboard";
 
-/// Renders a button that opens a form. Renders nothing if the user cannot save, or if the server only shows some log
-/// files, as under `metlog open`. With `has_menu`, `menus.js` shows the linked page as a menu in place.
+/// Renders a button that opens a form. Renders nothing if the user cannot save, or if the server is only a viewer for
+/// log files, as under `metlog open`. With `has_menu`, `menus.js` shows the linked page as a drop-down menu instead of
+/// navigating to it.
 fn button(request: &RequestContext, label: &str, address: &str, has_menu: bool) -> Markup {
     html! { @if request.rights.can_edit() && !request.site.watch.has_only_logs() {
         a.button.save href=(address) data-menu[has_menu] { (label) } " "

@@ -26,7 +26,7 @@ const VALUE_MAX: usize = 200;
 /// The columns whose values are offered, in the tables that have them.
 const COLUMNS: [&str; 7] = ["service", "type", "logger", "hostname", "name", "kind", "status"];
 
-/// Returns the map columns in which a field without a prefix is looked up.
+/// Returns the map columns to look in for a field that was typed without a prefix.
 pub(super) fn maps(table: Table) -> Vec<String> {
     filter::names(table).iter().filter_map(|name| Some(name.strip_suffix(".<key>")?.to_owned())).take(2).collect()
 }

@@ -1,5 +1,5 @@
 //! Helps with a search that found nothing, by linking to similar searches that find rows: with other capitalization, in
-//! another field, in another view, or outside the time range.
+//! another field, on another page (logs or traces), or outside the time range.
 use super::count::count;
 use super::{complete, names};
 use crate::request::RequestContext;
@@ -12,7 +12,8 @@ use metlog_reports::number::iso;
 use metlog_reports::range::{Micros, timestamp};
 use std::time::Duration;
 
-/// The time limit for all the counts together, since the whole warehouse can be far larger than the time range.
+/// The time limit for trying all the similar searches. One of them reads all stored data, which can be far more than
+/// the time range has.
 const TIME_MAX: Duration = Duration::from_secs(10);
 const SECOND: Micros = 1_000_000;
 /// This much time on both sides of the range is searched first, in case searching everything times out.
@@ -35,10 +36,10 @@ fn list(items: Vec<Markup>) -> Markup {
 }
 
 /// If the URL parameter `name` holds an ID, such as a trace's, renders links to the logs and spans that contain it.
-/// This serves a search box that searches neither of these.
+/// This is for pages that search something else, such as the list of services.
 pub(crate) async fn with_pasted_id(request: RequestContext, name: &'static str) -> Markup {
     let mut items = Vec::new();
-    // The searched table is skipped, so name one that is not in `WITH_IDS`.
+    // `in_other_views` skips the table that was searched. Name one that is not in `WITH_IDS`, so that none is skipped.
     Searched::new(&request, Table::Metrics, name).in_other_views(&mut items).await;
     list(items)
 }
@@ -142,8 +143,8 @@ impl Searched {
         }
     }
 
-    /// Suggests a time range in which the same search finds rows. The result for all time replaces that for the
-    /// neighbouring days, if it arrives before the timeout.
+    /// Suggests a time range in which the same search finds rows. Searches the neighbouring days first, and then all
+    /// time. The second suggestion replaces the first, if it arrives before the timeout.
     async fn outside_the_range(&self, items: &mut Vec<Markup>) {
         let range = &self.request.range;
         let others = &self.others;
@@ -153,7 +154,8 @@ impl Searched {
         // The range itself has no matches, so these conditions need not exclude it.
         for (condition, how) in [(&near, "within a day of this range"), (others, "outside this range")] {
             let Some(found) = count(&self.request, self.table, self.text(), condition).await else { continue };
-            // The matches are inside the range, so they arrived after the original search.
+            // If all matches are inside the range, they arrived after the original search, and no other range is
+            // needed.
             if range.start <= found.earliest && found.latest < range.end {
                 return;
             }

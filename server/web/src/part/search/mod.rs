@@ -19,7 +19,7 @@ use metlog_read::filter::{Filter, FilterError, term};
 use metlog_reports::chart::{Description, Keys, List};
 use metlog_reports::number::grouped;
 
-/// The view that applies the same filter to live messages.
+/// The page that applies the same filter to live messages.
 const LIVE: &str = "/live";
 
 /// The most messages in a download, limited because the rows are sorted in memory.
@@ -30,7 +30,7 @@ const DOWNLOADED: &str = "severity,service,type,logger,hostname,pid,tokens,paylo
 /// A search for messages, parsed from the URL.
 #[derive(Debug, Clone)]
 pub(crate) struct Search {
-    /// The path of the containing view.
+    /// The path of the page that has the search box.
     pub(crate) path: &'static str,
     /// The search text from the URL.
     pub(crate) text: String,
@@ -53,7 +53,7 @@ impl Search {
         format!("{} and ({})", request.range.condition("timestamp"), self.filter.to_sql())
     }
 
-    /// Returns this view's URL with a term added to the filter.
+    /// Returns this page's URL with a term added to the filter.
     pub(crate) fn with(&self, request: &RequestContext, column: &str, operator: &str, value: &str) -> String {
         let part = Filter::parse(Table::Messages, &term(column, operator, value));
         let filter = part.map_or_else(|_| self.filter.clone(), |part| self.filter.clone().and(part));
@@ -104,8 +104,8 @@ impl Search {
         }
     }
 
-    /// Renders links that save the search as a count over time. The links include the columns, so that the form can
-    /// also offer a list of the newest messages.
+    /// Renders links to the forms that save the search as a count over time. The links also carry the message list's
+    /// columns, so that the form can offer to save a list of the newest messages instead.
     fn save_links(&self, request: &RequestContext) -> Markup {
         // Group the chart only if the user chose a grouping, since a threshold would apply to each group separately.
         let by = request.get("by").filter(|by| matches!(*by, "type" | "severity")).unwrap_or_default();

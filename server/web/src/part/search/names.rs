@@ -17,7 +17,8 @@ use metlog_reports::chart::{Description, Field, Keys, Kind, MEASURE_KEYS, Metric
 use metlog_reports::window::overlapping;
 use std::time::Duration;
 
-/// How long the fields of a whole time range may take to read. After that, the newest rows decide.
+/// The time limit for reading the fields of the whole time range. After a timeout, names are resolved against the
+/// fields of the newest rows only.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A name that no row has.
@@ -75,7 +76,7 @@ pub(crate) async fn missing_fields(request: &RequestContext, keys: &Keys) -> Mar
     html! { @for missing in missing { (missing.banner()) } }
 }
 
-/// Renders a warning if a chart's metric has no rows at all, as after a slip in its name or type.
+/// Renders a warning if a chart's metric has no rows in the time range, for example because its name is mistyped.
 pub(crate) async fn missing_metric(request: RequestContext, keys: Keys) -> Markup {
     let metric = keys.only(&["kind", "type", "name"]);
     let is_missing = metric.get("name").is_some() && fields(&request, &metric, Some(1)).await.is_none();
@@ -108,11 +109,13 @@ fn without_searches(keys: &Keys) -> Keys {
     Keys::new(keys.pairs().filter(|(key, _)| !is_search(key)))
 }
 
-/// Resolves `keys` against the rows of the chart `source`, reading as little as possible: no rows if no name depends on
-/// the fields, then the newest rows, and the whole time range only if those leave a doubt.
+/// Resolves `keys` against the rows of the chart `source`, reading as little as possible.
+///
+/// Reads no rows if the result cannot depend on which fields exist. Otherwise reads the newest rows, and the whole time
+/// range only if those leave a doubt.
 async fn resolve_for(request: &RequestContext, keys: &Keys, source: &Keys) -> Resolved {
     let is_short = |(key, text): (&str, &str)| is_search(key) && has_short_names(keys.table(), text);
-    // A result is final if no name is missing, and none outside the searches had to be replaced.
+    // A result is final if no name is missing, and no measured or grouping field had to be renamed.
     let is_settled = |it: &Resolved| it.missing.is_empty() && without_searches(&it.keys) == without_searches(keys);
     let needs_fields = keys.pairs().any(is_short) || !is_settled(&among(keys, &[], true));
     let newest = if needs_fields { fields(request, source, Some(SAMPLE)).await } else { None };

@@ -1,7 +1,8 @@
 //! Handles limits on the duration of whole traces, such as `trace.duration>1s`.
 //!
-//! A filter applies to single spans and cannot express such a limit. The query bar of Traces therefore moves each limit
-//! into a separate URL parameter: `error:true trace.duration>1s` becomes the filter `error:true` and `tracemin=1s`.
+//! A filter applies to single spans and cannot express such a limit. The query bar of the Traces page therefore moves
+//! each limit into a separate URL parameter: `error:true trace.duration>1s` becomes the filter `error:true` and
+//! `tracemin=1s`.
 use crate::request::RequestContext;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;

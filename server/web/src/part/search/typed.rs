@@ -18,8 +18,8 @@ use std::time::Duration;
 
 /// The URL parameter that marks a form's search boxes as typed text. The value names the table.
 const TYPED: &str = "typed";
-/// How long a search waits for the list of existing fields. After a timeout, the page for an empty result still
-/// suggests a field.
+/// How long a search waits for the list of existing fields. After a timeout, the text is translated without the list.
+/// If that finds nothing, the results page can still suggest the field that was meant.
 const FIELDS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns true if a URL parameter comes from a search box. The parameter `base` is the Compare page's second box.
@@ -51,8 +51,8 @@ pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: 
             tokio::time::timeout(FIELDS_TIMEOUT, complete::fields(&request, table, Some(complete::SAMPLE))).await
     {
         known = fields;
-        // A search of metrics also applies to Prometheus samples, whose labels are not in `fields`. Treat the standard
-        // names, such as `host`, as known, because a label may have them.
+        // A search of metrics also applies to Prometheus samples, whose labels are not in `fields`. A standard name
+        // such as `host` may be such a label, so treat these names as known.
         let standard = places::STANDARD.iter().filter(|_| table == Table::Metrics);
         known.extend(standard.flat_map(|name| places::of(table, name, &[])));
     }

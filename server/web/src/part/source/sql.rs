@@ -13,7 +13,7 @@ use sqlparser::dialect::GenericDialect;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, Tokenizer};
 
-/// The most rows that a link to Explore lists.
+/// The most rows that a link to Explore, the page for running queries, lists.
 const ROWS_MAX: usize = 1_000;
 
 /// The keywords that can follow a condition.
@@ -75,8 +75,8 @@ impl Source {
         Some(Source { table, condition, selected })
     }
 
-    /// Returns the condition for the source rows behind the given values of result columns. A column that an outer
-    /// query computes is ignored.
+    /// Returns the condition for the table's rows behind one result row, which `values` gives as pairs of a column and
+    /// a value. A column that an outer query computes is ignored.
     fn narrowed(&self, values: &[(&str, &str)]) -> String {
         let equal = |(column, value): &(&str, &str)| {
             let expression = self.expression(column)?;
@@ -106,7 +106,7 @@ impl Source {
         })
     }
 
-    /// Returns the URL of the source rows behind the given values of result columns.
+    /// Returns the URL that lists the rows that [`Source::narrowed`] selects.
     pub(super) fn link(&self, request: &RequestContext, values: &[(&str, &str)]) -> String {
         let condition = self.narrowed(values);
         if self.table == Table::Messages {
@@ -117,8 +117,8 @@ impl Source {
     }
 }
 
-/// The tables that are too wide to show whole, each with the columns to show, and with a condition on time if the usual
-/// one does not fit.
+/// The tables that have too many columns to show all. Each has the columns to show, and its own condition for the time
+/// range if the usual one does not fit.
 const LISTINGS: [(Table, &str, Option<&str>); 2] = [
     (Table::Spans, "timestamp, service, name, status, duration_nanos / 1e6 as ms, trace_id", None),
     (
@@ -151,7 +151,8 @@ fn is_any(token: &Token, keywords: &[Keyword]) -> bool {
     matches!(token, Token::Word(word) if keywords.contains(&word.keyword))
 }
 
-/// Counts the tokens before the first wanted token outside all brackets. Works forwards and backwards.
+/// Returns the index of the first token that is outside all brackets and that `is_wanted` accepts, or else the number
+/// of tokens. The tokens may be in reverse order.
 fn outermost<'t>(tokens: impl Iterator<Item = &'t Token>, is_wanted: impl Fn(&Token) -> bool) -> usize {
     let mut depth = 0_i32;
     let is_before = |token: &&Token| {

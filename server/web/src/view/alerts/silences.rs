@@ -58,7 +58,8 @@ pub(super) fn card(request: &RequestContext, rules: &[Row], silences: &[SavedSil
     } }
 }
 
-/// Reads the labels from the form's URL. Form fields are not used because browsers change line breaks in them.
+/// Reads the labels from the form's URL. In a form field, a browser would change a label's line breaks, and the label
+/// would no longer match.
 fn labels_of(request: &RequestContext) -> Labels {
     let label = |(name, value): &(String, String)| {
         Some((name.strip_prefix(LABEL)?.to_owned(), value.strip_prefix('=').unwrap_or(value).to_owned()))

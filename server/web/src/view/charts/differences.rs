@@ -51,7 +51,7 @@ struct Counted {
 }
 
 /// Returns the SQL for two parallel lists: the names of a row's columns and fields (its *keys*), and their values.
-/// Unnesting both gives a pair of a key and a value for each:
+/// Unnesting both lists together gives a row for each pair of a key and a value:
 ///
 /// ```text
 /// keys:   [COLUMN, COLUMN + 'service', …, 'user']

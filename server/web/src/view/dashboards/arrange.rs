@@ -29,7 +29,7 @@ pub(super) fn apply(request: &RequestContext, dashboard: &mut Dashboard) {
     }
 }
 
-/// Renders the toolbar above the panels.
+/// Renders the toolbar above the panels. Each panel shows one *report*, a saved query.
 pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &ReportCatalog) -> Markup {
     let settings = format!("{}/edit", request.path);
     // The links to the form for a new panel carry the dashboard's parameters, so that the new query can use them.

@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use metlog_reports::saved::{Error, Kind, Library};
 use std::collections::BTreeMap;
 
-/// The prefix of the form fields that hold the defaults of parameters.
+/// The prefix of the form fields that hold the dashboard's default values for the parameters of its reports.
 const DEFAULT: &str = "defaults.";
 
 /// Shows the form for an existing or a new dashboard. In the URL, `add` names a report to append, and `copy` names a
@@ -89,8 +89,8 @@ pub(super) async fn submit(
     // Keep only the defaults that differ from the reports' own, so that later changes to a report's defaults apply.
     if catalog.error.is_none() {
         let own = Dashboard { panels: dashboard.panels.clone(), ..Dashboard::default() }.parameters(&catalog);
-        // Keep the default of an unknown parameter if a report is missing, since that report might be only temporarily
-        // invalid.
+        // A default for a parameter that no report has is dropped, unless a report is missing. That report may have the
+        // parameter, and may be only temporarily invalid.
         let is_any_missing = dashboard.panels.iter().any(|panel| catalog.find(&panel.report).is_none());
         dashboard.defaults.retain(|name, value| {
             own.iter().find(|own| own.name == *name).map_or(is_any_missing, |own| own.default != *value)

@@ -1,7 +1,7 @@
 //! A dashboard's search box, which narrows all panels at once.
 //!
-//! A search for `country:DE` turns a panel with the filter `severity<=error` into one of the errors from that country.
-//! This works for charts that are defined by settings, one of which is a filter. Any other panel, such as one of
+//! After a search for `country:DE`, a panel with the filter `severity<=error` shows only the errors from that country.
+//! This works for charts that were built with form controls and have a filter setting. Any other panel, such as one of
 //! hand-written SQL, stays as it is and gets a "not filtered" badge.
 use super::variables::Filled;
 use crate::part::search::names;

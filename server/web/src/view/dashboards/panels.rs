@@ -1,4 +1,4 @@
-//! Renders the grid of a dashboard. Each *panel* is a card in that grid, and shows one report.
+//! Renders the grid of a dashboard. Each *panel* is a card in that grid, and shows one report (a saved query).
 use super::variables::{Filled, Variables};
 use super::{arrange, filter};
 use crate::part::block;
@@ -43,8 +43,8 @@ impl Panels<'_> {
         // These tags are raw HTML because they stay open while the cards are streamed. Only numbers and constants go
         // into them.
         page.now(PreEscaped(format!("<div class=\"panels\" data-version=\"{version}\">")));
-        // Prepare the panels concurrently, because applying the search can take a query for the fields of each panel's
-        // rows.
+        // Prepare the panels concurrently, because each may need a query. To apply the dashboard's search, a panel must
+        // find out which fields its rows have.
         let prepared = join_all(Vec::from_iter(panels.iter().map(|panel| self.prepare(panel)))).await;
         for (panel, prepared) in panels.iter().zip(prepared) {
             let class = if panel.wide { "panel wide" } else { "panel" };
@@ -114,7 +114,7 @@ impl Panels<'_> {
         });
     }
 
-    /// Adds a card that says why a panel's report is not in the catalog, and offers to restore a deleted report.
+    /// Adds a card that says why a panel's report cannot be found, and offers to restore a deleted report.
     async fn add_missing(&self, page: &mut Page, panel: &Panel) {
         let last_version = match &self.catalog.error {
             Some(error) => Err(error.clone()),

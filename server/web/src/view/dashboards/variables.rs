@@ -36,8 +36,8 @@ impl Variable {
     /// requires a parameter without choices, and a query that can be rewritten to take a list in the parameter's place.
     fn is_adopted_by(&self, own: &Parameter, query: &Statement) -> bool {
         let is_only_named = !own.is_multiple && own.query.is_none() && own.choices.is_empty();
-        // If the report has a default, the default stands for "all", so a list is needed only for several chosen
-        // values.
+        // A parameter with a default can do without a list unless several values are chosen: it takes one chosen value
+        // as it is, and its default stands in for "all".
         let needs_list = own.default.is_empty() || self.chosen_count() > 1;
         self.declared.is_multiple && is_only_named && needs_list && lists::accepting(query, &own.name).is_some()
     }
@@ -47,8 +47,8 @@ impl Variable {
         if self.declared.is_multiple && !own.is_multiple {
             return self.single_value_for(own);
         }
-        // Choosing nothing means all choices. The dashboard has only read those of the variable, which would be the
-        // wrong ones for a report that lists its choices with another query.
+        // Choosing nothing means all choices. The dashboard has read only the variable's choices. If this report lists
+        // its choices with another query, "all" would give it the wrong values.
         let has_other_choices = own.query.is_some() && own.query != self.declared.query;
         if own.is_multiple && has_other_choices && self.chosen_count() == 0 {
             return Err(ViewError::new(format!("Choose values of {}: another report lists them.", own.title)));

@@ -1,5 +1,5 @@
-//! Lists exceptions across services. `one` is the page of a single exception, `decisions` resolves and ignores
-//! exceptions, and `news` is the card on the overview.
+//! The page that lists the exceptions of all services. The module `one` is the page of a single exception, `decisions`
+//! resolves and ignores exceptions, and `news` is the card on the overview.
 //!
 //! An *exception* here stands for all occurrences of the same error in one service. A user can *mark* it as resolved or
 //! ignored, and it has *regressed* if it occurs again after being resolved.
@@ -26,7 +26,7 @@ use metlog_reports::range::Range;
 use metlog_reports::saved::Library;
 
 pub(super) const PATH: &str = "/exceptions";
-/// The number of buckets that a trend aims for.
+/// About how many intervals of time an exception's trend has.
 const BUCKETS: i64 = 30;
 /// The most exceptions that the page lists.
 const LISTED_MAX: usize = 200;
@@ -184,7 +184,7 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Markup, Vie
 fn unknown_marks(request: &RequestContext, read: Result<(), MarkError>) -> Markup {
     html! { @if let Err(error) = read { p.banner.warn {
         "Resolved and ignored exceptions may be shown as open. "
-        // The error contains the store's address, which restricted users must not see.
+        // The error contains the address of the storage, which is hidden from users who may read only some loggers.
         @if !request.rights.is_restricted() { (visible(&error.to_string())) }
     } } }
 }

@@ -23,9 +23,10 @@ use metlog_reports::saved::Library;
 const LISTED_MAX: usize = 10;
 /// The most causes that are shown below the exception. The stack trace as it was printed follows as plain text.
 const CAUSES_MAX: usize = 10;
-/// The most frames that are shown for the exception, and for each cause.
+/// The most stack frames that are shown for the exception, and for each cause.
 const FRAMES_MAX: usize = 200;
-/// A run of more than this many library frames is folded, provided that the application has frames to show.
+/// A run of more than this many library frames is folded, provided that the stack trace also has frames of the
+/// application's own code.
 const LIBRARY_FRAMES_MAX: usize = 3;
 
 pub(super) async fn show(library: Library, mut request: RequestContext) -> Page {

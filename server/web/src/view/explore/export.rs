@@ -25,8 +25,8 @@ const SPREADSHEET: &str = "spreadsheet";
 pub(super) const FORMATS: [(&str, &str); 5] =
     [(SPREADSHEET, "CSV"), ("json", "JSON"), ("ndjson", "NDJSON"), ("arrow", "Arrow"), ("parquet", "Parquet")];
 
-/// Serves `GET /explore/export?format=csv&sql=…`. In place of `sql`, the URL can have `promql`, or a chart's keys with
-/// the prefix `query.`.
+/// Serves `GET /explore/export?format=csv&sql=…`. In place of `sql`, the URL can have `promql`, or a chart's settings
+/// with the prefix `query.`, as in `query.kind=measure`.
 pub(super) async fn download(request: RequestContext) -> Result<Response, ViewError> {
     file(&request).await.map_err(|error| ViewError { message: format!("{}\n", error.message), ..error })
 }
@@ -62,7 +62,8 @@ async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> 
     Ok((Rows::Streamed(Box::new(streamed)), schema))
 }
 
-/// Returns the schema with all timestamps in `zone`. In UTC, a day in Berlin would begin on the previous date.
+/// Returns the schema with all timestamps in `zone`. Written in UTC, midnight in Berlin would have the date of the day
+/// before, and daily totals would look misdated.
 fn in_zone(schema: &Schema, zone: &str) -> SchemaRef {
     let local = |field: &Arc<Field>| match field.data_type() {
         DataType::Timestamp(unit, Some(_)) => {
@@ -105,6 +106,7 @@ async fn file(request: &RequestContext) -> Result<Response, ViewError> {
     Ok((headers, explained(chunks)).into_response())
 }
 
+/// A download in progress.
 struct State {
     rows: Rows,
     /// The schema in the user's time zone, if the rows' timestamps must be converted.

@@ -41,7 +41,7 @@ const TELL_INTERVAL: Duration = Duration::from_millis(250);
 /// The most pieces of HTML that wait for the client to read them.
 const PIECES_MAX: usize = 8;
 
-/// Serves the result without the page around it, for the editor's script.
+/// Serves the result without the page around it, for the script of the query editor to insert.
 pub(super) async fn alone(request: RequestContext) -> Response {
     let statement = super::statement(&request);
     let pieces = stream(request, statement).map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));

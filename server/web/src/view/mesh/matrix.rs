@@ -3,7 +3,7 @@
 //!
 //! The source sends probes (test packets) to the target, and reports the results at a fixed interval. A cell without a
 //! value gives the reason: the source has stopped reporting, the source does not probe this target, or the target is
-//! leaving the mesh.
+//! leaving the *mesh*, the set of nodes that probe each other.
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The quantity that the heat map shows.
@@ -34,8 +34,8 @@ impl Measure {
         found.map_or(("loss", "packet loss", "%"), |(_, key, title, unit)| (key, title, unit))
     }
 
-    /// Returns the thresholds for suspicious and for bad values. The round-trip thresholds come from the Pingmesh
-    /// paper, and the loss thresholds are beyond any healthy network.
+    /// Returns the thresholds for suspicious and for bad values. Those for round trips come from Microsoft's paper on
+    /// Pingmesh, its network monitor. Those for loss are above what any healthy network loses.
     pub(super) fn thresholds(self) -> (f64, f64) {
         match self {
             Measure::Loss => (0.1, 1.0),
@@ -70,7 +70,8 @@ pub(super) enum Cell {
     NoData,
     /// The source is reporting, but does not probe this target.
     NotProbed,
-    /// The target is no longer probed, because the target announced that it is leaving, or all nodes have lost contact.
+    /// The target is no longer probed, because it told the other nodes that it is leaving, or they have all lost
+    /// contact with it.
     Leaving,
 }
 

@@ -1,5 +1,8 @@
-//! Recognizes the patterns of typical faults in a heat map of network measurements, after Microsoft's Pingmesh paper.
-//! Rows are sources, and columns are targets. Bad values are drawn red, good values green, and missing data white:
+//! Recognizes the patterns of typical faults in a heat map of network measurements, as described in Microsoft's paper
+//! on Pingmesh, its network monitor.
+//!
+//! Each row is a source of test packets (*probes*), and each column is a target. Bad values are drawn red, good values
+//! green, and missing data white:
 //!
 //! ```text
 //!     a b c d

@@ -1,4 +1,4 @@
-//! The SQL of the Mesh page's heat map, and of its tables of overhead.
+//! The SQL of the Mesh page's heat map, and of its tables of the probers' overhead.
 //!
 //! Each node runs a *prober*, which sends test packets to other nodes and waits for the replies. A row of `pings` sums
 //! up the probes from one `source` to one `target` in one interval.
@@ -33,8 +33,10 @@ pub(super) fn selection(request: &RequestContext) -> Option<(&'static str, &str,
 
 /// Returns the SQL for the cells of the heat map.
 ///
-/// Packets from A to B are of two kinds: A's probes, and A's replies to B's probes. The loss from A to B therefore adds
-/// the `lost_forward` of A's rows (`there`) to the `lost_reverse` of B's rows (`back`, with source and target swapped).
+/// Packets from A to B are of two kinds: A's probes, and A's replies to B's probes. The lost probes are `lost_forward`
+/// in A's rows (`there`). The lost replies are `lost_reverse` in B's rows (`back`, with source and target swapped). The
+/// loss from A to B adds both.
+///
 /// The rows of `back` get a null timestamp, so that B's measurements do not make A look as if it were still reporting.
 pub(super) fn heat_map(request: &RequestContext, group: &str, measure: Measure) -> String {
     let of = |side: &str| group.replace(":side", side);

@@ -16,10 +16,11 @@ use metlog_reports::number::rounded;
 use metlog_reports::parameter::{Value, fill, of_range};
 use std::collections::BTreeMap;
 
-/// The report, which doubles as the alert rule, so that verdicts have a single definition.
+/// The file of the report. The alert on verdicts runs the same query, so the page and the alert cannot disagree.
 const REPORT: &str = include_str!("../../../reports/mesh-verdicts.toml");
 
-/// Pairs of the longest time range and the window length used up to that range, in seconds.
+/// The window length for each length of time range. A pair `(range, window)`, in seconds, applies to ranges up to
+/// `range`.
 const WINDOWS: [(i64, i64); 3] = [(2 * 3_600, 60), (24 * 3_600, 600), (i64::MAX, 3_600)];
 
 /// The shorter range that is tried if the query for the whole time range fails.
@@ -127,7 +128,7 @@ fn describe(verdict: &str) -> String {
     }
 }
 
-/// Draws the time range as a bar that is filled in the windows with the verdict.
+/// Draws the time range as a bar, and shades the windows that gave the verdict.
 fn course(request: &RequestContext, found: &Blamed, window: i64) -> Markup {
     let percent =
         |micros: i64| format!("{:.2}", 100.0 * micros as f64 / (request.range.end - request.range.start).max(1) as f64);

@@ -40,8 +40,8 @@ struct Side {
     /// The name of the URL parameter that holds the count.
     name: &'static str,
     count: usize,
-    /// How far to search, in µs. A longer search reads more objects, so the reach grows only when the user asks for
-    /// more.
+    /// How far to search, in µs. A longer search reads more stored data, so this is an hour until the user asks for
+    /// more messages, and then a day.
     reach: i64,
 }
 

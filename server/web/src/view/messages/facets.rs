@@ -68,8 +68,8 @@ async fn count(request: &RequestContext, column: &str, value: &str, from: &str) 
     Ok(Facet::from_rows(&request.query(&sql).await?, column))
 }
 
-/// Counts messages by service. A message's service can come from its `fields`, which the query of [`columns`] does not
-/// have to read, so this is a separate query.
+/// Counts messages by service. That needs the column `fields`, where a message can name its service. This is a separate
+/// query so that the query of [`columns`] need not read that column.
 pub(super) async fn services(request: &RequestContext, condition: &str) -> Result<Facet, ViewError> {
     count(request, "service", OF_MESSAGE, &format!("messages where {condition}")).await
 }
@@ -98,8 +98,8 @@ pub(super) async fn fields(
     condition: &str,
     limit: usize,
 ) -> Result<(Vec<Facet>, u64), ViewError> {
-    // `counted` has the count `n` of each field `k` and value `v`. The most frequent values are found by sorting a list
-    // for each field, which takes less time than ranking the values with window functions.
+    // `counted` has the count `n` of each pair of a field `k` and a value `v`. The most frequent values are found by
+    // sorting a list for each field, which takes less time than ranking the values with window functions.
     let sql = format!(
         "with newest as (select fields from messages where {condition} order by timestamp desc limit {SAMPLE}), \
          counted as (select entry['key'] as k, entry['value'] as v, count(*) as n \

@@ -1,5 +1,5 @@
-//! The sidebar of columns and fields with their most frequent values. A click on a value includes or excludes the
-//! value.
+//! The sidebar of columns and fields with their most frequent values. A click on a value narrows the search to the
+//! messages with that value, or to those without it.
 use super::facets::{self, Facet, SAMPLE};
 use super::rows::toggled;
 use crate::part::bars::track;
@@ -28,8 +28,8 @@ pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Mar
         facets::tokens(&request, &condition),
         facets::fields(&request, &condition, FIELDS_MAX)
     );
-    // Fields are counted only in the newest `SAMPLE` messages, so their counts are exact only if no more messages
-    // match. Each message has exactly one service, so the total over services tells how many do.
+    // Fields are counted only in the newest `SAMPLE` messages, so their counts are exact only if at most `SAMPLE`
+    // messages match. The number of matches is the total over all services, since each message has exactly one.
     let is_sample = !services.as_ref().is_ok_and(|all| !all.is_cut && all.total <= SAMPLE);
     // On a server that only shows a few log files, many columns have the same value in every line. Hide such columns
     // and fields, because filtering by them would change nothing.

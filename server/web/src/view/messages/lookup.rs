@@ -11,7 +11,7 @@ use metlog_reports::range::{Micros, Range, timestamp};
 const WHOLE: &str =
     "timestamp, received_at, type, logger, severity, hostname, pid, tokens, payload, fields, env_version";
 
-/// The most messages with one timestamp that are searched for a permalink's ID.
+/// A permalink names a message by its timestamp and ID. At most this many messages with that timestamp are searched.
 const SAME_TIME_MAX: usize = 1_000;
 
 /// Returns the select list with a shortened payload, so that a hundred long payloads do not take a hundred megabytes.
@@ -60,7 +60,7 @@ pub(super) struct Stretch {
     pub(super) limit: usize,
 }
 
-/// Returns the SQL for the messages in `stretches` that agree with `message` in `columns`.
+/// Returns the SQL for the messages in `stretches` that have the same values as `message` in `columns`.
 pub(super) fn around(message: &Message, columns: &[&str], stretches: &[Stretch]) -> String {
     let same = String::from_iter(columns.iter().map(|column| format!(" and {column} = {}", message.literal(column))));
     let selected = listed_columns();

@@ -13,7 +13,7 @@ pub(super) use metlog_reports::exceptions::TRACE_KEYS;
 use metlog_reports::telling;
 use sha2::{Digest, Sha256};
 
-/// The number of a payload's characters that queries for lists of messages keep.
+/// Queries for lists of messages cut each *payload* (a message's text) to this many characters.
 pub(super) const LISTED_CHARACTERS_MAX: usize = 65_536;
 
 /// The number of hex digits in a message's ID.
@@ -26,7 +26,8 @@ const PAYLOAD_CHARACTERS_MAX: usize = 240;
 /// The fields in which loggers put the ID of the current span.
 pub(super) const SPAN_KEYS: [&str; 5] = ["span_id", "spanId", "spanid", "span.id", "otel.span_id"];
 
-/// The field for an exception's type in OpenTelemetry, pino and the Elastic Common Schema.
+/// The field for an exception's type in three conventions: OpenTelemetry, pino (a logger for Node.js), and the Elastic
+/// Common Schema.
 const EXCEPTION_TYPES: [&str; 3] = ["exception.type", "err.type", "error.type"];
 /// The field for an exception's message in the same three conventions.
 const EXCEPTION_MESSAGES: [&str; 3] = ["exception.message", "err.message", "error.message"];

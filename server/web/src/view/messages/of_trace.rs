@@ -1,4 +1,4 @@
-//! Reads the messages that carry a trace's ID, and renders them for the trace's waterfall.
+//! Reads the messages that carry a trace's ID, and renders them for the trace's *waterfall*, the timeline of its spans.
 use super::message::{self, Message, TRACE_KEYS};
 use super::{PATH, ROW, lookup};
 use crate::part::measure::{link, pinned};
@@ -14,7 +14,8 @@ use std::collections::BTreeSet;
 
 /// The most messages that are read for one trace. If there are more, the most severe are kept.
 const MESSAGES_MAX: usize = 1_000;
-/// How far before and after the trace messages are searched, in µs. Clocks differ, and work can outlive a span.
+/// How far before and after the trace messages are searched, in µs. The margin allows for hosts whose clocks differ,
+/// and for work that goes on after its span has ended.
 const MARGIN: i64 = 300 * 1_000_000;
 
 /// A message in a waterfall.

@@ -1,4 +1,5 @@
-//! Leaves out the time and the level at the start of a log line, where the row's columns show the same.
+//! Leaves out the time and the level at the start of a log line, if the message list already shows them in columns of
+//! their own.
 //!
 //! `2026-03-04 05:06:07,123 [main] INFO Started` is listed as `[main] Started`.
 use metlog_model::time::SECOND;
@@ -9,7 +10,7 @@ use std::sync::LazyLock;
 /// The offset of every time zone is a multiple of this many seconds.
 const ZONE_STEP: i64 = 15 * 60;
 
-/// Matches a time, after any date of numbers and names.
+/// Matches a time at the start of a line. A date such as `2026-03-04` or `Wed Mar 04` may come first.
 static TIME: LazyLock<Regex> = LazyLock::new(|| {
     let names = "Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec";
     let date = format!("(?:(?:[0-9]{{1,4}}|{names})[-/., T:]+){{0,4}}?");
@@ -18,8 +19,8 @@ static TIME: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!(r"^\[?{date}{clock}{zone}(?:(?: [0-9]{{4}})?\][ \t]*|[ \t]+)(?:[-|] +)?"))
         .expect("a constant pattern is valid")
 });
-/// Matches a level in capitals or brackets, after any thread, process or logger. A plain "Error" does not match,
-/// because it may be the first word of a sentence.
+/// Matches a level in capitals or brackets. The name of a thread, process or logger may come first. A plain "Error"
+/// does not match, because it may be the first word of a sentence.
 static LEVEL: LazyLock<Regex> = LazyLock::new(|| {
     let names = Vec::from_iter(Severity::NAMES.iter().flat_map(|(_, names)| names.iter().copied())).join("|");
     let level = format!(r"\[ *((?i:{names})) *\]:?|({})[: \t]", names.to_uppercase());
@@ -27,9 +28,10 @@ static LEVEL: LazyLock<Regex> = LazyLock::new(|| {
         .expect("a constant pattern is valid")
 });
 
-/// Removes a leading time if it can be `at` (µs since 1970), and a leading level if it names `severity`.
+/// Removes a leading time if it matches the message's time `at` (µs since 1970), and a leading level if it names
+/// `severity`.
 ///
-/// The line's time zone is unknown, so the time counts as `at` if the two differ by a multiple of [`ZONE_STEP`].
+/// The line's time zone is unknown, so the times match if they differ by a multiple of [`ZONE_STEP`].
 pub(super) fn without_prefix(line: &str, at: i64, severity: Option<Severity>) -> String {
     let without_time = |text: &str| {
         let found = TIME.captures(text)?;

@@ -62,13 +62,13 @@ pub(super) fn card(request: &RequestContext, headers: &HeaderMap, status: &Snaps
 fn host(headers: &HeaderMap) -> String {
     let authority = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let is_plain = |host: &&str| host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c));
-    // `localhost` can resolve to an IPv6 address that nothing is bound to.
+    // Use `127.0.0.1` in place of `localhost`, which can resolve to an IPv6 address that nothing is bound to.
     let host = authority.as_ref().map(Authority::host).filter(is_plain).filter(|host| *host != "localhost");
     host.unwrap_or("127.0.0.1").to_owned()
 }
 
-/// Returns the host and port at which clients reach a socket, or `None` if the socket is disabled or only a Unix
-/// socket.
+/// Returns the host and port at which clients reach the socket named `key`, such as `statsd`. Returns `None` if the
+/// socket is disabled or is only a Unix socket.
 fn address(status: &Snapshot, key: &str, host: &str) -> Option<(String, u16)> {
     let mut bound = status.addresses.iter().filter(|(name, _)| name == key);
     let bound: SocketAddr = bound.find_map(|(_, address)| address.parse().ok())?;

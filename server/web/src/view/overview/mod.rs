@@ -1,9 +1,12 @@
 //! The Overview page, which says what is wrong with the services, and the Pipeline page, which says where every message
 //! is.
 //!
-//! Both pages start with the one-word status from `state`. The overview adds cards from other views, or `first` on an
-//! empty installation. On the Pipeline page, `ledger` draws the flow, `fleet` lists the listeners, `servers` lists the
-//! servers that share queries, `rates` shows incoming data, and `places` shows the sinks, journal and senders.
+//! Both pages start with the one-word status from the module `state`. The overview adds cards from other pages. On an
+//! empty installation, it also shows the examples in `first`.
+//!
+//! On the Pipeline page, `ledger` draws the counts of messages at each stage, and `rates` shows incoming data. `fleet`
+//! lists the *listeners*, the processes that receive data, and `servers` lists the servers that share queries. `places`
+//! shows the senders, the sinks, and the *journal*, which holds data on disk until the sinks have it.
 mod first;
 mod fleet;
 mod ledger;
@@ -105,9 +108,9 @@ async fn show(library: Library, request: RequestContext, headers: HeaderMap) -> 
 
 /// Returns a copy of the request. If the time range ends now and is at least an hour long, widens it to whole minutes.
 ///
-/// The stored object in which the range begins counts only in part, so its result can be reused only while the start
-/// stays the same. A range such as "the last hour" has a new start at every refresh. After rounding, the start moves
-/// only once a minute.
+/// A query's result for each stored file is cached. For the file in which the range begins, that result depends on the
+/// exact start, and "the last hour" has a new start at every refresh. After rounding, the start moves only once a
+/// minute, so the cached result can be reused.
 fn by_whole_minutes(request: &RequestContext) -> RequestContext {
     let mut request = request.clone();
     let range = &mut request.range;
@@ -127,8 +130,8 @@ fn add_state(
     listeners: fleet::PendingStatus,
     health: Option<&Health>,
 ) {
-    // A server without a listener receives no messages and so cannot lose any. Give it a healthy status, which leaves
-    // the banner to the state of the other listeners.
+    // A server without a listener receives no messages and so cannot lose any. Give it a healthy status, so that the
+    // banner depends only on the other listeners.
     let status = status.unwrap_or_else(|| Snapshot { ok: true, ..Snapshot::default() });
     let is_allowed = !request.rights.is_restricted();
     let banner = is_allowed.then(|| state::Banner::read(request.clone(), status, listeners).boxed().shared());

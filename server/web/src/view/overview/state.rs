@@ -1,9 +1,9 @@
 //! The status banner: one word for the pipeline's state and, for each problem, what is wrong, since when, and where to
 //! read more.
 //!
-//! The *pipeline* is the path of messages from clients through listeners into the warehouse. The problems come from
-//! this server's listener, the other listeners (the *fleet*), the warehouse and the alerts. Losses are read from each
-//! listener's *ledger*, its counts of what became of the messages.
+//! The *pipeline* is the path of messages from clients through *listeners* (the processes that receive them) into the
+//! *warehouse* (the storage). The problems come from this server's listener, the other listeners (the *fleet*), the
+//! warehouse and the alerts. Losses are read from each listener's *ledger*, its counts of what became of the messages.
 use super::fleet::PendingStatus;
 use crate::cell::{time, to_the_second};
 use crate::live::Snapshot;
@@ -122,7 +122,7 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
 }
 
 /// Returns the anchor and title of the card with details on a problem. A sink's problem starts with the sink's name,
-/// and any other problem concerns intake.
+/// and any other problem is about receiving messages.
 fn place_of(status: &Snapshot, problem: &str) -> Card {
     let label = problem.split_once(": ").map(|(label, _)| label);
     match status.sinks.iter().any(|sink| label == Some(&sink.sink)) {
@@ -135,7 +135,7 @@ fn place_of(status: &Snapshot, problem: &str) -> Card {
 #[derive(Clone)]
 pub(super) struct Banner {
     request: RequestContext,
-    /// `None` if nothing is known of losses, and nothing else is wrong.
+    /// `None` if there is no listener to report on, and nothing else is wrong. No banner is shown then.
     state: Option<State>,
     wrong: Vec<Wrong>,
 }
@@ -144,8 +144,8 @@ impl Banner {
     pub(super) async fn read(request: RequestContext, status: Snapshot, fleet: PendingStatus) -> Banner {
         let late =
             || FleetStatus::new(Vec::new(), Some("the state of the other listeners is not known yet".to_owned()));
-        // Silenced alerts are not listed, so load the current silences if any alert fires. They are otherwise reloaded
-        // only on a server that has a receiver for notifications.
+        // Silenced alerts are not listed, so load the current silences if any alert fires. The server reloads them by
+        // itself only if it has somewhere to send notifications.
         let silences = async {
             let fires = |rule: &Seen| rule.alerts.iter().any(|alert| alert.phase == Phase::Firing);
             if let Some(alerts) = request.site.alerts.as_ref().filter(|alerts| alerts.seen().iter().any(fires)) {

@@ -1,8 +1,9 @@
-//! The Volume page: the loggers and patterns that take the most bytes, each with a rule that would drop them, and
-//! counts of what existing rules have dropped.
+//! The Volume page: the loggers and patterns that take the most bytes, each with a rule that would drop its messages,
+//! and counts of what existing rules have dropped.
 //!
 //! A *pattern* is a message's text with numbers, IDs and addresses masked, such as `took <*>`. A *rule* is a
-//! `[[rules]]` entry in the listeners' configuration, which the page prints for the user to copy.
+//! `[[rules]]` entry in the configuration of the *listeners*, the processes that receive messages. The page prints it
+//! for the user to copy.
 mod read;
 
 use crate::part::bars::track;

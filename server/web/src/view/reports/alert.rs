@@ -1,4 +1,5 @@
-//! Shows a report's alert on the report's page: the current state, and the query for a chart with its threshold.
+//! Shows the current state of a report's alert on the report's page, and prepares the query for a chart with the
+//! alert's threshold.
 //!
 //! A report with an `[alert]` table is also a *rule*: the server runs its query regularly, over a *window* of recent
 //! time, and compares the result with a threshold. Each series that crosses the threshold is an *alert*.
@@ -32,8 +33,8 @@ pub(super) fn is_rule(report: &Report) -> bool {
     !report.is_built_in && Rule::read(&report.name, &report.text) != Ok(None)
 }
 
-/// Renders a link to the rule's runbook, if all alerts of the rule share one runbook. For a report without a
-/// description, the rule's summary comes first.
+/// Renders a link to the rule's runbook (instructions for responding), if all alerts of the rule share one. For a
+/// report without a description, the rule's summary comes first.
 pub(super) fn runbook(report: &Report) -> Markup {
     let definition = Definition::read(&report.name, &report.text).ok().flatten();
     let details = definition.map(|it| it.details).unwrap_or_default();
@@ -62,12 +63,13 @@ pub(super) fn with_its_buckets(report: &Report, query: &Statement, range: &Range
 
 /// Returns the query for a chart of the values that a report's alert compares, and the rule to mark on that chart.
 pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Option<(Statement, Rule)> {
-    // Skip charts that are defined by keys instead of SQL, whose alerts run a different query from the chart.
+    // Skip a chart that is defined by settings (its `description`) instead of a query. Its alert runs a different query
+    // from the one that is drawn.
     let rule = rule_of(report).filter(|rule| report.description.is_none() && fits(rule, range))?;
     let window = [("__range".to_owned(), Value::Seconds((rule.window / 1_000_000).max(1)))];
     let query = with_its_buckets(report, query, range).with(&window);
-    // In PromQL the threshold can be part of the query: `a > 100` is charted as `a`, with a line at 100. Split the
-    // query as filled in, since the user might have changed the parameters.
+    // In PromQL the threshold can be part of the query: `a > 100` is charted as `a`, with a line at 100. Take the
+    // threshold from the filled-in query and not from the saved rule, since the user might have changed the parameters.
     let split = (query.language == Language::Promql).then(|| rule.with_promql(&query.text).with_own_threshold());
     Some(split.flatten().map_or((query, rule), |rule| (rule.statement(), rule)))
 }
@@ -102,7 +104,8 @@ pub(super) async fn status(request: RequestContext, name: String, description: S
                 (labels(&tracked.alert.labels))
                 span.note { "since " (to_the_second(tracked.alert.since)) }
                 (alert::runbook_of(tracked))
-                // A description without placeholders is already at the top of the page.
+                // Show the alert's own description only if it differs from the one at the top of the page. It does if
+                // placeholders were filled in for this alert.
                 @if let Some(context) = tracked.context.as_ref().filter(|it| it.description != description) {
                     div.note { (visible_lines(&context.description)) }
                 }

@@ -30,8 +30,8 @@ const EVALUATIONS_MAX: i64 = 60;
 pub(super) const CONCURRENT_EVALUATIONS: usize = 2;
 /// The time limit for all evaluations of one chart. The newest run first, so a timeout drops the oldest.
 const TIME_MAX: Duration = Duration::from_secs(5);
-/// A rule's *window* is the span of time that one evaluation reads. If the time range covers only one window, as in a
-/// notification's link, the chart shows this many instead.
+/// The number of windows that the chart shows if the time range covers only one, as in a notification's link. A
+/// *window* is the span of time that one evaluation of the rule reads.
 const WINDOWS: i64 = 6;
 
 /// The values that a report's alert can compare.
@@ -75,8 +75,8 @@ impl Values {
         self.columns.iter().map(|column| column.name.as_str())
     }
 
-    /// Returns the value that a rule compares: the one named `column`, or else the last. The report's unit replaces the
-    /// value's own, unless there are several values.
+    /// Returns the value that a rule compares: the one named `column`, or else the last. If the report sets a unit and
+    /// has only one value, that unit replaces the value's own.
     pub(super) fn compared(&self, column: Option<&str>) -> Column {
         match self.columns.iter().rfind(|it| column.is_none_or(|name| it.name == name)) {
             Some(found) if self.unit.is_empty() || self.columns.len() > 1 => found.clone(),
@@ -132,8 +132,9 @@ fn seconds(length: Micros) -> String {
     span(length as f64 / 1e6)
 }
 
-/// Returns true if the rule can be evaluated for an earlier time. PromQL always can. SQL must use `:to` or the list of
-/// exceptions, since it would otherwise read up to the present in every evaluation.
+/// Returns true if the rule can be evaluated for an earlier time. PromQL always can. SQL must use the parameter `:to`
+/// or the table `:new_exceptions`, which both end at the time of the evaluation. Otherwise every evaluation would read
+/// up to the present.
 pub(super) fn has_past(rule: &Rule) -> bool {
     let Statement { language, text } = rule.statement();
     language == Language::Promql

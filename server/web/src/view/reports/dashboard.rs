@@ -100,7 +100,7 @@ impl Dashboard {
         dashboard.check().map(|()| dashboard)
     }
 
-    /// Reads a dashboard that is saved in the library.
+    /// Parses and validates a saved dashboard.
     ///
     /// # Errors
     /// If the item is damaged, or as for [`Dashboard::read`].
@@ -177,7 +177,7 @@ pub(super) async fn showing(request: &RequestContext, library: &Library, report:
 }
 
 /// Returns a page with a button for each dashboard that the user may change. A button posts `inputs` and its dashboard
-/// to `address`. `last` is the entry for a new dashboard.
+/// to `address`. `last` is the menu's last entry, which creates a new dashboard.
 pub(in crate::view) async fn menu(
     request: &RequestContext,
     library: &Library,
@@ -194,7 +194,8 @@ pub(in crate::view) async fn menu(
     own.sort_by_cached_key(|(_, title)| title.to_lowercase());
     let mut page = request.page("Add to a dashboard");
     page.now(html! { form.menu method="post" action=(address) {
-        // Enter in a field would otherwise choose the first dashboard.
+        // Pressing Enter in a field triggers the form's first button. This disabled one keeps Enter from choosing the
+        // first dashboard.
         button type="submit" disabled hidden {}
         input type="hidden" name="action" value="save";
         (inputs)

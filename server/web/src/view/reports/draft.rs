@@ -76,7 +76,7 @@ impl Fields {
     }
 
     pub(in crate::view) fn input(&self, label: &str, name: &str, placeholder: &str) -> Markup {
-        // A browser removes the line breaks from the value of an `input`.
+        // Use a text area for several lines, since a browser removes the line breaks from the value of an `input`.
         if self.get(name).contains('\n') {
             return self.area(label, name, 3);
         }

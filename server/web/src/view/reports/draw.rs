@@ -114,7 +114,7 @@ fn barred(chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Drawn,
     Ok(Drawn::new(bars([name, value], &drawn), [name, value], drawn.len() == rows.len()))
 }
 
-/// Draws a heat map, in which two columns of the result give each value's row and column.
+/// Draws a heat map, in which each value is placed by two columns of the result, one for each axis.
 fn grid(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Drawn, ViewError> {
     let value = chart.values.first().map(String::as_str).unwrap_or_default();
     let row_at = column(rows, &chart.rows)?;

@@ -32,8 +32,8 @@ use metlog_reports::saved::{Error, Kind, Library};
 use metlog_reports::statement::Language;
 use std::time::Duration;
 
-/// The URL parameter that drops the alert from a copy. A copy that only replaces a panel must not send duplicate
-/// notifications.
+/// The URL parameter that drops the alert from a copy. A user who may not change a panel's report edits a copy, which
+/// must not repeat the original's notifications.
 pub(in crate::view) const WITHOUT_ALERT: &str = "without-alert";
 /// The URL parameter that marks a form as opened from the dashboard editor. That editor adds the saved report to the
 /// layout itself.
@@ -73,8 +73,9 @@ pub(in crate::view) async fn new_alert(library: Library, mut request: RequestCon
 pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     let mut fields = Fields(request.parameters.clone());
     fields.set_range(&request.range);
-    // A panel normally follows the dashboard's time range. Keep the report's own if that does not end now, as for
-    // yesterday's revenue. Keep it for a retention table too, which would be a single cell in a dashboard's usual day.
+    // A panel normally follows the dashboard's time range. Keep the report's own range if that does not end now, as for
+    // yesterday's revenue. Keep it for a retention table too: a dashboard usually shows one day, which would give that
+    // table a single cell.
     let is_retention = form::keys(&fields).is_some_and(|keys| keys.kind() == "retention");
     if fields.find(KEEP_RANGE).is_none() && (is_retention || !request.range.is_trailing()) {
         fields.set(KEEP_RANGE, "true");
@@ -195,21 +196,20 @@ pub(in crate::view) async fn submit(
 /// Replaces the short field names in the chart's keys with full ones, such as `fields.user` for `user`, as the chart's
 /// own page does.
 ///
-/// Returns the names that no recent row has. That covers the last day, or the time range or the alert's window if one
-/// of these reaches further back.
+/// Returns the names that no recent row has. The rows are those of the last day, the time range or the alert's window,
+/// whichever reaches furthest back.
 ///
-/// # Errors
-/// If the draft is an alert that would never fire: it has such an unknown name without a prefix like `fields.`, or it
-/// searches a metric for words. The keys then stay as they were typed.
+/// # Errors If the draft is an alert that would never fire. Either it has an unknown name without a prefix like
+/// `fields.`, or its search has plain words that rule out all of its metrics. The keys then stay as they were typed.
 async fn resolve_names(request: &RequestContext, draft: &mut Draft) -> Result<Vec<Missing>, Vec<String>> {
     let Some(keys) = form::keys(&draft.fields) else { return Ok(Vec::new()) };
     let window =
         millis(draft.fields.get("alert.window")).unwrap_or_default().saturating_mul(1_000).min(request.now).max(DAY);
     let range = Range::from_instants(request.range.start.min(request.now - window), request.now);
     let Resolved { keys, missing } = names::resolve(&RequestContext { range, ..request.clone() }, &keys).await;
-    // An unknown name in a search is always refused. One that is measured or grouped by is accepted in two cases. A
-    // saved alert must stay editable while its field is absent. And a service's page suggests alerts by `instance`, a
-    // field that a service with a single process may lack.
+    // An unknown name in a search is always refused. An unknown field to measure or group by is accepted in two cases.
+    // First, a saved alert must stay editable while its field is absent. Second, a service's page suggests alerts that
+    // are grouped by `instance`, and a service with a single process may lack that field.
     let is_offered = |key: &str| key == "by" && keys.all(key) == ["instance"] && request.get(SUGGEST).is_some();
     let is_needed = |key: &str| is_search(key) || (draft.base().is_none() && !is_offered(key));
     let refused = missing.iter().find(|it| !it.is_explicit && is_needed(&it.key));
@@ -263,8 +263,8 @@ pub(in crate::view) fn range_of(request: &RequestContext, fields: &Fields) -> Re
     Range::read_in(request.calendar(), from.as_deref().unwrap_or(FROM), to.as_deref().unwrap_or("now"), request.now)
 }
 
-/// Validates the form, and returns the TOML to save. An alert rule is evaluated once first, because a rule that fails
-/// would notify someone. A temporary failure does not prevent saving.
+/// Validates the form, and returns the TOML to save. An alert rule is evaluated once first, because once it is saved,
+/// an error in its query would trigger a notification. A temporary failure does not prevent saving.
 async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft) -> Result<String, Vec<String>> {
     let values = Values::from_fields(request, &draft.fields).await;
     let (report, definition) = form::read(&values.in_numbers(&draft.fields)?)?;

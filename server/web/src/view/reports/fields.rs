@@ -81,8 +81,8 @@ fn as_chart_type(chart: Description, report: &Report) -> Result<Description, Inv
     }
 }
 
-/// The input of a multi-valued parameter when nothing is chosen. An empty string would be dropped from links, and the
-/// parameter would then revert to its default.
+/// The text that stands for a multi-valued parameter when nothing is chosen. An empty string would be dropped from
+/// links, and the parameter would then revert to its default.
 const NONE_CHOSEN: &str = "\n";
 
 /// Parses the values of `parameters` from name-value pairs, such as a URL's query.

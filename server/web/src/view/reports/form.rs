@@ -16,8 +16,8 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use toml::{Table, Value};
 
-/// The default window of a new alert. This is shorter than most reports' ranges, so that an alert resolves soon after
-/// the cause has gone.
+/// The default *window* of a new alert: how much recent time each evaluation reads. This is shorter than most reports'
+/// ranges, so that an alert resolves soon after the cause has gone.
 pub(super) const WINDOW: &str = "5m";
 /// The keys of `[chart]` whose fields hold plain text. [`fields_of`] lists their values in the same order.
 const CHART_KEYS: [&str; 9] = ["time", "name", "rows", "columns", "unit", "legend", "warning", "critical", "summary"];
@@ -31,7 +31,7 @@ const PARAMETER_TYPES: [(&str, &str); 4] =
     [("text", "text"), ("number", "number"), ("boolean", "true or false"), ("interval", "duration")];
 /// The comparison that needs no threshold.
 pub(super) const ANY: &str = "any";
-/// The field that marks the threshold as still being the example's, and not the user's choice.
+/// The field that says that a new alert's threshold is still the prefilled example, and not the user's choice.
 pub(super) const IS_EXAMPLE: &str = "example";
 const COMPARISONS: [(&str, &str); 7] = [
     (">", "above"),
@@ -76,7 +76,8 @@ fn is_declared(fields: &Fields, parameter: &str) -> bool {
     fields.find(&format!("parameters.{parameter}.type")).is_some()
 }
 
-/// Returns the parameters that the query uses and must declare, in the order of the form's fields, with new ones last.
+/// Returns the parameters that the report must declare because its query uses them. They are in the order of the form's
+/// fields, with new ones last.
 fn parameter_names(fields: &Fields) -> Vec<String> {
     let mut names = match keys(fields) {
         Some(keys) => keys.variables(|name| is_declared(fields, name)),
@@ -345,8 +346,10 @@ fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
     }
 }
 
-/// Renders the alert's condition and receiver. The menu of values and the threshold's unit depend on the chart's
-/// `values`, so they are marked `data-follows`, and `redraw.js` replaces them when the chart changes.
+/// Renders the alert's condition and receiver.
+///
+/// `values` are the chart's results that the alert can compare. Their menu and the threshold's unit are marked
+/// `data-follows`, so that `redraw.js` replaces them when the chart changes.
 fn condition(fields: &Fields, values: &Values, receivers: &[String]) -> Markup {
     let column = fields.text("alert.column");
     let mut names = Vec::from_iter(values.names().map(|name| (name, name)));
@@ -446,7 +449,8 @@ pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpos
         fields.set("alert.window", WINDOW);
     }
     let keys = keys(&fields);
-    // A saved alert may be on dashboards too, so how it is shown stays editable, under "More settings".
+    // Only a new alert's form leaves out the display settings. A saved alert may be on dashboards too, so its form has
+    // them under "More settings".
     let is_new_alert = purpose == Purpose::Alert && keys.is_some() && fields.text("version").is_none();
     let place = if is_new_alert { Place::Alert } else { Place::Report };
     let range = html! {

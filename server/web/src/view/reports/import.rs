@@ -1,4 +1,4 @@
-//! The page that saves each alerting rule of an uploaded Prometheus rule file as a report.
+//! The page that imports a Prometheus rule file. Each alerting rule is saved as a *report*, a query with an alert.
 use super::alert;
 use super::draft::{Fields, path, refusal};
 use crate::request::RequestContext;
@@ -30,8 +30,8 @@ pub(in crate::view) async fn submit(library: Library, request: RequestContext, b
         Ok(items) => items,
         Err(error) => return form(&request, &fields, Some(&error.to_string())),
     };
-    // A rule reads only the loggers that it was saved with, so an earlier report counts as a duplicate only if it has
-    // this user's loggers.
+    // A saved rule reads only the loggers that its author could read. The same rule over other loggers is a different
+    // alert, so look for duplicates only among the reports that were saved with this user's loggers.
     let own = items.iter().filter(|item| item.origin.loggers.as_ref() == request.rights.loggers());
     let earlier = own.filter_map(|item| Report::read(&item.name, item.text.as_ref().ok()?).ok()).collect();
     let in_use = request.site.alerts.as_ref().map_or(0, |alerts| alerts.rule_count());
@@ -119,7 +119,7 @@ impl Import<'_> {
     }
 }
 
-/// Returns the names of the configured receivers, with the default one first.
+/// Returns the names of the configured *receivers* (destinations of notifications), with the default one first.
 pub(super) fn receivers(request: &RequestContext) -> Vec<String> {
     let all = request.site.alerts.iter().flat_map(|alerts| alerts.receivers_for(&request.rights));
     let mut names = Vec::from_iter(all.map(|receiver| receiver.name));

@@ -145,8 +145,8 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     page.now(fields::form(&parameters, &request, &typed));
     match typed.fill(report) {
         Ok(query) => {
-            // "Add to dashboard" fixes the parameters that the user has changed, so that the panel shows the same
-            // result.
+            // "Add to dashboard" gives the new panel the parameter values that the user has changed, so that it shows
+            // the same result.
             let chosen = parameters.iter().zip(&typed.texts).filter(|(it, text)| it.default.trim() != text.trim());
             let own = chosen.map(|(parameter, text)| (parameter.name.clone(), text.clone())).collect();
             let panel = Panel { parameters: own, ..Panel::default() };
@@ -226,7 +226,7 @@ fn add_result(
     page.card(title, block::extras(title), async move {
         let found = run(&shown, &asking, &query).await?;
         if !found.is_marked {
-            // The receiver is gone if the report has no alert.
+            // Sending fails if the report has no alert, since nothing then waits for the signal.
             let _ = unmarked.send(());
         }
         Ok(html! { (found.notes) @if let Some(chart) = found.chart { (chart) } (found.table) })
@@ -243,8 +243,10 @@ fn add_result(
     });
 }
 
-/// Renders a report for a dashboard panel. If the chart omits rows or columns, the table is folded below the chart, or
-/// replaces a chart that was only suggested.
+/// Renders a report for a dashboard panel.
+///
+/// If the chart omits rows or columns, the table is folded below it. If that chart was chosen automatically and marks
+/// no alert, the table replaces it instead.
 pub(super) async fn panel(report: &Report, request: &RequestContext, query: &ReportQuery) -> Result<Markup, ViewError> {
     let ResultParts { notes, chart, table, left_out, is_marked } = run(report, request, query).await?;
     Ok(html! {
@@ -271,8 +273,8 @@ struct ResultParts {
     is_marked: bool,
 }
 
-/// Returns the appearance of a chart that is defined by keys instead of SQL, or `None` if the chart's rows are drawn
-/// like the result of any query.
+/// Returns the appearance of a chart that is defined by settings instead of SQL. Returns `None` if the report asks for
+/// a chart type that `chart_kinds` cannot draw for it. The rows are then drawn like the result of any query.
 fn look(chart: &Description, settings: &Chart) -> Option<Look> {
     let has_groups = matches!(chart.kind, chart::Kind::Grouped(_) | chart::Kind::Metric(_) | chart::Kind::Scraped(_));
     let form = match if chart.is_heat_map() { ChartKind::Auto } else { settings.kind } {

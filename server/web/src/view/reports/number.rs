@@ -1,5 +1,5 @@
-//! Shows a report's result as big numbers. A result over time gets a sparkline, and any other is compared with the
-//! previous period if the query uses `:from` and `:to`.
+//! Shows a report's result as big numbers. A result over time gets a sparkline (a small trend line). Any other result
+//! is compared with the previous period if the query uses `:from` and `:to`.
 use crate::cell::Cell;
 use crate::part::measure::periods;
 use crate::part::pivot::{Missing, Pivot, spread};

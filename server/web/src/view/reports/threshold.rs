@@ -1,8 +1,8 @@
-//! Suggests a threshold for a new alert, from the *usual value*: the median of the worst values that the alert's query
-//! found over the last hour. The time range on screen is ignored.
+//! Suggests a threshold for a new alert: a multiple of the *usual value*.
 //!
-//! For example, with a factor of 2, a latency that is usually 150 ms gets the threshold 300. The *worst* value of an
-//! evaluation is the one that is nearest to firing, such as the highest for `>`.
+//! The alert's query is evaluated at evenly spaced moments of the last hour, whatever the time range on screen. Each
+//! evaluation has a *worst* value, the one nearest to firing, such as the highest for `>`. The usual value is the
+//! median of these. For example, with a factor of 2, a latency that is usually 150 ms gets the threshold 300.
 use super::alert;
 use super::compared::CONCURRENT_EVALUATIONS;
 use super::draft::Fields;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 /// The URL parameter that holds a [`Suggestion`].
 pub(in crate::view) const SUGGEST: &str = "suggest-threshold";
-/// The number of evaluations. With the default window of five minutes, these cover the hour.
+/// The number of evaluations. Each reads five minutes by default, so together they cover the hour.
 const EVALUATIONS: i64 = 12;
 
 /// How to derive a threshold from the usual value: multiply by `factor`, and clamp to `min` and `max`.

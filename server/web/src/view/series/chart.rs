@@ -1,8 +1,8 @@
 //! Draws the selected metrics, with one chart for each type, since milliseconds and counts cannot share an axis. A
 //! scraped metric gets a chart of its own for each statistic.
 //!
-//! *Scraped* metrics are Prometheus samples, and *sent* metrics are pushed to metlog, as with statsd. A chart is
-//! described by settings called *keys*, such as `name=api.time` and `stat=p95`.
+//! *Scraped* metrics are Prometheus samples, and *sent* metrics are pushed to metlog, for example in the statsd
+//! protocol. A chart is described by settings called *keys*, such as `name=api.time` and `stat=p95`.
 use super::choice::Choice;
 use super::names::{self, Name};
 use crate::part::block;
@@ -58,8 +58,8 @@ fn describe(shared: &Keys, names: &[Name]) -> Vec<Keys> {
 
 async fn one(request: &RequestContext, keys: &Keys) -> Result<Markup, ViewError> {
     let chart = Description::from_keys(&resolve_address(request, keys).await.keys)?;
-    // A count or a sum per bucket depends on the bucket length, which normally follows the time range. Fix the length
-    // that is on screen, so that a report saved from this chart shows numbers of the same size.
+    // A count or a sum per bucket depends on the bucket length, which normally follows the time range. Put the length
+    // that is on screen into the keys, so that a report saved from this chart shows numbers of the same size.
     let shown = match chart.buckets(&request.range).filter(|_| chart.is_per_interval()) {
         Some(seconds) => chart.with("every", &length(seconds))?,
         None => chart.clone(),

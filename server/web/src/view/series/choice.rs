@@ -32,7 +32,7 @@ pub(super) struct Choice {
     pub(super) names: Vec<String>,
     /// The settings that all charts of the page share, such as the statistics and the grouping.
     pub(super) keys: Keys,
-    /// The prefix of the names that the tree currently shows, such as `api.`.
+    /// The page lists the metrics as a tree of dotted names. This is the branch that is open, such as `api.`.
     pub(super) under: String,
 }
 

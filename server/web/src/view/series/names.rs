@@ -1,7 +1,7 @@
 //! Reads the names and tags of the available metrics, both sent (the table `metrics`) and scraped (the table
 //! `samples`).
 //!
-//! *Sent* metrics are pushed to metlog, as with statsd. *Scraped* metrics are Prometheus samples.
+//! *Sent* metrics are pushed to metlog, for example in the statsd protocol. *Scraped* metrics are Prometheus samples.
 use super::choice::Choice;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -43,8 +43,8 @@ async fn sent(request: &RequestContext, condition: &str, limit: usize) -> Result
     request.query(&sql).await?.parse()
 }
 
-/// Reads the names of scraped metrics. Returns none if the filter cannot apply to samples, as with a column that only
-/// `metrics` has.
+/// Reads the names of scraped metrics. The list is empty if the filter cannot apply to samples, for example because it
+/// names a column that only `metrics` has.
 async fn scraped(request: &RequestContext, filter: &Filter, condition: &str) -> Result<Vec<Name>, ViewError> {
     let (Ok(all), Some(_)) = (scraped_names(filter, !request.rights.is_restricted()), Table::from_name("samples"))
     else {

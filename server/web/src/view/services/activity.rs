@@ -1,5 +1,5 @@
-//! Counts what each version of each service sent, in the time range and in the period before. Deploys are found by
-//! comparing these counts.
+//! Counts what each version of each service sent, in the time range and in the period before. *Deploys*, the changes of
+//! a service's version, are found by comparing these counts.
 //!
 //! A *sender* here is one version of a service in one environment. The cards of deploys and of versions need the same
 //! counts, so they share one query for messages and one for spans.
@@ -100,8 +100,8 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    /// Prepares the queries for the time range and the period immediately before. The usual period of comparison is not
-    /// used, because it need not adjoin the range, and a deploy in the gap would be missed.
+    /// Prepares the queries for the time range and the period immediately before. Other cards compare with a "previous
+    /// period", which can end before the range begins. That would miss a deploy in the gap.
     pub(super) fn new(request: &RequestContext, service: Option<&str>) -> Activity {
         let periods = &with_lead_up(&request.range);
         Activity {

@@ -4,14 +4,14 @@ use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_model::sql;
 
-/// The number of buckets that a chart aims for.
+/// About how many buckets of time a chart has.
 const BUCKETS: i64 = 100;
 /// The most rows in the lists of probes, messages and spans.
 pub(super) const ROWS_MAX: usize = 50;
 /// The SQL for the name of a line in a chart, such as `a → b udp`.
 const LINE: &str = "concat(source, ' → ', target, ' ', kind)";
 
-/// The title, value and unit of a [`trend`].
+/// The title of a [`trend`], the SQL for its value, and its unit.
 pub(super) type Trend = (&'static str, &'static str, &'static str);
 
 pub(super) const TRENDS: [Trend; 2] = [

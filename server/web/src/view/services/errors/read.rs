@@ -16,7 +16,8 @@ const EXAMPLE_CHARS_MAX: usize = 300;
 #[derive(Deserialize)]
 pub(super) struct Group {
     pub(super) exception: String,
-    /// A span's name, or the pattern of a message without an exception.
+    /// For spans, the span's name. For messages without an exception, their text with numbers, IDs and addresses
+    /// masked.
     pub(super) detail: String,
     /// The number of errors in the time range.
     pub(super) n: u64,
@@ -58,7 +59,8 @@ pub(super) async fn in_spans(service: &Service, failed: &str) -> Result<Vec<Grou
     largest(service, rows).await
 }
 
-/// Returns the query for a group's spans. The link needs SQL, because filters cannot look into a span's events.
+/// Returns the query for a group's spans. A link to them needs SQL, because the exception is in a span's events, which
+/// a search filter cannot look into.
 pub(super) fn spans_sql(failed: &str, group: &Group) -> String {
     format!(
         "select timestamp, trace_id, status_message, duration_nanos / 1e6 as duration_ms\nfrom spans\n\

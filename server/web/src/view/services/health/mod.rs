@@ -1,5 +1,5 @@
-//! Shows the health of services. [`metlog_incidents`] finds *incidents*: services and dependencies that have a symptom,
-//! such as failing or being silent, grouped by their likely cause.
+//! Shows the health of services. [`metlog_incidents`] finds the services and *dependencies* (what they call, such as a
+//! database) that have a symptom, such as failing or being silent. Those with the same likely cause form an *incident*.
 //!
 //! `sentence` describes each incident, `page` is the Incidents page, and `table` has a row for each service and
 //! dependency.
@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 /// The most incidents that the overview or a service's page describes.
 const INCIDENTS_MAX: usize = 8;
-/// The most of those incidents that have already ended.
+/// At most this many of the described incidents are ones that have already ended.
 const RECOVERED_MAX: usize = 3;
 
 async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {

@@ -31,7 +31,7 @@ const CHARTED_MIN: Micros = 15 * MINUTE;
 /// The most points in a sparkline.
 const POINTS_MAX: i64 = 60;
 
-/// Computes a cell's number from some figures and the seconds that the figures cover.
+/// Computes a cell's number from `Figures` and the number of seconds that they cover.
 type Value = fn(&Figures, f64) -> Option<f64>;
 
 /// The table row of a service or a dependency.
@@ -54,9 +54,9 @@ impl<'l> Line<'l> {
         let minutes = system.requests(node);
         let end = system.observed.end;
         // Choose where the recent period starts. If the service has had no requests in the last minutes, reach back to
-        // the last minute that has any. But never start before an episode began or ended, or the numbers would mix the
-        // times with and without the symptom. If the symptom is missing rows, also skip the episode's first minute,
-        // which can still have rows from before.
+        // the last minute that has any. But never start before the latest beginning or end of an episode, or the
+        // numbers would mix the times with and without the symptom. If the symptom is a lack of rows, as when a service
+        // is silent, also skip the episode's first minute, which can still have rows from before.
         let changed = |episode: &Episode| match episode.until {
             None if episode.symptom.lacks_rows() => minute_of(episode.since) + MINUTE,
             until => minute_of(until.unwrap_or(episode.since)),

@@ -1,8 +1,8 @@
 //! Finds all services from their messages, spans and metrics, and reads the totals of each.
 //!
 //! A message or a span names its service. A metric belongs to a service through a tag, a configured rule, or the start
-//! of its name: `shop.orders` belongs to `shop`. The start of a name need not be a service, so one that nothing else
-//! confirms is listed apart, as a *prefix*.
+//! of its name: `shop.orders` belongs to `shop`. The start of a name need not be a service. If only metric names
+//! mention `shop`, it is listed separately, as a *prefix*.
 use crate::part::durations;
 use crate::part::measure::periods;
 use crate::query::periods::over;
@@ -135,11 +135,11 @@ fn series_sql(periods: &[Range]) -> String {
 }
 
 /// Adds the services and prefixes that are known only from metrics. A service that has neither request spans nor an
-/// access log gets its request numbers from a timer, and so does a service whose spans are only a sample.
+/// access log gets its request numbers from a timer metric, and so does a service whose spans are only a sample.
 fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) -> Result<(), ViewError> {
     let mut rows = Vec::from_iter(series.parse::<Owned>()?.into_iter().zip(series.parse::<Group>()?));
-    // Skip the counters of lost data. The listener writes those itself, so they do not show that a service has sent
-    // anything.
+    // Skip the counters of lost data. metlog writes those itself when it receives data, so they do not show that a
+    // service has sent anything.
     rows.retain(|(Owned { name, owner, .. }, _)| !LOSS_COUNTERS.contains(&name.as_str()) && !owner.is_empty());
     for (Owned { name, owner, is_tagged, .. }, _) in &rows {
         // Only a tag or a configured rule proves that `owner` is a service. The start of the name alone does not.
