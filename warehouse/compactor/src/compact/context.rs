@@ -3,9 +3,9 @@
 //! A context remembers nothing about the warehouse's contents, except which objects the store refuses to deliver. This
 //! module also has the reads and checks that several parts need.
 //!
-//! An *original* is an object that a listener has stored. A *copy* is a merged object that lies outside the table until
-//! it replaces its originals. The *export* is the Iceberg metadata through which other engines read the tables. A
-//! *pass* is one run of the compactor over the warehouse.
+//! An *original* is an object that a *listener*, a process that receives telemetry, has stored. A *copy* is a merged
+//! object that lies outside the table until it replaces its originals. The *export* is the Iceberg metadata through
+//! which other engines read the tables. A *pass* is one run of the compactor over the warehouse.
 use super::clock::Clock;
 use super::policy;
 use super::refusals::Refusals;
@@ -37,7 +37,8 @@ use std::sync::Arc;
 
 /// The limit on the bytes that are downloaded ahead of their use.
 const PREFETCH_BYTES: u64 = 32 << 20;
-/// Merging stops below this much free space, because the listener's journal probably shares the disk.
+/// Merging stops below this much free space. A listener probably needs the same disk for its *journal*, the files that
+/// hold received data until that data is in the warehouse.
 const FREE_BYTES_MIN: u64 = 512 << 20;
 /// Below this much free space, superseded objects are deleted at once instead of being kept for running queries.
 const FULL_BYTES: u64 = 64 << 20;
@@ -47,8 +48,8 @@ const SPLIT_BYTES_MIN: u64 = 256 << 10;
 /// The key of an object that never exists. Deleting this key tests the permission to delete originals.
 const PROBE_KEY: &str = "messages/delete-check";
 
-/// The keys and sizes of objects that could not be decoded, or are too large to copy. An object whose size changes is
-/// tried again.
+/// The keys and sizes of objects that could not be decoded, or are too large to merge within the memory budget. An
+/// object whose size changes is tried again.
 pub(super) type SkippedObjects = BTreeSet<(String, u64)>;
 
 /// The handle to one warehouse, with the configuration and tools for working on it.
@@ -61,7 +62,7 @@ pub(crate) struct Context {
     /// True while a pass is repeated because a write has failed for lack of space.
     pub(super) has_run_full: bool,
     pub(crate) codec: Arc<dyn Codec>,
-    /// False if objects are not Parquet, as in the simulation.
+    /// False if objects are not Parquet, as in the simulation that tests the compactor.
     pub(crate) reads_footers: bool,
     pub(crate) clock: Clock,
     pub(crate) limits: Limits,
@@ -71,7 +72,7 @@ pub(crate) struct Context {
 
 /// The thresholds that decide what is merged. Tests use lower values.
 pub(crate) struct Limits {
-    /// In a directory, nothing is merged while fewer bytes are free.
+    /// If the warehouse is a local directory, nothing is merged while fewer bytes are free.
     pub(crate) free_bytes_min: u64,
     /// An original of this size or more is not merged with others.
     pub(crate) original_bytes_max: u64,
@@ -91,7 +92,8 @@ pub(crate) struct Limits {
     pub(crate) copy_bytes_max: u64,
     /// The compactor's memory, which decides which originals are too large to copy.
     pub(super) memory_bytes: u64,
-    /// An hour's only original is copied if it has this many rows, because the copy then gets a search index.
+    /// An hour's only original has nothing to be merged with, but still gets a copy if it has this many rows. A copy of
+    /// that size gets a search index, which makes queries faster.
     pub(crate) indexed_rows_min: i64,
     /// The most entries of the trace index that are sorted in memory at a time.
     pub(crate) shard_entries_max: u64,
@@ -220,7 +222,7 @@ impl Context {
         }
     }
 
-    /// Returns a reader's catalog with empty caches.
+    /// Returns a new catalog, through which queries find a table's objects. Its caches are empty.
     pub(super) fn new_catalog(&self) -> Arc<Catalog> {
         Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()))
     }
@@ -235,10 +237,10 @@ impl Context {
 
     /// Fails unless the store refuses to create an object twice, which every commit relies on.
     ///
-    /// The test object also tells listeners that a compactor runs. Readers stop listing an hour once a compactor has
-    /// finished it, and would miss an object that is stored there later. So once the test object exists, listeners
-    /// announce each object that they store long after its hour. A compactor makes this check before it lists any hour,
-    /// so the announcements begin in time.
+    /// The object that this check creates also tells listeners that a compactor runs. Readers stop listing an hour once
+    /// a compactor has finished it, and would miss an object that is stored there later. So once listeners see the
+    /// check's object, they write a *marker* for each late object: an empty file that makes readers list the hour
+    /// again. A compactor makes this check before it lists any hour, so the markers begin in time.
     pub(super) async fn check_conditional_writes(&self) -> Result<()> {
         for _ in 0..2 {
             // Each attempt has its own content. Otherwise a retry of the second create could find the first object, and
@@ -260,8 +262,8 @@ impl Context {
     /// Lists the *unknown partition*, the directory for rows that have no hour's directory yet.
     ///
     /// While rows are being moved from there to their hours (see `moves`), the directory also has guard files, which
-    /// make other engines fail. The guards are left out. All objects with rows are included, even those that readers
-    /// ignore because of a move.
+    /// make other engines fail rather than count rows twice. The result leaves the guards out. All objects with rows
+    /// are included, even those that readers ignore because of a move.
     pub(super) async fn list_unpartitioned(&self, table: Table) -> Result<Vec<Listed>> {
         let mut objects = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
         objects.retain(|object| !is_guard(object));

@@ -7,8 +7,8 @@
 //! | earlier crashes | precaution |
 //! |---|---|
 //! | any | use only one worker |
-//! | in an hour | in the background, leave that hour until the end of each pass |
-//! | in a merge of 20 MiB | merge that hour in pieces of 10 MiB |
+//! | while working on an hour | in periodic (*background*) passes, leave that hour until the end of each pass |
+//! | in a merge of, say, 20 MiB | merge that hour in pieces of half that size, 10 MiB |
 //! | twice on the same object | skip that object |
 use super::context::SkippedObjects;
 use super::settings::Mode;
@@ -24,7 +24,7 @@ use std::fmt;
 /// than their inputs.
 const PIECE_BYTES_MIN: u64 = 1 << 20;
 
-/// A pass in `Mode::Complete` skips an hour that has caused this many crashes.
+/// A *complete* pass, which a command such as `metlog compact` runs, skips an hour that has caused this many crashes.
 const CRASHES_MAX: usize = 8;
 
 /// The work that a compactor is about to do. A supervisor keeps the last step, to tell the next process where a crash

@@ -1,5 +1,5 @@
-//! Keeps each table's *export*, the Iceberg metadata that other engines read, naming the same objects that a metlog
-//! query would read. Days that have not changed are skipped.
+//! Updates each table's *export*: metadata in the table format Apache Iceberg, through which other query engines read
+//! the table. The export names the same objects that a metlog query would read. Days that have not changed are skipped.
 //!
 //! Each version of the export has a *snapshot*, which lists the table's objects in one *Iceberg manifest* for each day.
 //! These files are not the manifests of metlog's own catalog, from which the export is derived.
@@ -18,7 +18,7 @@
 //! - While one compactor is deleting an hour, another with a longer retention may decide to keep the hour, and export
 //!   it again. The second compactor cannot tell whether the first is dead or only stalled. It keeps the rows, at the
 //!   risk that the first resumes and deletes exported objects.
-//! - On a full volume, `room` deletes objects before the commit, which can break the invariant for a while.
+//! - On a full volume, the module `room` deletes objects before the commit, which can break the invariant for a while.
 use super::context::Context;
 use super::garbage::GRACE_MICROS;
 use super::lease::Lease;
@@ -44,8 +44,8 @@ const ATTEMPTS_MAX: usize = 4;
 #[derive(Debug, Default)]
 pub(super) struct Release {
     pub(super) partitions: BTreeSet<Partition>,
-    /// The objects whose rows have all just been moved to `partitions` from the *unknown partition*, the directory for
-    /// rows that have no hour's directory yet.
+    /// The objects of the *unknown partition* whose rows have all just been moved to `partitions`. The unknown
+    /// partition is the directory for rows that have no hour's directory yet.
     pub(super) moved: Cover,
     /// True if objects are deleted without a replacement, as when an hour expires.
     ///
@@ -121,9 +121,9 @@ impl Exporter<'_> {
                 return Ok(());
             }
             transaction.announce_if_first().await?;
-            // Exporting only some partitions reuses the Iceberg manifests of the newest version. That version may have
-            // none that can be reused, for example because the warehouse has moved. Other engines may still be reading
-            // that version, so it must be superseded all the same: export the whole table.
+            // To export only some partitions, the rest must be taken from the newest version's snapshot. If there is no
+            // usable snapshot, for example because the warehouse has moved, export the whole table instead. Skipping
+            // the export is not safe, because other engines may still be reading that version.
             let release = release.filter(|_| transaction.has_snapshot());
             let attempt = Attempt { context, catalog: &catalog, table, is_leaving, transaction, view: None };
             match self.try_export(attempt, release).await {
@@ -203,8 +203,8 @@ impl Exporter<'_> {
     fn digest(&self, table: Table, day: Day, is_leaving: &dyn Fn(Hour) -> bool) -> Option<u32> {
         let outline = self.outlines.days.get(&(table, day))?;
         let mut text = String::new();
-        // Earlier releases export no minimum and maximum for the column `RECEIVED_AT`. With the column's name in the
-        // digest, their manifests count as outdated, and are written again with these bounds.
+        // Earlier releases of metlog export no minimum and maximum for the column `RECEIVED_AT`. With the column's name
+        // in the digest, their manifests count as outdated, and are written again with these bounds.
         if table.schema().index_of(RECEIVED_AT).is_ok() {
             text.push_str(RECEIVED_AT);
         }

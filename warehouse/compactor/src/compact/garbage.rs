@@ -1,6 +1,7 @@
 //! Finds and deletes a day's *garbage*:
 //!
-//! - old versions of the manifest, and their *splits*, the files from which readers fetch single hours;
+//! - old versions of the day's *manifest*, which tells readers which objects to read, and their *splits*, the files
+//!   from which readers fetch single hours;
 //! - the files in `merged/` that no remaining version names: *copies*, which are merged objects outside the table, and
 //!   *side objects*, such as summaries and rollups.
 //!
@@ -166,8 +167,7 @@ fn hour_of_day(path: &Path) -> Option<i64> {
 }
 
 /// Returns the position of the oldest manifest that a running query can have read, given when each version was stored.
-/// This is the newest version that is older than the grace period, since that version was current when the period
-/// began.
+/// This is the last version that was stored before the grace period began, since it was the current one at that moment.
 fn first_kept_version(stored_at: impl Iterator<Item = i64>, now: i64) -> usize {
     let old = stored_at.enumerate().filter(|(_, stored_at)| stored_at + GRACE_MICROS <= now);
     old.last().map_or(0, |(at, _)| at)

@@ -12,9 +12,10 @@
 //!
 //! A *server* is a compactor on a dedicated machine, and a *host* is one on an application's machine (see [`Role`]).
 //! With a lease for each table, a server that is held up by a busy table leaves the remaining tables to other servers.
-//! Servers *announce* themselves in a shared file, and a host normally takes no lease while a server is alive. The
-//! exception is a host with settings that delete data, such as retention, which differ from the server's. That host
-//! goes on working, because nobody else would apply its settings.
+//!
+//! Servers *announce* themselves to the hosts in a shared file, which says how long a server counts as alive. A host
+//! normally takes no lease while a server is alive. But a host may have settings that delete data, such as retention.
+//! If the server's settings differ, that host goes on working, because nobody else would apply its settings.
 use super::settings::micros;
 use crate::error::Result;
 use crate::storage::Storage;
@@ -44,7 +45,7 @@ const ALIVE_MICROS_MAX: i64 = 3 * HOUR;
 #[non_exhaustive]
 pub enum Role {
     /// On an application's host. Such a compactor merges only while no server does, or if the host has settings for
-    /// deleting data that the server does not share.
+    /// deleting data and the server's settings differ.
     #[default]
     Host,
     /// On a machine that is dedicated to metlog. Servers divide the tables among themselves, and share the merge jobs
@@ -154,7 +155,7 @@ impl Lease {
         Ok(self.table.is_some())
     }
 
-    /// Passes over a table that needs no work, without taking its lease. The lease's last holder is forgotten, so that
+    /// Skips a table that needs no work, without taking its lease. The lease's last holder is forgotten, so that
     /// [`Lease::may_have_busy_peers`] no longer expects jobs for this table.
     pub(super) fn skip_table(&mut self, table: Table) {
         self.last.remove(&Some(table));
@@ -172,8 +173,8 @@ impl Lease {
         !has_lost
     }
 
-    /// True if it is worth looking for merge jobs that another server has offered. The result is false on a host, and
-    /// on a server that won every lease at its last attempt.
+    /// True if it is worth looking for merge jobs that a busy server has offered to the others (see `work`). The result
+    /// is false on a host, and on a server that won every lease at its last attempt.
     pub(super) fn may_have_busy_peers(&self) -> bool {
         let has_lost = self.last.values().any(|(_, holder)| *holder != Holder::This);
         self.role == Role::Server && (self.last.is_empty() || has_lost)
@@ -217,7 +218,7 @@ impl Lease {
         }
         let directory = table.map_or(DIRECTORY.to_owned(), |table| format!("{DIRECTORY}/{}", table.name()));
         let key = format!("{directory}/{}", start.saturating_add(self.interval));
-        // Only a server's lease has content, so that its size tells a server's lease from a host's.
+        // Only a server's lease has content, so that the size shows whether a server or a host holds the lease.
         let content = Bytes::from_static(if self.role == Role::Server { b"server" } else { b"" });
         // Look the lease up before trying to create it. Most compactors find it taken, and stores charge about a
         // twelfth as much for a lookup as for a rejected write.

@@ -1,10 +1,12 @@
 //! The compactor: *passes* over the warehouse that merge small objects, and remove rows that have expired or are being
-//! erased. A pass merges *originals*, the objects that listeners have stored, into *copies* outside the table. A copy
-//! may later *replace* its originals. The crate's documentation has an example, and the other terms.
+//! erased. A pass merges *originals*, the objects that listeners (the receiving processes) have stored, into *copies*
+//! outside the table. A copy may later *replace* its originals. The crate's documentation has an example, and the other
+//! terms.
 //!
-//! Any number of compactors may run, and each may be killed or stalled at any step. A pass keeps no journal. Instead,
-//! the pass compares each hour's listing with the manifest, commits its decisions, and only then changes the table. The
-//! next pass finds any unfinished work by the same comparison.
+//! Any number of compactors may run, and each may be killed or stalled at any step. A pass keeps no log of its
+//! progress. Instead, the pass compares each hour's listing with the day's *manifest*, which tells readers which
+//! objects to read. The pass commits its decisions to the manifest, and only then changes the table. The next pass
+//! finds any unfinished work by the same comparison.
 //!
 //! [`Compactor`] owns the state that outlives a pass, and has the entry points. The module `pass` orders the work on
 //! the tables, and `day` orders the work on one day. The work itself is done by short-lived *parts*, each of which
@@ -100,10 +102,10 @@ pub struct Compactor {
     workers: usize,
     /// How long to wait for the merge jobs that other servers have taken.
     pub(crate) patience: Patience,
-    /// False if this compactor only finishes the moves out of the unknown partition (see `moves`) that other compactors
-    /// have begun.
+    /// False if this compactor begins no *move* of rows to their hours' directories (see `moves`), and only finishes
+    /// the moves that other compactors have begun.
     pub(crate) begins_moves: bool,
-    /// The least number of merged objects that are worth combining into a daily object.
+    /// The least number of a day's merged objects that are worth combining into one *daily object* (see `daily`).
     pub(crate) daily_parts_min: usize,
     on_progress: Box<dyn FnMut(Progress)>,
 
@@ -120,7 +122,7 @@ pub struct Compactor {
     index_health: IndexHealth,
     cap_outcome: CapOutcome,
     skipped: SkippedObjects,
-    /// The count of an hour's messages that ran out of time, and that the next pass continues.
+    /// The progress in counting an hour's messages, if the last pass ran out of time. The next pass goes on from there.
     unfinished_tally: Option<daily::tallies::UnfinishedTally>,
     /// The keys and versions of damaged objects that could not be healed.
     incurable: BTreeSet<(String, u32)>,
@@ -241,8 +243,8 @@ impl Compactor {
     /// Runs a background pass, unless another compactor has claimed the current `interval`, in which case the result is
     /// `None`.
     ///
-    /// A [`Role::Server`] that misses the claim still works on the tables that the other server has not reached, and
-    /// returns a report without a status.
+    /// If another server has claimed the interval, a [`Role::Server`] still works on the tables that the other has not
+    /// reached, and returns a report without a status.
     ///
     /// # Errors
     /// If the store fails or lacks conditional writes. Failures of single tables and days are in [`Report::errors`].
@@ -273,12 +275,13 @@ impl Compactor {
         self.job_runner().help().await
     }
 
-    /// Returns what the size cap did in the last pass.
+    /// Returns what the last pass did to keep the warehouse below its size cap, `max_bytes`.
     pub fn cap_outcome(&self) -> &CapOutcome {
         &self.cap_outcome
     }
 
-    /// Returns the objects that the last pass found missing or damaged, and whose loss has not been accepted.
+    /// Returns the objects that the last pass found missing or damaged, except for losses that an operator has
+    /// accepted.
     pub fn losses(&self) -> impl Iterator<Item = Loss> {
         self.outlines.losses()
     }

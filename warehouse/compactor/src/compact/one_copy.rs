@@ -1,7 +1,9 @@
-//! Decides whether merged objects replace their *originals*, the listeners' objects, when `replace_after` is not set.
+//! Decides whether merged objects replace their *originals*, the small objects that they were merged from, when
+//! `replace_after` is not set.
 //!
-//! A warehouse that was created to keep each row only once has a marker object, and there the default is to replace. In
-//! a warehouse without the marker, the originals stay and the merged objects duplicate their rows.
+//! A warehouse that was created to keep each row only once has a *marker*, an empty object at `ONE_COPY_KEY`. There the
+//! default is to replace. In a warehouse without the marker, the originals stay and the merged objects duplicate their
+//! rows.
 use super::context::Context;
 use super::settings::{Mode, Settings};
 use crate::error::Result;

@@ -26,8 +26,9 @@ pub(super) struct Outlines {
     pub(super) unpartitioned: BTreeMap<Table, Losses>,
     /// The tables on which this compactor's last work ended without an error.
     pub(super) finished_tables: BTreeSet<Table>,
-    /// Each listener's highest *segment* seen so far, which is the number in the names of the listener's objects. A
-    /// listener may store the objects of that segment again, for example after a crash, but none with a lower number.
+    /// The highest segment seen so far from each *listener*, a process that receives and stores rows. A *segment* is a
+    /// batch of rows, and its number is part of the objects' names. A listener may store the objects of its highest
+    /// segment again, for example after a crash, but none with a lower number.
     pub(super) last_segments: HashMap<String, u64>,
     /// The inputs of each *held-back copy* in the manifests that this compactor has committed. Such a copy is a merged
     /// object that lacks the expired rows of an input, but cannot replace that input while a listener could store it
@@ -58,8 +59,8 @@ impl Outlines {
             .collect()
     }
 
-    /// True if the table has objects whose rows readers already take from a merged object, and that are only kept for
-    /// running queries.
+    /// True if a merged object has begun to replace some of the table's objects. New queries no longer read these
+    /// objects, which are only kept for running queries.
     pub(super) fn is_replacing(&self, table: Table) -> bool {
         let mut days = self.days.iter().filter(|((of, _), _)| *of == table);
         days.any(|((_, day), outline)| day.hours().any(|hour| outline.hour(hour).replacing_bytes > 0))
@@ -125,8 +126,8 @@ impl Outlines {
 
     /// True if the table had no rows and no unfinished work in the last pass, and a single listing shows no change.
     ///
-    /// This shortcut saves money: most warehouses never use some of their tables, and a listing costs as much as a
-    /// write.
+    /// This shortcut saves money: most warehouses never use some of their tables, and stores charge as much for a
+    /// listing as for a write.
     pub(super) async fn is_still_empty(&self, storage: &Storage, table: Table) -> Result<bool> {
         if !self.finished_tables.contains(&table) || self.unpartitioned.get(&table).is_some_and(|it| !it.is_empty()) {
             return Ok(false);
@@ -185,8 +186,7 @@ impl Outlines {
         ended.map(|((_, hour), _)| *hour)
     }
 
-    /// Stores a day's outline, takes over the highest segments that it has seen, and forgets the day's held-back
-    /// copies.
+    /// Stores a day's outline, updates `last_segments` from the outline, and forgets the day's held-back copies.
     fn keep(&mut self, table: Table, day: Day, mut outline: Outline) {
         self.held_back.retain(|(of, hour), _| (*of, Day::from(*hour)) != (table, day));
         for (listener, segment) in std::mem::take(&mut outline.last_segments) {

@@ -4,11 +4,11 @@
 //!
 //! 1. moves rows to their hours from the *unknown partition*, where rows without an hour's directory wait;
 //! 2. works through the days, newest first (see `day`);
-//! 3. updates the Iceberg export.
+//! 3. updates the *export*, the Iceberg metadata through which other query engines read the table.
 //!
 //! Then, for the whole warehouse, the pass:
 //!
-//! 1. checks that the objects which listeners have reported exist, and merges the trace index;
+//! 1. checks that no object is missing that a *listener*, a receiving process, has stored, and merges the trace index;
 //! 2. applies the *size cap*: deletes the oldest hours if the warehouse exceeds `max_bytes`;
 //! 3. *sweeps*: expires the data that belongs to no hour, in the unknown partition and the trace index;
 //! 4. stores message counts, combines each quiet day's small objects into one (see `daily`), and writes the status.
@@ -154,7 +154,8 @@ impl Compactor {
                 self.or_report(*table, outcome, &mut report);
             }
             // The export has *links*, second names for objects of the unknown partition, which normally outlive these
-            // objects for the sake of running queries. A command does not wait for queries, and a full disk cannot.
+            // objects for the sake of running queries. Delete the unused links at once in a command, which never waits
+            // for queries, or if the disk is full.
             let may_skip_wait = mode == Mode::Complete || (mode == Mode::Background && self.context.is_disk_full());
             if may_skip_wait && self.context.export_url.is_some() {
                 let outcome = self.exporter().delete_unused_links(*table).await;
@@ -277,9 +278,10 @@ impl Compactor {
 
     /// Checks that the store has conditional writes.
     ///
-    /// The check leaves an object behind, which tells listeners that a compactor runs, so that they must announce late
-    /// objects. After one successful check, a background pass only makes sure that this object still exists, since a
-    /// lookup costs a twelfth of a write.
+    /// The check leaves an object behind, which tells listeners that a compactor runs. Listeners then write a *marker*
+    /// for each object that they store in an old hour, so that the hour is listed again. After one successful check, a
+    /// background pass only makes sure that this object still exists, since stores charge a twelfth as much for a
+    /// lookup as for a write.
     async fn check_store(&mut self, mode: Mode) -> Result<()> {
         let is_known = mode == Mode::Background && self.has_checked_store;
         if !is_known || self.context.storage.head(COMPACTOR_KEY).await?.is_none() {
@@ -297,10 +299,11 @@ impl Compactor {
             report.errors.push((table, Hour::of(self.context.now()).into(), error));
         }
         self.run_table(task, table, report).await?;
-        // Retention removes rows by writing a merged object without them. That object has to wait if its input is the
-        // newest object seen from a listener, because the listener might store the input again (see `replace::filter`).
-        // An hour that was listed later in this pass may have shown a newer object from that listener, which ends the
-        // wait. A command such as `metlog compact` has no next pass to notice that, so go through the table once more.
+        // Retention removes rows by writing a merged object without them. That object cannot replace its input while
+        // the input is the newest object seen from a listener, because the listener might store the input again (see
+        // `replace::filter`). But this pass may since have found a newer object from that listener, in another hour,
+        // and that ends the wait. A command such as `metlog compact` has no next pass to notice that, so go through the
+        // table once more.
         if task.mode == Mode::Complete && self.outlines.ended_holds(table).next().is_some() {
             let again = Task { mode: Mode::Background, cutoffs: task.cutoffs.clone(), ..*task };
             Box::pin(self.run_table(&again, table, report)).await?;
@@ -313,8 +316,8 @@ impl Compactor {
 
     /// Works through a table's days, newest first, because recent data is queried most.
     pub(super) async fn run_table(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
-        // A *marker* is an empty object with which a listener announces that it has stored an object in an old hour.
-        // Each hour with an entry here is listed, even if an earlier pass has finished it.
+        // A *marker* is an empty object by which a listener tells readers and compactors that it has stored an object
+        // in an old hour. Each hour with an entry here is listed, even if an earlier pass has finished it.
         let mut markers = catalog::late_markers(&self.context.storage, table).await?;
         let versions = Versions::list(&self.context.storage, table).await?;
         let mut existing = self.context.storage.days(table.name()).await?;

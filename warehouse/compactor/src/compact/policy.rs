@@ -1,5 +1,6 @@
-//! Decides which of an hour's objects are merged next. The candidates are *originals*, which listeners have stored, and
-//! *copies*, the results of earlier merges that still lie outside the table. This module does no I/O.
+//! Decides which of an hour's objects are merged next. The candidates are of two kinds. *Originals* were stored by
+//! listeners, the receiving processes. *Copies* are the results of earlier merges, and still lie outside the table.
+//! This module does no I/O.
 //!
 //! While an hour is *open*, so that more originals are expected, only originals are merged. Once the hour is over,
 //! small copies are merged too, but only if that at least doubles their size or the result is tiny. So a row in a busy
@@ -28,8 +29,8 @@ use metlog_model::time::SECOND;
 pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
 /// A copy of at least this size is not merged again.
 const COPY_BYTES_MAX: u64 = 16 << 20;
-/// Sets the least size at which an original with a search index may stay unmerged, which is `STAYING_BYTES_MIN` (8 MiB)
-/// divided by this number.
+/// An original with a search index may stay unmerged if its size is at least `STAYING_BYTES_MIN` (8 MiB) divided by
+/// this number.
 ///
 /// From 8 MiB on, such an original always stays. Between 1 and 8 MiB, it stays only in two cases:
 ///
@@ -38,8 +39,8 @@ const COPY_BYTES_MAX: u64 = 16 << 20;
 ///
 /// Smaller originals are merged, because only merged objects can be combined into a day's single object (see `daily`).
 pub(super) const STAYING_FRACTION: u64 = 8;
-/// A *move*, which takes rows that were stored without an hour's directory to their hours (see `moves`), takes no
-/// further object once its objects have this many bytes.
+/// A move takes no further object once its objects have this many bytes. A *move* sorts rows that were stored without
+/// an hour's directory into their hours (see `moves`).
 pub(super) const MOVE_BYTES: u64 = 8 << 20;
 /// Inputs are divided evenly among the fewest jobs that keep each job below about this size.
 pub(super) const JOB_BYTES: u64 = 2 * COPY_BYTES_MAX;
@@ -154,7 +155,8 @@ fn divide(hour: &Situation, copies: &[usize], mut originals: Vec<usize>) -> Vec<
     let job = |ends: &[usize]| {
         let [first, end] = [ends[0], ends[1]].map(|at| at.min(copies.len()));
         let mut originals = originals[ends[0] - first..ends[1] - end].to_vec();
-        // Rows with the same time keep the order of their segments.
+        // Within a job, go back to the order of the listing, so that rows with the same time keep the order in which
+        // their listener stored them.
         originals.sort_unstable();
         Work::Merge { copies: copies[first..end].to_vec(), originals }
     };

@@ -1,5 +1,5 @@
-//! Tracks the objects that the store refuses to deliver, such as objects in an archive tier. A refused object is
-//! skipped and named in the status, but does not count as lost.
+//! Tracks the objects that the store refuses to deliver, such as objects that were moved to an archive storage class. A
+//! refused object is skipped and named in the warehouse's status, but does not count as lost.
 //!
 //! A compactor that runs in the background remembers refusals from one *pass* over the warehouse to the next. Otherwise
 //! a year of archived hours would cost every pass one request for each object.
@@ -15,7 +15,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-/// A background pass stops retrying refused objects once the store has refused this many again.
+/// Each background pass retries the refused objects, but stops once this many of its retries have been refused too.
 const REPEATS_MAX: usize = 2;
 /// The status names at most this many objects.
 const NAMES_MAX: usize = 5;
@@ -77,8 +77,8 @@ impl Refusals {
         self.reasons.take().into_keys().collect()
     }
 
-    /// Retries the refused objects in turn, and returns the keys of the objects that have been restored or deleted
-    /// since.
+    /// Retries the refused objects in turn, and returns the keys of the objects that the store no longer refuses,
+    /// because they have left the archive or were deleted.
     pub(super) async fn ask_again(&mut self, storage: &Storage) -> Result<Vec<String>> {
         let mut keys: Vec<String> = self.reasons.get_mut().keys().cloned().collect();
         let asked = keys.partition_point(|key| *key <= self.cursor);

@@ -16,13 +16,13 @@ pub(super) const STATUS_KEY: &str = "catalog/status.json";
 /// What a pass did, or what a dry run would do.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// The number of *originals*, the objects stored by listeners, that were merged.
+    /// The number of originals that were merged. An *original* is an object as the receiving process has stored it.
     pub merged: u64,
     /// The number of merged objects that were written.
     pub written: u64,
     /// The number of originals that were deleted in favour of merged objects.
     pub replaced: u64,
-    /// The number of objects that retention or the size cap deleted.
+    /// The number of objects that were deleted by retention, or to stay below `max_bytes`.
     pub expired: u64,
     /// The number of rows that an erasure or retention removed from objects.
     pub erased_rows: u64,
@@ -30,7 +30,7 @@ pub struct Report {
     pub unreadable: BTreeSet<String>,
     /// True if objects were left unmerged because the disk is nearly full.
     pub is_low_on_disk: bool,
-    /// True if an original was too large to copy within the memory budget, or work was skipped after repeated crashes.
+    /// True if an original was too large to merge within the memory budget, or work was skipped after repeated crashes.
     pub is_low_on_memory: bool,
     /// The days that could not be finished, each with its error.
     pub errors: Vec<(Table, Day, Error)>,

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A compactor's configuration. With the default settings, a compactor adds merged objects, and deletes none of the
-/// *originals*, the objects that listeners have stored.
+/// *originals*, the objects that the receiving processes have stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Settings {
     /// The compression level of the objects that the compactor writes, as in the Parquet sink's configuration.
@@ -133,9 +133,11 @@ impl Cutoffs {
         self.all().all(|cutoff| layout::end(hour) <= cutoff)
     }
 
-    /// Returns a checksum of the set of retention rules (the default, and one for each logger or service) whose cutoff
-    /// an hour has passed, or `None` if there is no such rule. The manifest keeps the checksum, so that an hour is read
-    /// again only when the set changes.
+    /// Returns a checksum that identifies the retention rules under which an hour has expired, or `None` if there are
+    /// none.
+    ///
+    /// The rules are the default, and one for each entry in `owners`. The manifest keeps the checksum once the hour has
+    /// been searched for expired rows, so that the hour is read again only when these rules change.
     pub(super) fn rules(&self, hour: Hour) -> Option<u32> {
         let due: Vec<bool> = self.all().map(|cutoff| layout::end(hour) <= cutoff).collect();
         due.contains(&true).then(|| crc32c::crc32c(format!("{:?}{due:?}", self.owners.keys()).as_bytes()))

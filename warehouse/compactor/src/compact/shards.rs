@@ -1,10 +1,12 @@
-//! Merges the listeners' objects of the *trace index*, which tells where each trace's spans are stored, into *shards*
-//! (see `catalog::Shard`). A lookup then reads few objects.
+//! Merges the *trace index*, which tells where each trace's spans are stored.
+//!
+//! Each *listener*, a process that receives spans, writes its own index objects. This module merges them into *shards*
+//! (see `catalog::Shard`), so that looking up a trace reads few objects.
 //!
 //! A hash of the trace ID decides which shards can have the entries of a trace. The shards form a tree in which each
-//! shard but the leaves has four children. A merge reads either some listeners' objects, which count as part of the
-//! root, or four objects of one shard. A large result is divided among the shard's children, so memory does not grow
-//! with the index:
+//! shard but the leaves has four children. The listeners' objects count as part of the root. A merge reads either some
+//! of these objects, or four objects of one shard. A large result is divided among the shard's children, so memory does
+//! not grow with the index:
 //!
 //! ```text
 //! 4 objects of shard2 with few entries     become 1 object of shard2
@@ -14,7 +16,7 @@
 //! # Invariants
 //!
 //! - An entry may be in any number of objects, so a merge that is killed, or runs twice, does no harm.
-//! - An input is deleted only after its entries have been stored and read back, and the catalog expects the new
+//! - An input is deleted only after its entries have been stored and read back, and the catalog has recorded the new
 //!   objects.
 use super::context::{Context, download};
 use super::integrity::indexed::IndexKeeper;
@@ -35,8 +37,8 @@ use metlog_model::trace_index::{FOLDER, IndexPath};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// A shard that is not a leaf is merged once it has this many objects. Such a shard also has four children, so dividing
-/// the entries gives the children objects as large as the inputs.
+/// A shard that is not a leaf is merged once it has this many objects. The number equals the number of children, so if
+/// the entries are divided, each child gets an object about as large as one input.
 const SHARD_OBJECTS_DUE: usize = 4;
 /// A merge takes no further object of a listener once its inputs have this many bytes.
 const INPUT_BYTES: u64 = 16 << 20;
@@ -49,8 +51,8 @@ const BACKGROUND_MICROS: i64 = 60 * SECOND;
 /// The objects that this *pass*, or run of the compactor, may still merge.
 #[derive(Default)]
 struct Candidates {
-    /// The listeners' objects, largest first. Merges take the small objects from the end first, since a small object
-    /// costs a lookup about as much as a large one.
+    /// The listeners' objects, largest first. Merges take the small objects from the end first, since a lookup spends
+    /// about as long on a small object as on a large one.
     of_listeners: Vec<IndexObject>,
     of_shards: BTreeMap<Shard, Vec<IndexObject>>,
 }
@@ -160,8 +162,9 @@ impl ShardMerger<'_> {
     async fn merge(&mut self, shard: Shard, inputs: Vec<IndexObject>, report: &mut Report) -> Result<Vec<IndexObject>> {
         let context = self.index.context;
         let indexed = load_unpartitioned(&context.storage, Table::Spans).await?.indexed;
-        // A new record expects only the segments that the index had when the record was made. Until the record has been
-        // compared with the stored spans, the index may lack other segments, and retiring these would hide the loss.
+        // The catalog's record of the index (see `prepare`) at first expects only the segments that the index had then.
+        // Until the record has been compared with the stored spans, the index may lack other segments, and retiring
+        // these would hide the loss.
         if !indexed.is_compared {
             return Err(Error::Conflict);
         }

@@ -26,8 +26,9 @@ pub(super) struct CopyChecker<'a> {
 impl CopyChecker<'_> {
     /// Reads a merged object back, and returns true if the object is *sound*: fit to replace its inputs.
     ///
-    /// An earlier release wrote objects without checksums, and decoding does not reveal all damage. So an object
-    /// without checksums is accepted only if it decodes and cannot be merged again from its inputs.
+    /// An earlier release wrote objects without checksums, and decoding does not reveal all damage. So such an object
+    /// is rejected if it can be merged again from its inputs, which adds checksums. Otherwise it is accepted if it
+    /// decodes.
     pub(super) async fn is_sound(&self, meta: ObjectMeta, merged: &Merged, listing: &[Listed]) -> Result<bool> {
         let storage = &self.context.storage;
         let key = storage.key(&meta.location);
@@ -59,8 +60,11 @@ impl CopyChecker<'_> {
         Ok(self.context.unreadable_input(self.table, merged.inputs_in(listing)).await?.is_none())
     }
 
-    /// Removes a waiting copy from `state` if the copy is unsound or the store refuses to deliver it, and its inputs
-    /// are the better source. Returns true if the copy was removed.
+    /// Removes a waiting copy from `state` if its inputs are the better source of the rows. Returns true if the copy
+    /// was removed.
+    ///
+    /// The inputs must be unchanged. The copy is then removed if it is unsound, or if the store refuses to deliver the
+    /// copy while the inputs can be read.
     ///
     /// A copy that matches its checksums stays, even if this release cannot decode it.
     pub(super) async fn drop_if_unsound(

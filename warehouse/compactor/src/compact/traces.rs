@@ -1,5 +1,6 @@
-//! Maintains the *trace index*, whose entries tell in which hours each trace has spans. This module lists the index,
-//! removes erased traces, and adds traces that no listener has indexed.
+//! Maintains the *trace index*, whose entries tell in which hours each trace has spans. The index is normally written
+//! by *listeners*, the processes that receive spans. This module lists the index, removes erased traces, and adds
+//! traces that no listener has indexed.
 //!
 //! An erasure removes traces in three steps, so that a later erasure can finish the work after an interruption:
 //!
@@ -32,11 +33,12 @@ const NOTES: &str = "catalog/erased-traces";
 const PRUNING_KEY: &str = "catalog/pruned-traces.json";
 /// An erasure whose newest note is older than this many µs is taken to have been interrupted.
 const ERASURE_MICROS: i64 = HOUR;
-/// The number of random bits in the name of an index object that the compactor adds. In place of a segment number, the
-/// name has the time in seconds, followed by these bits.
+/// The number of random bits in the name of an index object that the compactor adds. A listener names its objects after
+/// the numbers of its *segments*, or batches of rows. The compactor uses the time in seconds instead, followed by these
+/// bits.
 const RANDOM_BITS: u32 = 24;
-/// The listener name under which the compactor adds entries. No object with spans has this name, so a lookup reads all
-/// objects of the entry's hour.
+/// The listener name under which the compactor adds entries. An entry normally leads to one object of spans by the
+/// listener's name and the segment. No such object has this name, so a lookup reads all objects of the entry's hour.
 pub(super) const REBUILT: &str = "metlog.rebuilt";
 /// Added entries are stored in a new object once this many have gathered.
 pub(super) const ADDED_ENTRIES_MAX: usize = 1 << 20;
@@ -189,7 +191,8 @@ pub(super) async fn forget_traces(context: &Context, report: &mut Report) -> Res
     }
 }
 
-/// Prunes the index for some notes. Returns false if entries may be left because the store refuses an object.
+/// Drops the index entries of the traces in `notes` that have no spans left. Returns false if entries may be left
+/// because the store refuses an object.
 async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Report) -> Result<bool> {
     // List the index before scanning the spans. An entry is written after its spans, so the scan finds the spans of
     // every listed entry that is still needed.
@@ -212,8 +215,8 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
     let all: BTreeSet<String> = gone.values().flatten().cloned().collect();
     gone.insert(UNKNOWN_HOUR, all);
     let view = context.verified_view(Table::Spans).await?;
-    // During a move, the index may already have entries for spans that this view does not show yet. These entries would
-    // be dropped wrongly, so start again.
+    // While spans are being moved to their hours, the index may already have entries for spans that this view does not
+    // show yet. These entries would be dropped wrongly, so start again.
     if view.is_moving() {
         return Err(Error::Moved(Table::Spans));
     }

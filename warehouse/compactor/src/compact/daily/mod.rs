@@ -78,8 +78,9 @@ impl DailyBuilder<'_> {
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
         let total = total.saturating_sub(self.outlines.released_bytes());
         let others = total.saturating_sub(days.iter().map(|key| self.stored_bytes(*key)).sum());
-        // Daily objects get only the room that the rows leave under the size cap, so no history is ever deleted to fit
-        // a daily object.
+        // `others` is the size of everything but the daily objects, without the hours that are about to be deleted.
+        // Daily objects get only the room that is then left under the size cap, so no history is ever deleted to fit a
+        // daily object.
         let mut room = self.context.settings.max_bytes.map_or(u64::MAX, |max_bytes| max_bytes.saturating_sub(others));
         let started = self.context.now();
         for key @ (table, day) in days {
@@ -103,8 +104,8 @@ impl DailyBuilder<'_> {
         }
     }
 
-    /// Returns the size of a day's daily objects. The message counts that `tallies` stores are excluded, because the
-    /// size cap counts these files together with the rows.
+    /// Returns the size of a day's daily objects. The files of message counts that `tallies` stores are excluded. The
+    /// size cap treats these files like the rows, so they are never dropped to make room here.
     fn stored_bytes(&self, key: (Table, Day)) -> u64 {
         self.outlines.days[&key].head.daily.values().map(StoredDaily::bytes).sum()
     }
@@ -156,8 +157,8 @@ impl DailyBuilder<'_> {
                 && parts >= self.parts_min.max(stored.map_or(0, |daily| daily.parts))
                 && new >= if is_over { 1 } else { self.parts_min }
                 && !self.skipped.contains(&attempt(key, kind, manifest));
-            // Assume twice the size of the parts. With too low an estimate, one pass would build the object, the next
-            // would drop it for exceeding `room`, and so on for ever.
+            // Assume that the daily object will be twice as large as its parts together. With too low an estimate, one
+            // pass would build the object, the next would drop it for exceeding `room`, and so on for ever.
             let estimate = 2 * shares.iter().map(|share| share.bytes).sum::<u64>();
             let bytes = stored.map_or(0, StoredDaily::bytes);
             if is_due && estimate <= room && !self.context.is_low_on_disk() {
@@ -172,6 +173,7 @@ impl DailyBuilder<'_> {
         changes
     }
 
+    /// Reads a day's newest manifest, builds or drops the day's daily objects, and commits the result.
     async fn change_daily(&mut self, table: Table, day: Day, mode: Mode, room: u64) -> Result<()> {
         let versions = Versions::list(&self.context.storage, table).await?;
         let mut manifest = catalog::load(&self.context.storage, versions.newest(day)).await?;
@@ -218,6 +220,8 @@ impl DailyBuilder<'_> {
         let metas = found.iter().map(|object| object.part(kind).cloned().ok_or(Error::Conflict));
         let downloads = download(&self.context.storage, metas.collect::<Result<_>>()?).map_ok(|(_, bytes)| bytes);
         let contents: Vec<Bytes> = downloads.try_collect().await?;
+        // A daily object combines either the merged objects themselves, or one kind of their *side objects*, such as
+        // summaries or rollups.
         let object = match kind.0 {
             Some(side) => combine_sides(table, side, contents, self.context.settings.compression_level)?,
             None => {

@@ -1,5 +1,5 @@
-//! Builds the [tallies](metlog_catalog::tally) of busy hours of messages, and combines the hourly tallies of a day that
-//! is over.
+//! Builds the [tallies](metlog_catalog::tally) of busy hours of messages. Once a day is over, also combines its hourly
+//! tallies into one.
 //!
 //! A tally holds precomputed message counts, and an hour is *busy* if a query would read many objects for it. A tally
 //! only repeats what the messages say, so it is never urgent. Tallies are built at the end of a *pass*, one run of the
@@ -50,7 +50,7 @@ pub(in crate::compact) struct UnfinishedTally {
     counter: Box<dyn Counter>,
 }
 
-/// Builds the tallies that are due, within a time limit and the room that the size cap leaves.
+/// Builds the tallies that are due, within a time limit and the room that is left under `warehouse.max_bytes`.
 pub(in crate::compact) struct TallyBuilder<'a> {
     pub(in crate::compact) context: &'a Context,
     pub(in crate::compact) crashes: &'a Crashes,
@@ -105,14 +105,14 @@ impl TallyBuilder<'_> {
         &self.outlines.days[&(TABLE, day)].head
     }
 
-    /// True once an hour's objects are unlikely to change again. Late rows and replacements come soon after the end of
-    /// the hour.
+    /// True once an hour's objects are unlikely to change again. Most changes come soon after the end of the hour, when
+    /// late rows arrive and merged objects replace their inputs.
     fn is_settled(&self, hour: Hour, mode: Mode) -> bool {
         mode != Mode::Background || self.context.now() >= layout::end(hour) + 2 * GRACE_MICROS
     }
 
-    /// Returns the busy hours of a day that need a tally. An hour whose count is unfinished comes last, and so is
-    /// counted first.
+    /// Returns the busy hours of a day that need a tally. An hour whose count is unfinished is put last, because
+    /// `count_hours` begins at the end of the list.
     fn due_hours(&self, day: Day, mode: Mode) -> Vec<TalliedHour> {
         let outline = &self.outlines.days[&(TABLE, day)];
         let objects_min = self.context.limits.tallied_objects_min;
@@ -313,7 +313,8 @@ async fn count_objects(storage: &Storage, objects: Vec<ObjectMeta>, counter: &mu
 /// Reads the tallies of an object's row groups from its search index.
 ///
 /// Returns `None` if the object must be downloaded instead: because it is small, a row group has no tally, or a message
-/// has values in the column `tokens`, which the tallies of row groups do not count.
+/// has values in the column `tokens`. An hour's tally counts the messages for each token, but a row group's tally does
+/// not.
 async fn tallies_of_row_groups(storage: &Storage, meta: &ObjectMeta) -> Result<Option<Vec<Tally>>> {
     if meta.size <= SMALL_BYTES_MAX {
         return Ok(None);

@@ -1,10 +1,10 @@
 //! *Describes* busy hours: records the row count and time range of each object in the manifest, so that queries can
 //! skip or count an object without opening it. An hour is *busy* if a query would read many objects for it.
 //!
-//! The counts and times come from the objects' footers. When `integrity::losses` checks an hour for damage, it already
-//! reads the footers of the table's new merged objects and large unmerged objects. This module reads the remaining
-//! footers: of merged objects that are not in the table yet, and of objects that an earlier release has checked without
-//! recording their times.
+//! The counts and times come from the objects' Parquet footers. Many footers have been read already, when
+//! `integrity::losses` checked the new objects in the hour's directory for damage. This module reads the footers that
+//! are left, in two cases. A merged object may still lie outside the table, in `merged/`. Or an earlier release of
+//! metlog may have checked an object without recording its times.
 use super::DayJob;
 use crate::catalog::{Checked, HourState, Outline, State};
 use crate::error::Result;
@@ -28,8 +28,7 @@ impl DayJob<'_> {
         self.may_describe && is_busy && !outline.head.hour(hour).is_described
     }
 
-    /// Describes an hour's merged objects, and the `staying` objects, which listeners have stored and which are large
-    /// enough to stay unmerged.
+    /// Describes an hour's merged objects, and the `staying` objects, which are large enough to stay unmerged.
     pub(super) async fn describe(
         &mut self,
         state: &mut HourState,

@@ -5,8 +5,8 @@
 //! 1. Compare the listing with the manifest, and heal damaged objects where possible.
 //! 2. Finish replacing the inputs of merged objects, delete objects that no reader uses, or remove rows that have
 //!    expired or are being erased.
-//! 3. Merge *originals*, the listeners' objects, into *copies* outside the table. Then build any missing summaries and
-//!    rollups.
+//! 3. Merge *originals*, the objects that listeners (the receiving processes) have stored, into *copies* outside the
+//!    table. Then build any missing summaries and rollups.
 //! 4. Let the copies that are due start to replace their inputs, or merge the table's small merged objects again.
 //! 5. Write the list of the hour's objects to `history/`, and record row counts (see `describe`). Then *seal* the hour:
 //!    record that the manifest names all its objects, so that readers need no listing.
@@ -38,8 +38,8 @@ impl DayJob<'_> {
             return Ok(listing);
         }
         listing.modified_at = self.compactor.context.storage.modified_at(self.table, hour);
-        // List the trace summaries first. A listener writes a summary after the object that it summarises. So if the
-        // later listing lacks that object, the object has been deleted, and the summary can go too.
+        // List the trace summaries before the objects. A listener writes an object first, and its summary afterwards.
+        // So if a summary is listed but its object is not, the object has been deleted, and the summary can go too.
         if layout::has_traces(self.table) {
             listing.summaries =
                 self.compactor.context.storage.list(&layout::directory(trace_summary::NAME, hour)).await?;
@@ -70,7 +70,8 @@ impl DayJob<'_> {
             // Rows are being moved to this hour from the directory for rows without an hour (see `moves`). Readers
             // ignore the new object, a *piece*, until the move is finished, so leave the hour alone. The move also
             // writes a *marker*, an empty object that makes readers list the hour. The markers of a finished hour are
-            // normally deleted, but this one is still needed, so forget the hour's markers.
+            // normally deleted, but this one is still needed. So take the hour out of `self.markers`, the markers to
+            // delete.
             self.markers.remove(&hour);
             return Ok(HourOutcome::Finished);
         }
@@ -84,8 +85,8 @@ impl DayJob<'_> {
         }
         state.is_expired |= self.task.cutoffs.expires_all(hour);
         // An hour that was never listed may still have copies, if the catalog has been lost. Enter these copies in the
-        // manifest, so that they are kept if their originals are lost too. An erasure does not enter them: such copies
-        // may hold rows to erase, and must be deleted.
+        // manifest, so that they are kept if their originals are lost too. That is skipped while rows are being erased,
+        // because such copies may hold rows to erase, and must be deleted.
         if state.listed_at == 0 && self.task.erase.is_none() {
             self.compactor.surveyor().add_unknown_copies((self.table, hour), state, copies, &listing.objects).await?;
         }
@@ -175,9 +176,11 @@ impl DayJob<'_> {
         Ok(())
     }
 
-    /// Fails if the hour has a *guard*, a file that marks an unfinished replacement, whose name refers to a later
-    /// manifest than `version`. Either another compactor has committed since, or the catalog was lost during a
-    /// replacement.
+    /// Fails if the hour has a guard that stems from a later manifest than `version`.
+    ///
+    /// A *guard* is a file that lies in the hour's directory while a merged object is replacing its inputs. The guard's
+    /// name has a version of the manifest. If that version is later, either another compactor has committed since, or
+    /// the catalog was lost during a replacement.
     async fn check_guards(&self, version: u64, state: &HourState, objects: &[Listed]) -> Result<()> {
         let is_unknown = |object: &&Listed| match Kind::from(&object.path) {
             Kind::Guard(id) => id.version() > version && !state.replacements().any(|merged| merged.holds(id)),
@@ -191,7 +194,7 @@ impl DayJob<'_> {
 
     /// True if the disk is nearly full, and this table already holds some rows twice: in a copy, and in inputs that are
     /// kept only for running queries. No further rows are removed until these inputs are gone, because each removal
-    /// writes another copy, which would take the room that the listener's journal needs.
+    /// writes another copy, which would take the room in which a listener buffers received data.
     fn lacks_room_for_waiting_copy(&self) -> bool {
         self.compactor.context.is_low_on_disk()
             && self.planner().wait() > 0

@@ -3,7 +3,7 @@
 //! 1. Read the day's newest manifest.
 //! 2. List and plan the hours, and run their merge jobs.
 //! 3. Commit the next version of the manifest.
-//! 4. Take the objects that are about to be deleted out of the Iceberg export.
+//! 4. Take the objects that step 5 deletes out of the *export*, the Iceberg metadata that other engines read.
 //! 5. Act: replace or delete objects in the table.
 //!
 //! A round's decisions rest on listings made after step 1, and the commit fails if another compactor has committed
@@ -19,9 +19,9 @@
 //! opposed to one that a command such as `metlog compact` runs. An *erasure* is a pass that removes the rows that match
 //! a condition.
 //!
-//! An *original* is an object that a listener has stored, and a *copy* is a merged object outside the table. An
-//! original that appears after an hour's first listing is left to the next pass. Listeners that store late rows would
-//! otherwise keep the hour from ever being finished.
+//! An *original* is an object that a listener, a receiving process, has stored, and a *copy* is a merged object outside
+//! the table. An original that appears after an hour's first listing is left to the next pass. Listeners that store
+//! late rows would otherwise keep the hour from ever being finished.
 //!
 //! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `parts` constructs
 //! the helpers that carry out the steps, each with the state that it needs.
@@ -69,9 +69,9 @@ pub(super) struct DayJob<'j> {
     table: Table,
     day: Day,
     report: &'j mut Report,
-    /// The *markers*: empty objects with which writers announce that an old hour has a new object. The markers were
-    /// listed before any hour was, and are deleted once their hour is finished. An hour with an entry here is planned
-    /// even if the entry is empty.
+    /// The *markers*: empty objects with which writers tell readers and compactors that an old hour has a new object.
+    /// The markers were listed before any hour was, and are deleted once their hour is finished. An hour with an entry
+    /// here is planned even if the entry is empty.
     markers: BTreeMap<Hour, Vec<Path>>,
     /// The originals in this job's first listing of each hour. Originals that appear later are left to the next pass.
     first_listed: BTreeMap<Hour, Cover>,
@@ -131,9 +131,8 @@ impl<'j> DayJob<'j> {
             }
             other => other?,
         }
-        // An erasure fails if the day has a damaged object, or has lost an object whose rows were merged. Matching rows
-        // may survive in the damaged object, or in a merged object that is kept for a repair, and the erasure cannot
-        // rewrite either.
+        // An erasure fails if matching rows may survive in an object that it cannot rewrite. That is either a damaged
+        // object, or a copy that is kept only so that a lost object can be repaired from it.
         let outline = self.compactor.outlines.days.get(&(self.table, self.day)).filter(|_| self.task.erase.is_some());
         let mut losses = outline.into_iter().flat_map(|outline| {
             let unreachable = self.day.hours().map(|hour| (hour, &outline.head.hour(hour).losses));
@@ -185,8 +184,8 @@ impl<'j> DayJob<'j> {
             self.compactor.crashes.step(None);
             match (outcome, self.current_hour.take()) {
                 (Ok(acted), _) => {
-                    // `ACTIONS_MAX` stops an hour that makes no progress. So count this round's actions only if the
-                    // round has removed no rows.
+                    // `ACTIONS_MAX` is only meant to stop an hour that makes no progress. Removing rows is progress, so
+                    // count this round's actions only if the round has removed no rows.
                     let cost = usize::from(self.report.erased_rows == counts.2);
                     acted.into_iter().for_each(|hour| *actions.entry(hour).or_default() += cost);
                 }
@@ -233,14 +232,14 @@ impl<'j> DayJob<'j> {
         }
     }
 
-    /// Updates the Iceberg export so that it no longer names the `garbage`, or the objects that the `actions` will
-    /// delete. Then deletes the garbage, which consists of the files that no query needs any more.
+    /// Deletes the `garbage`, the files that no query needs any more. First updates the Iceberg export, so that it
+    /// names neither the garbage nor the objects that the `actions` will delete.
     ///
     /// In the `waiting` hours, the commit has just told readers to stop using some objects, which are deleted only
     /// after running queries have had time to finish. These hours are exported now as well. Otherwise other engines
     /// would go on starting queries on these objects until the whole table is exported, which may be a long time away.
     ///
-    /// Returns false if the export has failed, in which case nothing may be deleted. Merging goes on whether the export
+    /// Returns false if the export has failed, in which case nothing may be deleted. Merging goes on even if the export
     /// or the deletion fails.
     async fn release_and_collect(
         &mut self,
@@ -281,8 +280,9 @@ impl<'j> DayJob<'j> {
         Ok(())
     }
 
-    /// Counts in the report those of the `uncommitted` copies that `manifest` names, and forgets the rest. The outcome
-    /// of the commit is not used for that, because a commit can succeed although its retry reports a conflict.
+    /// Empties `uncommitted`, and adds to the report the copies that `manifest` names, since these have been committed.
+    /// The result of the commit request cannot tell that: if the request succeeds but its response is lost, the retry
+    /// reports a conflict.
     fn count_committed(&mut self, manifest: &Manifest) {
         let is_committed = |id| manifest.merged().any(|merged| merged.id == id);
         for copy in self.uncommitted.drain(..) {
@@ -339,8 +339,8 @@ impl<'j> DayJob<'j> {
         tidy(&storage, self.table, self.day, markers, self.report).await;
         let expiring = actions.iter().filter(|(_, action)| matches!(action, Action::Expire(_)));
         let expiring: Vec<Hour> = expiring.map(|(hour, _)| *hour).collect();
-        // Unused copies normally stay for a grace period, in case queries still read them. They go at once if they may
-        // hold removed rows and a command is running, or if the volume has run full.
+        // Unused copies normally stay for a grace period, in case queries still read them. They go at once if a command
+        // has removed rows that the copies may still hold, or if objects have been `freed` because the volume is full.
         let collect = match self.task.mode {
             _ if self.task.erase.is_some() || !self.compactor.freed.is_empty() => Collect::WithoutGrace,
             Mode::Complete if has_filtered || !expiring.is_empty() => Collect::WithoutGrace,

@@ -6,7 +6,7 @@
 //! 1. Remove the rows from the *unknown partition*, the directory for rows without an hour's directory, and then from
 //!    the hours.
 //! 2. Start again if another compactor has moved rows from the unknown partition to an hour in between.
-//! 3. Remove the erased traces from the trace index, and update the Iceberg export.
+//! 3. Remove the erased traces from the trace index, and update the *export*, the Iceberg metadata for other engines.
 use super::Compactor;
 use super::integrity::notes::read_notes;
 use super::integrity::unpartitioned::{commit_unpartitioned, load_unpartitioned};

@@ -117,8 +117,8 @@ pub(in crate::compact) struct CapPlanner<'a> {
 }
 
 impl CapPlanner<'_> {
-    /// Finds what must be deleted for `tables` to fit `max_bytes`. The [`Outlines`] must be up to date, as they are
-    /// once a pass has worked on all tables.
+    /// Finds what must be deleted for `tables` to fit `max_bytes`. The [`Outlines`], the summaries of the days'
+    /// manifests, must be up to date, as they are once a pass has worked on all tables.
     pub(in crate::compact) async fn plan(
         &self,
         tables: &[Table],
@@ -155,8 +155,8 @@ impl CapPlanner<'_> {
         let floor = floor_after(low);
 
         let future = Vec::from_iter(inventory.with_future_rows.iter().copied());
-        // Future rows and unreadable objects are reported as an obstacle only if the warehouse exceeds the cap with
-        // them.
+        // Future rows and unreadable objects were left out of the size so far. They are reported as an obstacle only if
+        // adding their size takes the warehouse above the cap.
         let mut obstacle = match inventory.unreadable.keys().next() {
             _ if !has_room => Some(CapObstacle::CurrentHour),
             _ if !future.is_empty() => Some(CapObstacle::FutureRows(future)),
@@ -166,7 +166,8 @@ impl CapPlanner<'_> {
             let left = self.size(&inventory, floor, Hour::of(TIMESTAMP_END), report).await?;
             obstacle = obstacle.filter(|_| left + inventory.unreadable.values().sum::<u64>() > max_bytes);
         }
-        // Find the objects outside the hours that refer to a deleted hour, and so must be rewritten.
+        // Find the objects of the unknown partitions and the trace index that refer to a deleted hour. These objects
+        // must be rewritten.
         let first = floor.unwrap_or(Hour(0));
         let is_due = |table: Table, hours: &BTreeSet<Hour>| {
             hours.first().is_some_and(|hour| self.context.cutoffs(table, first.start()).rules(*hour).is_some())
@@ -275,7 +276,8 @@ impl CapPlanner<'_> {
                 bytes += self.context.codec.empty(*table)?.len() as u64;
             }
         }
-        // Add what would be left of the unknown partitions.
+        // Add what would be left of the unknown partitions. The surviving rows of several objects are rewritten into
+        // one new object, a *piece*.
         let mut unpartitioned_spans = BTreeSet::new();
         for objects in inventory.unpartitioned.chunk_by(|(a, _), (b, _)| a.path.table == b.path.table) {
             let table = objects[0].0.path.table;

@@ -12,7 +12,8 @@
 //!
 //! `cap` decides which hours expire early for lack of room, and `sweep` expires the entries of the trace index.
 //!
-//! A *copy* is a merged object outside the table, and an *original* is an object that a listener has stored.
+//! A *copy* is a merged object outside the table, and an *original* is an object that a listener, a receiving process,
+//! has stored. An *erasure* removes the rows that match a user's condition.
 pub(super) mod cap;
 pub(super) mod remaining;
 pub(super) mod sweep;
@@ -80,9 +81,10 @@ impl Expirer<'_> {
 
     /// In an erasure, lets each held-back copy replace its inputs at once if the inputs have rows to erase.
     ///
-    /// A *held-back* copy was written to remove expired rows, and normally waits until no listener can store its inputs
-    /// again (see `replace::filter`). Meanwhile the expired rows are still in the inputs, but the search for rows to
-    /// erase reads only the copy. So without this step, an expired row that should be erased would survive.
+    /// A *held-back* copy was written to remove expired rows. It does not replace its inputs while a listener might
+    /// upload one of them a second time, as after a crash (see `replace::filter`). Meanwhile the expired rows are still
+    /// in the inputs, but the search for rows to erase reads only the copy. So without this step, an expired row that
+    /// should be erased would survive.
     async fn end_holds_for_erasure(&mut self, state: &mut HourState, objects: &[Listed]) -> Result<()> {
         let Some(filter) = self.task.erase else { return Ok(()) };
         for merged in state.merged.iter_mut().filter(|merged| merged.is_held_back()) {

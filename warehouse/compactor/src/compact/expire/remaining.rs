@@ -1,5 +1,6 @@
-//! Computes in memory what would be left of objects after an erasure or retention. From the sizes, `cap` predicts
-//! whether the warehouse will fit `max_bytes`, and `room` predicts how much free disk space a rewrite needs.
+//! Computes in memory what would be left of objects without their expired or erased rows. From the sizes, the module
+//! `cap` predicts whether the warehouse will fit `max_bytes`, and the module `room` predicts how much free disk space a
+//! rewrite needs.
 use crate::codec::{Rewritten, RowFilter};
 use crate::compact::context::Context;
 use crate::compact::policy::MOVE_BYTES;
@@ -35,8 +36,8 @@ pub(in crate::compact) fn remaining_rows(
 /// been removed there.
 ///
 /// Rows are removed by *moves* (see `moves`). A move takes several objects, its *sources*, and puts the rows that stay
-/// in the unknown partition into one new object, a *piece*. The piece is smaller than the sources would be if each were
-/// rewritten alone.
+/// in the unknown partition into one new object, a *piece*. One piece is smaller than the same rows in separate
+/// objects, so the prediction must combine the sources as a move would.
 pub(super) struct PieceSizes<'a> {
     context: &'a Context,
     table: Table,

@@ -58,8 +58,10 @@ impl Sweeper<'_> {
         }
         let unknown = context.list_unpartitioned(Table::Spans).await?;
         let segments: BTreeSet<_> = unknown.iter().map(|it| (it.path.listener.as_str(), it.path.segment)).collect();
-        // An entry for spans without an hour's directory is kept while its segment still has an object among such
-        // spans. An entry that the compactor has added (`REBUILT`) names no segment, so any such object keeps it.
+        // An entry with `UNKNOWN_HOUR` refers to spans in the *unknown partition*, the directory for rows without an
+        // hour's directory. The entry names the spans' object by its writer (`listener`) and number (`segment`), and is
+        // kept while that object exists. An entry that the compactor has added (`REBUILT`) names no object, so it is
+        // kept until the partition is empty.
         let pruned = prune_index(&path, bytes, |entry| match entry.hour {
             UNKNOWN_HOUR if entry.listener == REBUILT => !unknown.is_empty(),
             UNKNOWN_HOUR => segments.contains(&(entry.listener, entry.segment)),

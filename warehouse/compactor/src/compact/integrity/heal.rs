@@ -60,14 +60,14 @@ pub(in crate::compact) async fn heal_object(context: &Context, path: &ObjectPath
 /// Heals the objects that a manifest marks as damaged.
 pub(in crate::compact) struct Healer<'a> {
     pub(in crate::compact) context: &'a Context,
-    /// The keys and versions of damaged objects that could not be healed.
+    /// The keys and versions of damaged objects that could not be healed. A *version* is a checksum of size and ETag.
     pub(in crate::compact) incurable: &'a mut BTreeSet<(String, u32)>,
     pub(in crate::compact) skipped: &'a mut SkippedObjects,
 }
 
 impl Healer<'_> {
-    /// Tries to heal each object that `losses` marks as damaged, and returns the keys of the healed objects. Background
-    /// passes try each version of an object only once in the life of the process.
+    /// Tries to heal each object that `losses` marks as damaged, and returns the keys of the healed objects. The
+    /// compactor's periodic runs try each version of an object only once in the life of the process.
     pub(in crate::compact) async fn heal_all(
         &mut self,
         losses: &Losses,

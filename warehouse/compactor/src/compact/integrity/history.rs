@@ -1,4 +1,5 @@
-//! The records in `history/`, which survive the loss of the catalog. Each partition has two kinds:
+//! The records in `history/`, which survive the loss of the *catalog*: the manifests that say which objects each table
+//! has. Each partition of a table has two kinds of record:
 //!
 //! | record | content | purpose |
 //! |---|---|---|
@@ -28,7 +29,8 @@ const INVENTORY: &str = "objects.json";
 /// and checksum of the object's content.
 const ERASED: &str = "erased-";
 /// A placeholder in [`HourState::inventory`], which normally has the checksum of the stored inventory. The placeholder
-/// says that an inventory exists, but matches no content, so the inventory is later rewritten or deleted.
+/// says that an inventory exists. It is unlikely to equal a real checksum, so the inventory is later rewritten or
+/// deleted.
 const UNKNOWN_CHECKSUM: u32 = 0;
 
 pub(in crate::compact) fn directory(table: Table, partition: impl Into<Partition>) -> String {
@@ -132,8 +134,8 @@ pub(in crate::compact) struct DayHistory<'a> {
 }
 
 impl DayHistory<'_> {
-    /// Loads the inventory of each hour that `manifest` has never listed, so that the hour expects these objects. Also
-    /// records which inventories are gone, so that they are written again.
+    /// Loads the inventory of each hour of which `manifest` records no listing, and enters the inventory's objects as
+    /// the ones that the hour should have. Also records which inventories are gone, so that they are written again.
     pub(in crate::compact) async fn recall_inventories(&self, manifest: &mut Manifest) -> Result<()> {
         let storage = &self.context.storage;
         let stored = storage.list(&self.day.directory(&layout::history(self.table))).await?;
@@ -167,7 +169,7 @@ impl DayHistory<'_> {
             }
             return Ok(());
         }
-        // The first inventory waits while the hour may still get objects, because it would soon be outdated.
+        // While the hour may still get objects, do not write its first inventory, which would soon be outdated.
         let is_closed = state.listed_at >= layout::end(hour) + CLOSED_AFTER_MICROS;
         let is_changing = !is_closed && state.replacements().next().is_none() && self.mode == Mode::Background;
         if is_changing && state.inventory.is_none() {

@@ -1,9 +1,9 @@
 //! Notices when objects of the *trace index* are missing. The index tells which objects have the spans of a trace.
 //!
-//! A listener stores its rows in numbered batches, the *segments* of its journal. Each object of the index is named
-//! after the segments whose spans it indexes. This module keeps a *record* in the catalog (`catalog::IndexedSegments`)
-//! of the segments that the index is *expected* to have. A segment is *retired* from the record before its index object
-//! is deleted on purpose. A *survey* compares the record with a listing of the index.
+//! A *listener*, a process that receives spans, stores them in numbered batches, its *segments*. Each object of the
+//! index is named after the segments whose spans it indexes. This module keeps a *record* in the catalog
+//! (`catalog::IndexedSegments`) of the segments that the index is *expected* to have. A segment is *retired* from the
+//! record before its index object is deleted on purpose. A *survey* compares the record with a listing of the index.
 //!
 //! For example, the catalog expects the segments 1 to 9 of the listener `web`, but the names of the index's objects
 //! cover only 1 to 6. The segments 7 to 9 are then a *gap*, and lookups search all spans until a repair has indexed the
@@ -35,8 +35,8 @@ pub(in crate::compact) const OWN_PREFIX: &str = "metlog.";
 /// to be indexed again after the loss of the catalog.
 const HISTORY_KEY: &str = "history/trace_index.json";
 
-/// Returns the segments that may have spans in a partition. The empty object that gives a new warehouse its columns is
-/// excluded, because the index has no object for that segment.
+/// Returns the segments that may have spans in a partition. Objects without rows are left out. For example, a new
+/// warehouse has an empty object, from which other engines read the columns, and the index has nothing for it.
 fn segments_of(state: &HourState) -> Cover {
     state.covered().union(&state.unmerged).without(&state.rowless())
 }
@@ -114,7 +114,8 @@ impl IndexKeeper<'_> {
     }
 
     /// Reads the backup of the record from `history/`. Returns `None` if the index has no shards, and so needs no
-    /// backup, or if the backup expects a segment that is not among the `seen` ones in the listed index.
+    /// backup, or if the backup expects a segment that the listed index lacks. `seen` has the segments of the listed
+    /// index.
     async fn read_history(&self, seen: &Cover) -> Result<Option<IndexedSegments>> {
         if seen.listeners().all(|(name, _)| Shard::from_name(name).is_none()) {
             return Ok(None);
@@ -138,8 +139,9 @@ impl IndexKeeper<'_> {
         }
         let mut indexed = load_unpartitioned(&self.context.storage, Table::Spans).await?.indexed;
         indexed.expect(noted);
-        // A gap may be false. The listing is older than the record, and may also have missed an object while a listener
-        // was merging its own index objects. So list the index again.
+        // A gap may be false. The listing was made before the record was read, so it may lack a new object that the
+        // record expects. It may also have missed an object while a listener was merging its own index objects. So list
+        // the index again.
         if !indexed.gaps(&seen).is_empty() {
             seen = seen.union(&self.list_indexed_segments().await?);
         }

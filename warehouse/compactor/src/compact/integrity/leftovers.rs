@@ -1,8 +1,9 @@
-//! Rescues rows from *leftovers*: objects that lie beside a replacement (a merged object in the table), under the name
-//! of one of its inputs.
+//! Rescues rows from leftovers. A *replacement* is a merged object that has taken the place of its inputs in the table,
+//! and a *leftover* is an object that is still, or again, stored under the name of one of these inputs.
 //!
-//! A leftover usually repeats rows that the replacement has, and is simply deleted. But the name proves nothing,
-//! because a listener whose disk was restored can store other rows under the same name. So the rows are compared first.
+//! A leftover usually repeats rows that the replacement has, and is simply deleted. But the name proves nothing. A
+//! *listener*, the process that stores received rows, numbers its objects. If its disk is restored from a backup, it
+//! uses the same numbers again, for other rows. So the rows are compared first.
 //!
 //! For example, a replacement has the row `a` from `web-8`, and `web-8` returns with the rows `a` and `x`. The row `x`
 //! is stored as `metlog.kept_<checksum>-8`, and only then is `web-8` deleted.
@@ -100,9 +101,9 @@ impl RowRescuer<'_> {
             rows => self.context.skip_unreadable(&holder, rows, self.report)?.ok_or(Error::Conflict)?,
         };
         let mut rows = with_erased(&self.context.storage, rows, self.table, hour).await?;
-        // Rescue nothing if retention or an erasure has removed rows from the merged object, and the listed inputs are
-        // the very ones that were merged. Any rows that only the inputs have were then removed on purpose, even if
-        // `history/` has no record of that.
+        // Rescue nothing if two things hold: retention or an erasure has removed rows from the merged object, and the
+        // listed inputs are the very ones that were merged. Any rows that only the inputs have were then removed on
+        // purpose, even if `history/` has no record of that.
         if (merged.is_filtered || holder.size != merged.size) && merged.is_intact(listing) {
             return Ok(());
         }

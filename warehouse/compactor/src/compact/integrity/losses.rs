@@ -3,9 +3,9 @@
 //! A *survey* compares a listing with what the manifest expects. Readers make the same comparison, through
 //! `catalog::survey`. The compactor also reads the footers of some objects, to find the objects that are cut short.
 //!
-//! An *original* is an object that a listener has stored. A merged object is a *copy* while it lies outside the table,
-//! and a *replacement* once it is in the table. The object's *cover* is the set of its inputs. For an hour in which the
-//! manifest expects three originals:
+//! An *original* is an object that a listener, a receiving process, has stored. A merged object is a *copy* while it
+//! lies outside the table, and a *replacement* once it is in the table. A merged object's *cover* is the set of its
+//! inputs. For an hour in which the manifest expects three originals:
 //!
 //! ```text
 //! web-7    listed, with a valid footer    whole
@@ -31,8 +31,8 @@ use parquet::basic::ConvertedType;
 use parquet::file::metadata::ParquetMetaData;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An hour with up to this many originals may stay unmerged. No merge would notice damage in these originals, so their
-/// footers are checked.
+/// If an hour has at most this many unmerged originals, their footers are checked. Damage is normally noticed by the
+/// merge that reads an original, but so few originals may never be merged.
 const FEW_ORIGINALS: usize = 2;
 
 /// Compares listings with manifests, to find the objects that are missing or damaged.
@@ -84,14 +84,14 @@ impl Surveyor<'_> {
                 missing.filter(|path| self.freed.contains(&self.context.storage.path(&path.key()))).collect();
             state.losses.forget(&freed.iter().collect(), table, hour);
         }
-        // `checked` caches what was read from footers. Drop the entries of the objects that are gone and not lost.
+        // `checked` caches what was read from footers. Drop the entries of the objects that were deleted on purpose.
         if !state.checked.is_empty() {
             let lost = state.losses.iter(table, hour).map(|loss| loss.path.key());
             let copied = state.merged.iter().filter(|merged| merged.state != State::Replaced);
             let copied = copied.map(|merged| merged.id.copy_key(table, hour));
             let keys: BTreeSet<String> = listing.iter().map(|it| it.path.key()).chain(lost).chain(copied).collect();
-            // While a merged object has a loss, also keep the entries of objects without rows. Such an object may be
-            // one of the inputs, and only its entry shows that its absence loses nothing.
+            // While a merged object or one of its inputs is lost, also keep the entries of objects without rows. Such
+            // an object may be one of the inputs, and only its entry shows that no rows were lost with it.
             let has_losses = !state.losses.merged.is_empty();
             state.checked.retain(|key, checked| keys.contains(key) || (has_losses && checked.rows == 0));
         }
@@ -131,7 +131,8 @@ impl Surveyor<'_> {
     /// newest `manifest`. A *move* (see `moves`) later takes these rows to their hours.
     ///
     /// Returns the listed objects that readers use, including files of size 0. `noted` has the objects that listeners
-    /// have reported, which must have been stored before this call.
+    /// say they have stored (see `notes`). The notes must have been read before this call, so that the listing has
+    /// these objects unless they are lost.
     pub(in crate::compact) async fn survey_unpartitioned(
         &self,
         table: Table,
@@ -230,7 +231,7 @@ impl Surveyor<'_> {
         let originals = listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original && is_unmerged(it));
         let has_few_originals = originals.count() <= FEW_ORIGINALS;
         let copies = state.merged.iter().filter(|merged| merged.state == State::Copy);
-        // The inputs of the copies whose inputs no longer have the names and sizes that were merged.
+        // If a copy's inputs no longer have the names and sizes that were merged, all its inputs are checked.
         let changed = Merged::joint_cover(copies.filter(|copy| !copy.is_intact(listing)));
         let mut suspects = Vec::new();
         for object in listing.iter().filter(|object| object.meta.size > 0 && !state.losses.is_damaged(object)) {

@@ -2,21 +2,22 @@
 //! the warehouse.
 //!
 //! The rest of the compactor assumes that objects change only through metlog, and that the clock is right. In practice
-//! a disk flips a bit, a lifecycle rule deletes an object, a restore brings back what was replaced, and a clock leaps.
-//! This module checks each assumption against a second source before a pass acts on the assumption.
+//! a disk flips a bit, a bucket's lifecycle rule deletes an object, a restore brings back what was replaced, and a
+//! clock leaps. This module checks each assumption against a second source before a pass acts on the assumption.
 //!
 //! | module | assumption | checked against |
 //! |---|---|---|
 //! | `compact::clock` | the machine's time is right | the store's time, or the machine's uptime |
 //! | `losses`, `unpartitioned` | all objects are listed and undamaged | the manifest, and the objects' footers |
-//! | `oldest` | a sealed hour still has its objects | a listing of the hours that a lifecycle rule reaches first |
+//! | `oldest` | a finished hour still has its objects | a listing of the hours that a lifecycle rule reaches first |
 //! | `notes` | a pass has seen every object | the notes that listeners write after storing |
 //! | `history`, `moved` | the catalog is complete | lists of objects that are kept outside the catalog |
-//! | `leftovers`, `rows` | an object with a replaced name has only replaced rows | the hashes of the rows |
+//! | `leftovers`, `rows` | an input that returns after it was replaced has no new rows | the hashes of the rows |
 //! | `heal` | an object marked as damaged has lost rows | the object's checksums |
-//! | `indexed` | the trace index is complete | the segments that the index has covered before |
+//! | `indexed` | the trace index is complete | a record of the objects that have been indexed |
 //!
-//! An object that a manifest expects is in one of these states:
+//! *Listeners* are the processes that store received rows. The *catalog* has a *manifest* for each day, which says
+//! which objects should exist. Each such object is in one of these states:
 //!
 //! | state | found by | ends when the object |
 //! |---|---|---|
@@ -29,8 +30,8 @@
 //! - An object with rows that is missing or damaged is a *loss*. A loss is never just forgotten: it is reported until
 //!   the object is back, the hour expires, or the operator accepts the loss.
 //! - An object is deleted only if its rows have expired, are being erased, or are known to be in another object.
-//! - Retention does not follow a clock that is more than a few minutes ahead of the store's. In a directory, retention
-//!   ignores a leap of the clock for a week.
+//! - Retention does not follow a clock that is more than a few minutes ahead of the store's. A warehouse in a local
+//!   directory has no second clock, so there retention ignores a leap of the clock for a week.
 //!
 //! # Example
 //!

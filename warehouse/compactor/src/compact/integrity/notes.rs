@@ -1,12 +1,12 @@
-//! Compares the objects that listeners say they have stored with the objects that the compactor's *passes*, or runs
-//! over the warehouse, have found.
+//! Checks that the compactor has found every object that listeners say they have stored. A *listener* is a process that
+//! receives rows and stores them, and a *pass* is one run of the compactor over the warehouse.
 //!
 //! After storing a batch of objects, a listener writes a *note*: a file whose name says which objects these are (see
 //! `metlog_store::stored`). A listener that finds one of its objects missing writes a note too, below `MISSING_KEY`.
 //! Without notes, an object that vanished before any pass listed it would never be missed.
 //!
-//! A pass lists the notes before the tables. So by the time of the comparison, the manifests nearly always know the
-//! noted objects, and no commit is needed.
+//! A pass lists the notes first, then works on the tables, and checks the notes last. So by the time of the check, the
+//! pass has nearly always entered the noted objects in the manifests, and no further commit is needed.
 //!
 //! ```text
 //! a note names web-7, and the manifest knows web-7     the note is deleted
@@ -65,7 +65,8 @@ pub(in crate::compact) async fn read_notes(storage: &Storage) -> Result<Notes> {
     Ok(Notes(notes.take(NOTES_MAX).try_collect().await?))
 }
 
-/// True if retention or the size cap may have deleted an hour's objects, so that a missing object is not a loss.
+/// True if retention or the size cap, `max_bytes`, may have deleted an hour's objects, so that a missing object is not
+/// a loss.
 pub(in crate::compact) fn may_have_expired(context: &Context, manifest: &Manifest, table: Table, hour: Hour) -> bool {
     let state = manifest.hour(hour);
     state.is_expired
@@ -112,7 +113,8 @@ impl NoteChecker<'_> {
         let thorough = thorough || !self.freed.is_empty();
         let mut unfinished = BTreeSet::new();
         let of_spans = || notes.objects().filter(|path| layout::has_traces(path.table));
-        // Each noted segment of spans must also be in the trace index, so make the catalog expect it there.
+        // The traces of each noted object of spans must also be in the trace index. Record that in the catalog, so that
+        // a missing index object is noticed.
         if let Err(error) = Box::pin(self.index().survey(&of_spans().collect(), thorough)).await {
             unfinished.extend(of_spans());
             if !matches!(error, Error::Conflict) {

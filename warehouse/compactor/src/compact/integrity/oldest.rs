@@ -21,8 +21,8 @@ const LISTED_OBJECTS_MAX: u64 = 10_000;
 /// The number of objects in the start of a listing. A large hour counts as unchanged if it still has this many.
 const PAGE_OBJECTS: usize = 1_000;
 
-/// Returns the hours whose objects no longer match their manifests. Only the oldest hours are listed. The hours of a
-/// day that is not among the `existing` days count as changed without a listing.
+/// Returns the hours whose objects no longer match their manifests. Only the oldest hours are listed. `existing` has
+/// the days that have a directory. The hours of any other day count as changed, without being listed.
 pub(in crate::compact) async fn changed_hours(
     context: &Context,
     outlines: &mut Outlines,

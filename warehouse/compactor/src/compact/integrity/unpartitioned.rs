@@ -53,7 +53,7 @@ pub(in crate::compact) struct UnpartitionedKeeper<'a> {
 
 impl UnpartitionedKeeper<'_> {
     /// Surveys the partition, applies `change` to its state, and commits the result if anything differs. `noted` has
-    /// the objects that listeners have reported.
+    /// the objects that the receiving processes say they have stored (see `notes`).
     pub(in crate::compact) async fn update(
         &mut self,
         table: Table,

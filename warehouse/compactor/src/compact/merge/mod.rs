@@ -1,6 +1,6 @@
-//! Turns the merges that `policy` chooses for an hour into jobs, and records the results in the hour's state. A job
-//! merges *originals*, the objects that listeners have stored, into a *copy* outside the table. Earlier copies can be
-//! inputs too:
+//! Makes jobs of the merges that the module `policy` chooses for an hour, and records the results in the hour's state.
+//! A job merges *originals*, the objects that listeners (the receiving processes) have stored, into a *copy* outside
+//! the table. Earlier copies can be inputs too:
 //!
 //! ```text
 //! before    copy A of web-7 and web-8; web-9 and web-10 are unmerged
@@ -43,7 +43,8 @@ pub(super) struct Merges {
     pub(super) jobs: Vec<Job>,
     /// The inputs of each job.
     inputs: Vec<Vec<Input>>,
-    /// When the oldest original that still needs merging was stored, whether in these merges or in later ones.
+    /// When the oldest original that still needs merging was stored. That original may be an input of these merges, or
+    /// of later ones.
     pending_since: Option<i64>,
     /// When the oldest original that waits for a later merge was stored.
     waiting_since: Option<i64>,
@@ -98,9 +99,10 @@ impl HourMerger<'_> {
         version: u64,
     ) -> Result<Merges> {
         let is_replace_due = self.planner.is_replace_due(hour);
-        // An original is *settled* once its listener will not store it again, and only then may it be replaced. So once
-        // the hour is due to be replaced, the unsettled originals, called *held* here, are merged separately. Otherwise
-        // they would delay the replacement of the settled ones.
+        // A listener may upload an original a second time, for example after a crash. The original is *settled* once
+        // that can no longer happen, and only then may it be replaced. So once the hour is due to be replaced, the
+        // unsettled originals, called *held* here, are merged separately. Otherwise they would delay the replacement of
+        // the settled ones.
         let is_held = |original: &Listed| is_replace_due && !self.planner.is_settled(original);
         let has_held = |merged: &Merged| merged.inputs_in(listing).any(is_held);
         // A copy with held inputs and at least two settled ones is dropped, so that the two kinds are merged again
@@ -131,7 +133,8 @@ impl HourMerger<'_> {
         // If merging this hour has crashed an earlier process, `piece_bytes` limits the size of each job. Existing
         // copies are then not merged again.
         let piece_bytes = self.runner.crashes.piece_bytes(self.table, hour);
-        // Only a dry run meets copies of the coming version. These copies were never stored, so they cannot be inputs.
+        // A copy whose ID has the uncommitted `version` occurs here only in a dry run. A dry run does not store its
+        // copies, so they cannot be inputs.
         let is_stored = |merged: &&Merged| merged.state == State::Copy && merged.id.version() != version;
         let is_skipped = |it: &Merged| self.skipped.contains(&(it.id.copy_key(self.table, hour), it.size));
         let is_wanted = |it: &&Merged| piece_bytes.is_none() && !has_held(it) && !is_skipped(it);
@@ -171,7 +174,8 @@ impl HourMerger<'_> {
             }
         }
         state.pending_since = merges.waiting_since;
-        // Nothing is merged during an erasure or on a nearly full disk. The work stays pending for a later pass.
+        // Nothing is merged while rows are being erased, or on a nearly full disk. The work stays pending for a later
+        // pass.
         if !merges.jobs.is_empty() && (self.task.erase.is_some() || self.context.is_low_on_disk()) {
             self.report.is_low_on_disk |= self.task.erase.is_none();
             state.pending_since = merges.pending_since;
@@ -293,9 +297,9 @@ impl HourMerger<'_> {
     /// True for an original that should be merged, and is in no merged object yet.
     fn is_pending(&self, state: &HourState, covered: &Cover, object: &Listed) -> bool {
         let skipped = &self.skipped;
-        // An original cannot be replaced while its listener may store it again, which can last a week. A copy would
-        // duplicate the rows for all that time. So such an original stays unmerged, as a large original always does, if
-        // it has a search index and is not too small.
+        // An original with a search index may *stay* unmerged. A large one always stays. A smaller one, unless it is
+        // very small, stays while its listener may store it again. That can last a week, and a copy could not replace
+        // the original meanwhile, so the rows would be stored twice for all that time.
         let is_held = self.context.settings.replace_after.is_some() && !self.planner.is_settled(object);
         let is_large = object.meta.size >= self.context.limits.staying_bytes_min;
         let stays = (is_large || is_held) && self.context.can_stay(state, covered, object);

@@ -33,8 +33,8 @@ impl SideBuilder<'_> {
         CopyChecker { context: self.context, table: self.table, cutoffs: &self.task.cutoffs, skipped: self.skipped }
     }
 
-    /// Builds the missing side objects of at most one merged object, for the manifest `version`. Returns true if
-    /// `state` has changed so that the hour must be planned again.
+    /// Builds the missing side objects of at most one merged object. `version` is the version of the manifest that will
+    /// name them. Returns true if `state` has changed so that the hour must be planned again.
     pub(in crate::compact) async fn add_sides(
         &mut self,
         state: &mut HourState,
@@ -60,8 +60,8 @@ impl SideBuilder<'_> {
                 (State::Copy, _) => {
                     Resolver { storage: &storage, table: self.table, hot: None }.copy(hour, merged).meta
                 }
-                // A replacement with another size has been rewritten in place. That object is skipped until
-                // `replace::join` has given it a new name.
+                // If a replacement's size differs from the manifest's, the object has been overwritten since. It is
+                // skipped until `replace::join` has written it again under a new name.
                 (State::Replaced, Some(listed)) if listed.meta.size == merged.size => listed.meta.clone(),
                 _ => continue,
             };

@@ -1,10 +1,10 @@
-//! One attempt to carry out a *move*, which takes rows to their hours from the *unknown partition*, the directory for
-//! rows without an hour's directory. A move cuts objects of that partition, the *sources*, into *pieces*, one for each
-//! hour:
+//! One attempt to carry out a move. Rows that have no hour's directory yet are stored in the *unknown partition*, and a
+//! *move* takes them from there to their hours. A move cuts objects of that partition, the *sources*, into *pieces*,
+//! one for each hour:
 //!
 //! 1. *Stage* the pieces: store them outside the table.
 //! 2. Commit that the move has begun.
-//! 3. Write *guards*, files that make other engines fail while rows are in the table twice.
+//! 3. Write *guards*, files that make other query engines fail rather than count rows twice.
 //! 4. *Publish* the pieces: copy them into the table.
 //! 5. Commit that the move has finished, and delete the sources.
 //!
@@ -109,9 +109,9 @@ impl Mover<'_> {
     async fn stage(&mut self, table: Table, moves: &Moves, planned: &Move, mut sources: Vec<Bytes>) -> Result<Staged> {
         let view = if planned.is_repeated { Some(self.context.verified_view(table).await?) } else { None };
         if planned.is_repeated {
-            // The earlier move has put the rows that it did not move into a new object of the unknown partition. This
-            // move might take the same rows to an hour, where they would count twice. So remove from the sources the
-            // rows of the partition's other objects, and the rows that were erased.
+            // The earlier move may have left some rows of the sources in the unknown partition, in a new object. If
+            // this move took the same rows to an hour, they would count twice. So remove from the sources every row
+            // that another object of the partition has, and every row that was erased.
             let mut others = self.context.list_unpartitioned(table).await?;
             others.retain(|object| moves.counts(&object.path) && !planned.sources.contains(&object.path));
             let rows = rows_of(self.context, table, others.into_iter().map(|object| object.meta).collect()).await?;
@@ -153,7 +153,7 @@ impl Mover<'_> {
         let Some((view, hour)) = view.zip(path.partition.hour()) else { return Ok(Some(piece)) };
         let mut found = view.find(&[path.partition]).await?;
         // Ignore the objects that were deleted to make room on a full volume. The manifest still expects them, because
-        // the compactor records these deletions only after it has moved rows.
+        // the compactor records these deletions only after the moves.
         found.losses.retain(|loss| !self.freed.contains(&self.context.storage.path(&loss.path.key())));
         let rows =
             rows_of(self.context, path.table, found.objects.into_iter().map(|object| object.meta).collect()).await?;
@@ -176,7 +176,8 @@ impl Mover<'_> {
         }
     }
 
-    /// Returns the number of rows that an object had, if the object is a piece and a pass has read its footer.
+    /// Returns the number of rows that an object had, if the object is a piece and the manifest has recorded its row
+    /// count.
     async fn rows_of_piece(&self, path: &ObjectPath, hour: Hour) -> Result<Option<u64>> {
         let versions = Versions::list(&self.context.storage, path.table).await?;
         let manifest = catalog::load(&self.context.storage, versions.newest(hour.into())).await?;
@@ -215,7 +216,7 @@ impl Mover<'_> {
         };
         let was_sound = if planned.attempt == planned.id { None } else { is_sound().await? };
         if was_sound != Some(true) {
-            // In a directory, copying does not overwrite, so the damaged piece must be deleted first.
+            // In a local directory, copying does not overwrite, so the damaged piece must be deleted first.
             if was_sound.is_some() && self.context.storage.directory.is_some() {
                 self.context.storage.delete(vec![self.context.storage.path(&key)]).await?;
             }

@@ -1,5 +1,5 @@
-//! Decides which days' rows leave the *unknown partition*, the directory for rows that have no hour's directory yet.
-//! The rule limits the number of directories that a sender with a broken clock can create.
+//! Decides for each day whether its rows are moved to their hours. Until then, rows without an hour's directory lie in
+//! the *unknown partition*. The rule limits the number of directories that a sender with a broken clock can create.
 //!
 //! Real history is either recent or dense, whereas times from a broken clock are scattered over decades. So the older a
 //! day is, the more rows are needed to create its partitions. The first line that fits a day applies:
@@ -50,7 +50,8 @@ pub(super) fn count_by_day(context: &Context, table: Table, object: Bytes) -> Re
     Ok(days)
 }
 
-/// Lists the table's days, and returns the days whose rows move out of `sources`.
+/// Lists the table's days, and returns the days whose rows are to be moved out of `sources`, which are objects of the
+/// unknown partition.
 pub(super) async fn choose_days(context: &Context, table: Table, sources: &[Source]) -> Result<Vec<i64>> {
     let mut days = RowsByDay::new();
     for (day, rows) in sources.iter().flat_map(|source| &source.days) {

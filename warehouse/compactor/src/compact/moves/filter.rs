@@ -2,8 +2,8 @@
 //! yet. The rows are removed by a move that leaves them out.
 //!
 //! A move (see the parent module) reads some objects, its *sources*, and stores their remaining rows under new names,
-//! so no object is overwritten. If the compactor is killed, another one takes the move over without knowing the filter,
-//! and keeps the matching rows. So the partition is read again after each move, until no object has a matching row.
+//! so no object is overwritten. If another compactor takes the move over, as after a kill, it does not know which rows
+//! to remove, and moves them all. So the partition is read again after each move, until no object has a matching row.
 use super::days::{choose_days, count_by_day};
 use super::{CONFLICTS_MAX, Extent, Mover, Source};
 use crate::catalog::{Manifest, Move};
@@ -146,8 +146,8 @@ impl Mover<'_> {
         // there that make other engines fail. If the sources could not be deleted, the guards would stay for good.
         self.context.try_deleting().await?;
         // Readers ignore a source that was moved before and has been stored again, because most of its rows are in the
-        // table already. An ordinary move would duplicate these rows. So start again: `move_rows` then moves that
-        // source without the duplicates.
+        // table already. An ordinary move would duplicate these rows. So fail, which makes `remove_rows` start again.
+        // It first calls `move_rows`, which moves that source without the duplicates.
         if sources.iter().any(|source| !manifest.moves.counts(&source.listed.path)) {
             return Err(Error::Moved(table));
         }

@@ -1,10 +1,11 @@
 //! Moves rows from the unknown partition to their hours, so that imported history becomes ordinary history.
 //!
-//! Imported history can spread one segment of a listener's journal over thousands of hours. Among the hours with few
-//! rows, the listener gives only 64 their own objects. The remaining rows go into one object in the *unknown
-//! partition*, a directory without an hour. A *move* cuts such objects, its *sources*, into *pieces*, one for each
-//! hour. The compactor then merges the pieces like any objects from listeners. Moves are the first step of each *pass*,
-//! or run of the compactor, over a table.
+//! A *listener*, the process that receives rows, stores them in batches called *segments*, normally as one object for
+//! each hour. When old data is imported, one segment can span thousands of hours. Among the hours with few rows, the
+//! listener gives only 64 their own objects. The remaining rows go into one object in the *unknown partition*, a
+//! directory without an hour. A *move* cuts such objects, its *sources*, into *pieces*, one for each hour. The
+//! compactor then merges the pieces like any objects from listeners. Moves are the first step of each *pass*, or run of
+//! the compactor, over a table.
 //!
 //! # Example
 //!
@@ -13,20 +14,21 @@
 //! 1. Three pieces are staged in `merged/moving/`: one for each hour, and one for the row that stays.
 //! 2. A commit begins the move. Readers still use `web-7`, and ignore the pieces.
 //! 3. *Guards*, files that are not Parquet, go into the unknown partition. The pieces are copied into the table and
-//!    read back, and a marker tells readers to list each piece's hour again.
+//!    read back, and for each piece a *marker*, an empty file, tells readers to list the piece's hour again.
 //! 4. The staged pieces are deleted, and a second commit finishes the move. Readers now use the pieces, not `web-7`.
-//! 5. The Iceberg export is updated to name the pieces. Then `web-7` is deleted, and finally the guards, which have
-//!    made other engines fail. Queries on an earlier Iceberg snapshot keep working, because a snapshot names a hard
-//!    link to `web-7`, or a copy of it (see `iceberg::links`), and that file stays.
+//! 5. The Iceberg export, which other query engines read, is updated to name the pieces. Then `web-7` is deleted, and
+//!    finally the guards. These have made engines that list the directory fail rather than count rows twice. Queries on
+//!    an earlier Iceberg snapshot keep working, because a snapshot names a hard link to `web-7`, or a copy of it (see
+//!    `iceberg::links`), and that file stays.
 //!
 //! # Invariants
 //!
 //! - After a kill, any compactor takes the move over from step 1, and keeps the pieces that are already in the table.
 //! - Pieces enter the table only as copies of staged pieces. So once the staged pieces are deleted, a stalled compactor
 //!   can add nothing.
-//! - An attempt deletes its sources only if it has made all their pieces itself. A source can also turn up after its
-//!   move has begun: following a kill in step 5, a segment that is stored again, a restore, or a lost catalog. Such a
-//!   source gets a *repeated move*, which takes only the rows that the table lacks.
+//! - An attempt deletes its sources only if it has made all their pieces itself. So a source can outlive its move. That
+//!   also happens if the compactor is killed in step 5, the listener stores the source again, a backup is restored, or
+//!   the catalog is lost. Such a source gets a *repeated move*, which takes only the rows that the table lacks.
 //! - Other engines see the guards for as long as a row is in the table twice.
 mod attempt;
 mod days;
@@ -56,9 +58,9 @@ use metlog_store::MOVED;
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
-/// A background pass leaves a new source alone for this many µs. By then the listener has most likely learnt that the
-/// source is stored, and will not store it again. The wait also lets the next segments of an import go into the same
-/// pieces.
+/// A *background* (periodic) pass leaves a new source alone for this many µs. By then the listener has most likely
+/// learnt that the source is stored, and will not store it again. The wait also lets the next segments of an import go
+/// into the same pieces.
 const REST_MICROS: i64 = 5 * 60 * SECOND;
 /// A background pass begins no further move after this many µs, so that a long import does not hold up merging.
 const STAGE_MICROS: i64 = 60 * SECOND;
@@ -168,11 +170,13 @@ impl Mover<'_> {
             return Ok(true);
         }
         objects.retain(|object| {
-            // The rows that a move leaves in this partition are in a piece of their own, which is normally not moved
-            // again. But removing rows from such a piece makes it the source of another move, and if that move was
-            // interrupted, the piece needs a repeated move. The manifest may not know of the interrupted move if the
-            // catalog was lost (the epoch, which counts moves, is then 0), or if guards are left. So in these cases the
-            // piece stays a candidate, and is looked up in `history/` below.
+            // The rows that a move leaves in this partition are in a piece of their own (named `MOVED`), which is
+            // normally not moved again. But removing rows from such a piece makes it the source of another move. If
+            // that move was interrupted, the piece needs a repeated move.
+            //
+            // So the piece stays a candidate if the manifest names it as a source (`finished`), or if the manifest may
+            // have forgotten a move. The signs of a forgotten move are an `epoch` of 0, as after the loss of the
+            // catalog, and guards that are left. The piece is then looked up in `history/` below.
             let may_be_source =
                 manifest.moves.finished.contains(&object.path) || manifest.moves.epoch == 0 || !guards.is_empty();
             (object.path.listener != MOVED || may_be_source)

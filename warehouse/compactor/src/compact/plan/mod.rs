@@ -11,9 +11,10 @@
 //! | `Replacing` | the hour is old enough, and no listener will store an input again |
 //! | `Replaced` | a listing shows the object in the table, and none of its inputs |
 //!
-//! An *original* is an object that a listener has stored. A *copy* is a merged object that lies outside the table. A
-//! *swap* puts a copy into the table and deletes the copy's inputs. The *export* is the Iceberg metadata for other
-//! engines, and a *pass* is one run of the compactor over the warehouse.
+//! An *original* is an object that a *listener*, a receiving process, has stored. A listener may store its newest
+//! original again, as after a crash. A *copy* is a merged object that lies outside the table. A *swap* puts a copy into
+//! the table and deletes the copy's inputs. The *export* is the Iceberg metadata for other engines, and a *pass* is one
+//! run of the compactor over the warehouse.
 pub(super) mod rules;
 
 use super::context::{Context, is_guard};
@@ -55,7 +56,7 @@ pub(super) struct Planner<'a> {
 
 impl Planner<'_> {
     /// True if an hour must be listed in this pass. `is_wanted` means that the caller has a reason of its own, such as
-    /// a newly announced object. An hour is also listed if its last listing is older than `age_max` µs.
+    /// a listener's report of a late object. An hour is also listed if its last listing is older than `age_max` µs.
     pub(super) fn needs_planning(&self, hour: Hour, outline: &Outline, is_wanted: bool, age_max: i64) -> bool {
         let state = outline.head.hour(hour);
         let now = self.context.now();
@@ -81,7 +82,7 @@ impl Planner<'_> {
         // The reasons to list the hour, in the order of the conditions:
         // - a command such as `metlog compact` lists all hours, or the caller wants this one;
         // - the size cap has spared the hour, so it must be exported again;
-        // - a copy no longer has to wait for its listeners, or other work is unfinished;
+        // - a copy was waiting until no listener could store its inputs again and now may go on, or work is unfinished;
         // - the last listing is too old or dated in the future;
         // - objects are lost, or the hour may still get objects;
         // - a copy can start or finish replacing its inputs;
@@ -145,8 +146,9 @@ impl Planner<'_> {
     /// and damaged objects already.
     ///
     /// The merged objects are brought up to date too. Copies and their summaries and rollups are dropped if they no
-    /// longer exist, and finished swaps become `Replaced`. A copy without expired rows, which has been *held back* from
-    /// its swap (see `replace::filter`), is released once no listener will store its inputs again.
+    /// longer exist, and finished swaps become `Replaced`. A copy that was written to remove expired rows may have been
+    /// *held back* from its swap (see `replace::filter`). That hold ends once no listener will store the copy's inputs
+    /// again.
     pub(super) fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeMap<Path, u64>) {
         let objects = &listing.objects;
         state.merged.retain_mut(|merged| {
@@ -192,8 +194,8 @@ impl Planner<'_> {
         });
     }
 
-    /// True for an original that appeared after its hour's first listing, and is left to the next pass. An erasure
-    /// leaves nothing, since it has no next pass.
+    /// True for an original that appeared after its hour's first listing, and is left to the next pass. Always false in
+    /// an *erasure*, which removes the rows that match a condition, and has no next pass.
     pub(super) fn is_newcomer(&self, hour: Hour, path: &ObjectPath) -> bool {
         self.task.erase.is_none()
             && Kind::from(path) == Kind::Original

@@ -1,10 +1,10 @@
 //! The rules that decide which objects and rows survive. Each rule is a pure function of a listing, a manifest and the
 //! time, so the tests below need no store.
 //!
-//! An *original* is an object that a listener has stored. Its name, such as `web-7`, consists of the listener's name
-//! and the number of a *segment*, one batch of the listener's rows. A merged object starts as a *copy* outside the
-//! table, and later replaces its inputs in the table. During that replacement, *guard* files make other engines fail,
-//! so that they cannot count rows twice.
+//! An *original* is an object that a *listener*, a receiving process, has stored. Its name, such as `web-7`, consists
+//! of the listener's name and the number of a *segment*, one batch of the listener's rows. A merged object starts as a
+//! *copy* outside the table, and later replaces its inputs in the table. During that replacement, *guard* files make
+//! other engines fail, so that they cannot count rows twice.
 use super::Listing;
 use crate::catalog::{HourState, Merged, State};
 use crate::compact::context::is_guard;
@@ -75,7 +75,7 @@ pub(super) fn state_after_listing(merged: &Merged, objects: &[Listed], copy_size
 }
 
 /// Returns the objects that no reader uses: the guards of finished replacements, inputs that were stored again after a
-/// replacement, and the summaries of deleted originals.
+/// replacement, and the trace summaries of deleted originals.
 pub(in crate::compact) fn leftovers(state: &HourState, listing: &Listing) -> Vec<Path> {
     let replaced = Merged::joint_cover(state.merged.iter().filter(|merged| merged.state == State::Replaced));
     let is_replaced = |object: &Listed| replaced.contains(&object.path);

@@ -3,9 +3,10 @@
 //! No object is overwritten, because other engines cache objects by path. Instead, the remaining rows get a new name,
 //! and replace their inputs as any merged object does.
 //!
-//! Other engines would count the remaining rows twice if a listener then stored an input again. A listener's object, an
-//! *original*, is *settled* once that can no longer happen. Until then, retention *holds back* the new object, called
-//! the *copy*:
+//! An input may be an *original*, which a *listener*, a receiving process, has stored. A listener may store its newest
+//! original again, as after a crash. Other query engines would then count the remaining rows twice. The original is
+//! *settled* once that can no longer happen. Until then the new object, called the *copy*, is *held back*: it does not
+//! replace the original. For example:
 //!
 //! ```text
 //! web-8 has the rows a and b, and a expires    the copy gets only b
@@ -13,7 +14,8 @@
 //! the listener stores web-9                    web-8 is settled, and the copy replaces it
 //! ```
 //!
-//! An erasure cannot wait so long, and replaces the original at once.
+//! Only retention holds copies back. An *erasure*, which a user has asked for, cannot wait so long, and replaces the
+//! original at once.
 use super::Replacer;
 use crate::catalog::{Cover, HourState, Merged};
 use crate::codec::RowFilter;
@@ -36,8 +38,8 @@ pub(in crate::compact) struct Matching {
 }
 
 impl Replacer<'_> {
-    /// Writes the remaining rows of `inputs` as copies for the manifest `version`, and records the copies in `state`.
-    /// If the disk is nearly full, some inputs are left for a later call.
+    /// Writes the remaining rows of `inputs` as copies, and records the copies in `state`. `version` is the version of
+    /// the manifest that will name them. If the disk is nearly full, some inputs are left for a later call.
     pub(in crate::compact) async fn remove_rows(
         &mut self,
         state: &mut HourState,

@@ -3,8 +3,8 @@
 //!
 //! - the small replacements that late rows leave in an hour, which are *joined* into one;
 //! - a replacement that is damaged;
-//! - a replacement that has been rewritten under its old name;
-//! - a replacement from an earlier release that has lost its search index.
+//! - a replacement that has been overwritten, so that its size differs from the manifest's;
+//! - a replacement that an earlier release of metlog has left without a search index.
 //!
 //! The commit that introduces the new object removes the entries of its inputs from the manifest. Each entry has a
 //! *cover*, the set of objects that readers ignore in favour of the merged object. The new cover includes the inputs'
@@ -25,8 +25,8 @@ use crate::storage::Listed;
 use metlog_model::time::Hour;
 
 impl Replacer<'_> {
-    /// Joins the hour's small replacements, and rewrites those that have changed their size or lack a search index. The
-    /// new objects are for the manifest `version`.
+    /// Joins the hour's small replacements, and rewrites those that have changed their size or lack a search index.
+    /// `version` is the version of the manifest that will name the new objects.
     pub(in crate::compact) async fn join(
         &mut self,
         state: &mut HourState,
@@ -47,8 +47,9 @@ impl Replacer<'_> {
         let found = replaced.filter_map(|merged| Some((merged, merged.replacement_in(listing)?)));
         let mut found: Vec<(&Merged, &Listed)> = found.filter(|(_, listed)| !is_skipped(listed)).collect();
         // A replacement from an earlier release may not record which objects were merged into it, and is then not
-        // joined with others. A trace lookup cannot tell whether such a replacement has the spans that it wants, and so
-        // must always read it. Joining would make it larger, and the lookups slower.
+        // joined with others. The trace index names the unmerged objects that have a trace's spans. A lookup cannot
+        // tell whether these went into such a replacement, and so must always read it. Joining would make it larger,
+        // and the lookups slower.
         found.sort_by_key(|(merged, _)| !merged.knows_originals());
         let joinable =
             found.iter().take_while(|(merged, _)| merged.knows_originals() && self.planner.is_replace_due(hour));

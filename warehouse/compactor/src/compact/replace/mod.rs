@@ -2,17 +2,20 @@
 //!
 //! The merged object starts as a *copy* outside the table. Every replacement follows the same order:
 //!
-//! 1. The copy is committed in the day's manifest, and then named in the Iceberg export.
+//! 1. The copy is committed in the day's manifest, and then named in the Iceberg export, which other query engines
+//!    read.
 //! 2. Queries that began earlier get time to finish.
 //! 3. `swap` puts the copy into the table, and deletes the inputs.
 //!
-//! The order holds whether the copy merges listeners' objects, joins merged objects (`join`), or leaves out rows
-//! (`filter`). The first kind starts in the state `Copy`, in which readers may still use the inputs instead. The other
-//! two kinds are committed as `Replacing` at once, since readers must not fall back to their inputs.
+//! The order holds for all three kinds of copy. An ordinary copy merges newly stored objects. It starts in the state
+//! `Copy`, in which readers may still use the inputs instead. The other two kinds merge objects that were merged before
+//! (`join`), or leave out rows (`filter`). These are committed as `Replacing` at once, a state in which readers must
+//! not fall back to the inputs.
 //!
 //! The object is checked twice. The copy is read before the commit that starts the replacement, and is merged again if
-//! damaged. The object in the table is read before the inputs are deleted; if damaged, that object is replaced together
-//! with the inputs. Nothing is deleted for being damaged until a good substitute is committed.
+//! damaged. The object is read again once it is in the table, before the inputs are deleted. If it is damaged there,
+//! the inputs are merged again, and the result replaces both them and the damaged object. Nothing is deleted for being
+//! damaged until a good substitute is committed.
 pub(super) mod filter;
 mod join;
 mod swap;

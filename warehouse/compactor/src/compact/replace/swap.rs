@@ -1,8 +1,8 @@
 //! Carries out a *swap*, which puts a merged object into the table in the place of its inputs. The swap is committed in
 //! the day's manifest first, and then has these steps:
 //!
-//! 1. Write guards into the hour's directory. Guards are not Parquet, so other engines fail instead of counting rows
-//!    twice.
+//! 1. Write *guards* into the hour's directory. These files are not Parquet, so other query engines fail instead of
+//!    counting rows twice.
 //! 2. Copy the merged object into the directory, and read it back.
 //! 3. Delete the inputs.
 //! 4. Delete the guards.
@@ -26,8 +26,8 @@ Parquet, so that queries fail rather than count rows twice. If it stays, run `me
 
 /// How a replacement ended.
 enum SwapOutcome {
-    /// The swap is finished. `originals` counts the deleted inputs that listeners had stored, and is 0 if the swap's
-    /// purpose was to remove rows.
+    /// The swap is finished. `originals` counts the deleted inputs that were not merged objects themselves, and is 0 if
+    /// the swap's purpose was to remove rows.
     Swapped { originals: u64 },
     /// The object in the table differs from the one that was merged, so the inputs and the guards stay.
     Unsound,
@@ -95,11 +95,11 @@ impl Replacer<'_> {
         Ok(SwapOutcome::Swapped { originals: originals.count() as u64 })
     }
 
-    /// Writes a *marker*, an empty object that makes the next pass list an hour, after a swap has left guards there.
+    /// Makes the next pass list an hour in which a failed swap has left guards, by writing an empty *marker* object.
     ///
-    /// Without the marker, the guards could stay for good. While this server was stalled, another may have finished the
-    /// same swap, and recorded that the hour needs no more listing. Remembering the hour in memory is not enough,
-    /// because another server may run the next pass.
+    /// Without the marker, the guards could stay for good. While this compactor was stalled, another may have finished
+    /// the same swap, and recorded that the hour needs no more listing. Remembering the hour in memory is not enough,
+    /// because another compactor may run the next pass.
     async fn announce_guards(&mut self, hour: Hour, merged: &Merged) -> Result<()> {
         // The marker gets a new name, since a pass that has listed an existing marker may be about to delete that one.
         let path = ObjectPath { segment: self.context.random(), ..merged.id.path(self.table, hour) };

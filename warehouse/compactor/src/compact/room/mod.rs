@@ -9,8 +9,8 @@
 //! 2. deletes old manifests and unused merged objects, and if necessary, objects that can be built again;
 //! 3. runs the pass again, which records the deletions.
 //!
-//! This exception is safe because no row is lost that the commit would have kept. `note` tells other compactors about
-//! the deletions, and `snapshot` keeps the Iceberg export readable.
+//! This exception is safe because no row is lost that the commit would have kept. The module `note` tells other
+//! compactors about the deletions, and `snapshot` keeps the Iceberg export readable.
 mod note;
 mod snapshot;
 
@@ -62,8 +62,8 @@ impl Room {
 }
 
 impl Compactor {
-    /// Runs `pass`. If the pass runs out of space, makes room and runs the pass again. For an erasure, `erasure` gives
-    /// the table and the rows that may be deleted.
+    /// Runs `pass`. If the pass runs out of space, makes room and runs the pass again. If the pass erases the rows that
+    /// match a condition, `erasure` gives the table and the condition, and room is made by deleting these rows.
     pub(crate) async fn with_room(
         &mut self,
         erasure: Option<(Table, &dyn RowFilter)>,
@@ -115,8 +115,8 @@ impl Compactor {
         self.context.check_clock(Mode::Complete).await?;
         if self.context.settings.max_bytes.is_some() {
             // A dry run finds out which hours the size cap deletes. Run it without the compactor's *lease*, the file
-            // that keeps other compactors from doing the same work. A pass renews its lease by writing to the volume,
-            // which is full.
+            // that keeps other compactors from doing the same work. Otherwise the run would try to renew the lease, and
+            // that write would fail on the full volume.
             let lease = std::mem::take(&mut self.lease);
             let outcome = Box::pin(self.run_tables(Mode::DryRun, &Table::ALL)).await;
             self.lease = lease;

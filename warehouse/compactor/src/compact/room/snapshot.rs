@@ -1,10 +1,14 @@
-//! Keeps the current Iceberg snapshot readable while objects are deleted from a full volume without a commit.
+//! Keeps a table readable for other query engines while objects are deleted from a full volume.
 //!
-//! 1. Delete the objects that the snapshot does not name, and the export's older versions.
-//! 2. Use the freed space to write a snapshot without the remaining objects.
-//! 3. Delete the remaining objects.
+//! These engines read the table through the *export*, its metadata in the format Apache Iceberg. The export's current
+//! *snapshot* lists the table's files, and should name no deleted file. But writing a new snapshot takes space. So the
+//! objects are deleted in this order:
 //!
-//! Only if step 2 still finds no room does the snapshot name missing files, until the pass exports again.
+//! 1. Of the objects to delete, first delete those that the snapshot does not name. Delete older snapshots too.
+//! 2. Use the freed space to write a snapshot that lacks the rest of the objects to delete.
+//! 3. Delete that rest.
+//!
+//! If step 2 still finds no room, the snapshot names missing files until the compactor exports the table again.
 use crate::compact::context::{Context, is_full};
 use crate::error::Result;
 use crate::iceberg::{DataFile, Files, Transaction};
@@ -26,8 +30,8 @@ pub(super) async fn exported_paths(context: &Context, table: Table, day: Day) ->
     Ok(files.iter().map(|file| context.storage.path(file.exported_key())).collect())
 }
 
-/// Takes objects out of the snapshot, and deletes them. The objects belong to `day`, or to the unknown partition if
-/// `day` is `None`.
+/// Takes objects out of the snapshot, and deletes them. The objects belong to `day`. With `None`, they belong to the
+/// *unknown partition*, the directory for rows without an hour's directory.
 pub(super) async fn delete_exported(context: &Context, table: Table, day: Option<Day>, doomed: Doomed) -> Result<()> {
     let storage = &context.storage;
     let Some(url) = context.export_url.as_ref().filter(|_| !doomed.is_empty()) else {
