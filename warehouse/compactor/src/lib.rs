@@ -1,10 +1,10 @@
 //! Everything that changes the warehouse after listeners have stored their rows: merging, replacing, expiring and
 //! erasing, and the Iceberg export.
 //!
-//! Listeners store many small objects, the *originals*, but queries are faster on a few large ones. An object store
-//! cannot swap many objects for one in a single step. So each table has a *manifest* for each day, which tells readers
-//! which objects hold each hour's rows. The compactor changes the manifest in one step instead: a *commit* creates the
-//! manifest's next version, which only one of several competing processes can do.
+//! *Listeners*, the processes that receive rows, store many small objects, the *originals*. But queries are faster on a
+//! few large ones. An object store cannot swap many objects for one in a single step. So each table has a *manifest*
+//! for each day, which tells readers which objects hold each hour's rows. The compactor changes the manifest in one
+//! step instead: a *commit* creates the manifest's next version, which only one of several competing processes can do.
 //!
 //! `compact` plans and commits changes, `codec` reads and writes the rows, and `iceberg` describes the result to other
 //! engines. `simulation` tests the protocol on a store that fails. No query crate depends on this crate.
@@ -14,14 +14,15 @@
 //! - A reader either sees each row exactly once, or is told that the result is incomplete. That holds after every
 //!   single write, so a compactor may be killed or stalled anywhere, and several may run at once. Leases, by which
 //!   compactors take turns, only save work.
-//! - A change to a table is committed before it is made, and can be repeated. So a pass keeps no journal: comparing the
-//!   manifest with a listing shows whatever an earlier pass has left undone. The exception is a volume that is too full
-//!   for a commit, where objects are deleted first (see `compact::room`).
+//! - A change to a table's objects is first committed in the manifest, and can safely be made twice. So a *pass*, one
+//!   run of the compactor, needs no log of its own: comparing the manifest with a listing shows whatever an earlier
+//!   pass has left undone. The exception is a volume that is too full for a commit, where objects are deleted first
+//!   (see `compact::room`).
 //! - When an object replaces originals, the originals are deleted only after that object has been read back whole.
 //!
 //! # Example
 //!
-//! An hour has the originals `web-7` and `web-8`, from the segments 7 and 8 of the listener `web`. The warehouse is set
+//! An hour has the originals `web-7` and `web-8`, with the batches 7 and 8 of the listener `web`. The warehouse is set
 //! to replace originals, with the default delay.
 //!
 //! 1. A pass merges both into a *copy* in `merged/`. The pass commits a manifest that names the copy and its *cover*,
@@ -32,7 +33,8 @@
 //! 3. The pass puts two *guards* into the hour's directory. Guards are not Parquet, so other engines fail rather than
 //!    count rows twice. Then the pass copies the merged object there, deletes `web-7` and `web-8`, and deletes the
 //!    guards.
-//! 4. The next commit records the object as *replaced*. If `web-8` is ever stored again, the cover hides it.
+//! 4. The next commit records the object as *replaced*. If `web-8` is ever stored again, metlog ignores it, because it
+//!    is in the cover.
 //!
 //! After a kill in step 3, readers go on using the copy, and the next pass repeats that step.
 //!
@@ -44,9 +46,9 @@
 //! | round | the work on a day that leads to one commit |
 //! | waiting copy | a committed copy whose inputs are still in the table, and have not begun to be replaced |
 //! | replacement | a merged object that has been put into the table in the place of its inputs |
-//! | held-back copy | a copy without the expired rows of an original, while that original is not settled |
+//! | held-back copy | a copy that lacks expired rows, and cannot replace its originals until they are settled |
 //! | sealed hour | an hour whose manifest names all objects, so that readers need not list the hour |
-//! | marker | an empty object that announces a late object, so that a sealed hour is listed again |
+//! | marker | an empty object that tells readers to list a sealed hour again, because an object came late |
 //! | settled original | an original that its listener will not store again, and that may therefore be replaced |
 //! | side object | a summary or rollup that is stored beside a merged object |
 //! | unknown partition | a table's directory for the rows that have no hour's directory yet |

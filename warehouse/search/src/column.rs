@@ -1,5 +1,5 @@
-//! A column of the search index: a dictionary of texts, and for each row a *code*, its index in the dictionary, so that
-//! a condition is tested once for each distinct value.
+//! A column of the search index: a dictionary of texts, and for each row a *code*, the position of the row's text in
+//! the dictionary. A search tests its condition only once for each distinct text.
 //!
 //! ```text
 //! rows     "GET", null, "PUT", "GET"

@@ -15,8 +15,8 @@ pub struct Dimension {
     pub key: Option<&'static str>,
     /// How much of each value is kept.
     pub detail: Detail,
-    /// True if the key describes what a span calls. The value is ignored in server spans, which use the same keys for
-    /// their callers, and would make too many groups.
+    /// True if the key describes the span's *callee*, such as the database that the span calls. The tally ignores the
+    /// value in server spans: there the same keys describe the callers, which would make too many groups.
     pub is_of_callee: bool,
 }
 
@@ -66,7 +66,7 @@ const fn entry(map: &'static str, key: &'static str) -> Dimension {
     Dimension { key: Some(key), ..column(map) }
 }
 
-/// The dimension for the `nth` of a part's keys.
+/// The dimension for the attribute whose key is the `nth` of `part.keys()`.
 const fn callee(part: Callee, nth: usize) -> Dimension {
     Dimension { is_of_callee: true, ..entry("attributes", part.key_list()[nth]) }
 }
@@ -79,7 +79,7 @@ const MESSAGES: &[Dimension] = &[
     column("severity"),
     column("logger"),
     entry("fields", "service.name"),
-    // The names under which shippers report the environment.
+    // The names under which *shippers*, the programs that send logs, report the environment.
     entry("fields", "resource.deployment.environment.name"),
     entry("fields", "resource.deployment.environment"),
     entry("fields", "service.environment"),
@@ -123,7 +123,7 @@ const SPANS: &[Dimension] = &[
     callee(Callee::Port, 0),
     callee(Callee::Port, 1),
     callee(Callee::Port, 2),
-    // Last, since some services put IDs into their operations' names.
+    // The whole name comes last, since some services put IDs into their spans' names, which makes too many groups.
     column("name"),
 ];
 

@@ -23,8 +23,8 @@ pub const KEY: &str = "metlog.index";
 /// The rows in a *block*, the unit that a search can skip. A page of messages has as many rows, so a search skips whole
 /// pages.
 pub const BLOCK_ROWS: usize = 2_048;
-/// The column of spans in which each value gets one hash in the index, so that a search for exactly that ID can skip
-/// blocks.
+/// The spans' column of trace IDs. The index has one hash for each whole value, so that a search for a trace ID can
+/// skip blocks.
 pub const TRACE_ID: &str = "trace_id";
 /// The last bytes of a section, which name its format. A change to the hash functions of `keys`, or to the rules of
 /// `shape` or `fields`, needs a new name.
@@ -89,8 +89,8 @@ pub fn is_intact(section: &[u8], rows: usize) -> bool {
 pub enum CodesOf {
     /// The column has a code for each row.
     Rows,
-    /// The column has a code for each *stream* of its map: a set of rows that share some fields, such as a pod's
-    /// labels.
+    /// The column has a code for each *stream*: a set of rows whose maps agree in some fields, such as the labels of
+    /// one Kubernetes pod.
     Streams,
 }
 

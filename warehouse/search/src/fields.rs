@@ -5,8 +5,8 @@
 use arrow::array::{Array, AsArray, MapArray, StringArray, StringBuilder};
 use std::ops::Range;
 
-/// The first parts of the keys that describe an exception. For example, OpenTelemetry writes `exception.type`, ECS
-/// `error.message`, pino `err.stack`, and winston `stack`.
+/// The first parts of the keys that describe an exception. For example, OpenTelemetry has `exception.type`, and the
+/// Elastic Common Schema has `error.message`. The Node.js loggers pino and winston write `err.stack` and `stack`.
 const EXCEPTION_KEYS: [&str; 7] = ["exception", "exc_info", "error", "err", "stack", "stacktrace", "stack_trace"];
 /// Stands between the values of a row's exception fields.
 pub const SEPARATOR: &str = "\n";

@@ -13,8 +13,8 @@
 //! a substring can therefore skip every block that lacks one of the substring's keys.
 //!
 //! An index that is embedded in its Parquet object has only the minimizers within *IDs*: runs of at least 16 ASCII
-//! letters, digits, `-` and `_` that have a digit. An ID in a substring is part of an ID in the whole text, so a text
-//! still has all the keys of each of its substrings.
+//! letters, digits, `-` and `_` that have a digit. If a substring contains an ID, the whole text contains that ID or a
+//! longer one around it. So a text still has all the keys of each of its substrings.
 use crate::shape::Scanner;
 use twox_hash::XxHash64;
 
@@ -49,13 +49,14 @@ impl Keys {
         XxHash64::oneshot(self.seed, value.as_bytes())
     }
 
-    /// The key of a map's entry. A repeated attribute is stored as `name#2`, and must be found by `name`.
+    /// The key of a map's entry. A repeated attribute is stored as `name#2`, but must be found by `name`, so the key
+    /// ignores the `#` and what follows.
     pub fn entry(&self, name: &str, value: &str) -> u64 {
         self.under(name).item(value)
     }
 
-    /// Returns a key maker for the map entries with this name, whose [`Keys::item`] equals [`Keys::entry`] without
-    /// hashing the name again.
+    /// Returns a key maker for the map entries with this name. `under(name).item(value)` equals `entry(name, value)`,
+    /// but the name is hashed only once for any number of values.
     #[doc(hidden)]
     pub fn under(&self, name: &str) -> Keys {
         Keys::with_seed(self.item(name.split_once('#').map_or(name, |(name, _)| name)))
@@ -71,8 +72,9 @@ impl Keys {
     #[inline]
     pub fn ids(&mut self, text: &str, shape: &mut Vec<u8>, mut add: impl FnMut(u64)) {
         let mut scanner = std::mem::take(&mut self.scanner);
-        // A text with a letter that `ilike` treats as ASCII is scanned twice: with that letter replaced, and then
-        // unchanged, so that `shape` ends up as the shape of the real text.
+        // SQL's `ilike` matches two non-ASCII letters with ASCII ones. A text with such a letter is scanned twice:
+        // first with the letter replaced, for the keys that `ilike` needs, and then unchanged, so that `shape` ends up
+        // as the shape of the real text.
         for text in with_ascii_letters(text).as_deref().into_iter().chain([text]) {
             scanner.scan(text.as_bytes(), shape, |id| self.minimizers(id, &mut add));
         }
@@ -112,7 +114,8 @@ fn with_ascii_letters(text: &str) -> Option<String> {
     has_any.then(|| text.replace('\u{212a}', "k").replace('\u{17f}', "s"))
 }
 
-/// The finalizer of SplitMix64. A minimizer's hash tends to be small, but keys must be uniformly distributed.
+/// Scrambles a number with the last step of the random generator SplitMix64. A minimizer's hash tends to be small,
+/// being the least of nine, but keys must be uniformly distributed.
 fn mix(value: u64) -> u64 {
     let value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

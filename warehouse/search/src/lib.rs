@@ -12,16 +12,18 @@
 //! ending      the directory's length, 4 bytes; the name of the format, 4 bytes
 //! ```
 //!
-//! An object contains one index for each row group, which is called *embedded*. Earlier releases wrote a single index
-//! for all rows, in a separate file beside the object. [`hybrid`] is the encoding of Parquet's pages that the writer
-//! and searches share.
+//! A Parquet object contains one index for each row group. Such an index is called *embedded*. Earlier releases wrote a
+//! single index for all rows, in a separate file beside the object.
+//!
+//! [`hybrid`] is not part of the index. It has an encoding of Parquet's pages, which both the writer and searches need.
 //!
 //! This crate does no I/O. Callers ask which byte range to read, and pass the bytes back for decoding, which returns
 //! `None` if the bytes are damaged.
 //!
 //! # Invariants
 //!
-//! - The index only rules rows out. A remaining block may still have no match, so the query checks the rows.
+//! - The index only rules rows out. A block that is not ruled out may still have no match, so the query checks the
+//!   rows.
 //! - Keys are stored, so the way in which keys are computed never changes.
 //! - No part is used before its checksum has been compared. Without the index, a search is slower but finds the same
 //!   rows.
@@ -107,10 +109,10 @@ pub struct MapSummary {
     /// True if any row has an *exception text*: the joined values of fields such as `error.message`. Exception texts
     /// are indexed with the same keys as texts in [`TEXT`].
     pub has_exceptions: bool,
-    /// The map's keys under which any row has an ID; `None` if there are too many.
+    /// The names of the map's fields in which any row has a value that looks like an ID; `None` if there are too many.
     pub id_keys: Option<BTreeSet<String>>,
-    /// The range of the column that gives each row's stream. Rows of one stream share some fields, such as a pod's
-    /// labels.
+    /// The byte range of the column that gives each row's *stream*: a set of rows that agree in some fields, such as
+    /// the labels of one Kubernetes pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     streams: Option<Range<u64>>,
 }
@@ -223,13 +225,14 @@ impl Section {
         self.maps.iter().find(|map| map.name == name)
     }
 
-    /// The byte range of the column with a map's values for a key as numbers. A key has either a column of numbers or a
-    /// column of texts, never both.
+    /// Like [`Section::column`], for a field whose values are stored as numbers. A field has either a column of numbers
+    /// or a column of texts, never both.
     pub fn numbers(&self, name: &str, key: &str) -> Option<Range<u64>> {
         find(&self.numbers, name, Some(key)).map(|it| self.placed(&it.bytes))
     }
 
-    /// The least and the greatest of a map's values for a key, if the key has a column and all values are numbers.
+    /// The least and the greatest value of the field `key` of the map `name`, if the field has a column and all its
+    /// values are numbers.
     pub fn bounds(&self, name: &str, key: &str) -> Option<[f64; 2]> {
         let column = find(&self.columns, name, Some(key)).or_else(|| find(&self.numbers, name, Some(key)))?;
         column.bounds.map(numbers::Bounds::get)

@@ -1,8 +1,8 @@
 //! The search index's column of numbers, for a field such as a duration, whose values are too many and too long for a
 //! dictionary. Also has a field's [`Bounds`], the least and the greatest value.
 //!
-//! The column has a `double` for each row, with NaN for null. The bytes are stored by their position in the number,
-//! lowest first, and then compressed like a column of texts. For the rows `a`, `b` and `c`:
+//! The column has a `double` for each row, with NaN for null. The lowest byte of every number comes first, then the
+//! next byte of every number, and so on. The result is compressed with zstd. For the rows `a`, `b` and `c`:
 //!
 //! ```text
 //! a0 b0 c0   a1 b1 c1   …   a7 b7 c7
@@ -43,7 +43,7 @@ impl Bounds {
     }
 }
 
-/// Serializes a column, without compressing it. Code 0 is null, and 1 the first value.
+/// Serializes a column, without compressing it. `codes` picks each row's value: 0 is null, 1 is `values[0]`, and so on.
 pub(super) fn encode(values: &[f64], codes: &[u32]) -> Vec<u8> {
     let bits = |code: &u32| code.checked_sub(1).map_or(f64::NAN, |at| values[at as usize]).to_bits();
     let bits: Vec<u64> = codes.iter().map(bits).collect();

@@ -13,8 +13,8 @@
 //! ```
 use std::num::NonZeroU64;
 
-/// There are this many possible fingerprints for each stored key. So about one in this many lookups of an absent key
-/// finds a false match.
+/// The range of fingerprints is this many times the number of stored keys. So about one in this many lookups of an
+/// absent key finds a false match.
 const FINGERPRINTS_PER_KEY: u64 = 32;
 /// How many low bits the Rice code has for the number of fingerprints that are skipped. A Rice code stores the low bits
 /// of a number as they are, and the rest in unary (see [`BitWriter`]).
@@ -34,7 +34,8 @@ const RADIX_BITS: u32 = 11;
 #[derive(Debug)]
 pub struct Postings {
     all: Vec<u64>,
-    /// A direct-mapped cache of recent postings, which filters out most repetitions of a key within a block.
+    /// Recent postings, each in the slot that its key selects. A posting that is already in its slot is not added
+    /// again, which filters out most repetitions of a key within a block.
     recent: Vec<Option<NonZeroU64>>,
 }
 
@@ -96,7 +97,8 @@ pub(super) fn bucket(fingerprint: u64) -> usize {
     (fingerprint / BUCKET_FINGERPRINTS) as usize
 }
 
-/// The low bits of the Rice code for the gaps between `count` of the `blocks`: the logarithm of the average gap.
+/// How many low bits the Rice code has for the blocks that are skipped, if `count` of the `blocks` have a fingerprint.
+/// The result is the logarithm of the average gap.
 fn block_bits(blocks: usize, count: usize) -> u32 {
     (blocks / (count + 1)).max(1).ilog2()
 }

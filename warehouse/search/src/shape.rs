@@ -5,8 +5,8 @@
 //! shape   order 0 paid in 0ms
 //! ```
 //!
-//! Millions of log lines typically have only a few thousand shapes, and a search for ordinary words matches a shape
-//! exactly when it matches the shape's lines.
+//! Millions of log lines typically have only a few thousand shapes, and an ordinary word is in a line if, and only if,
+//! it is in the line's shape. So a search for such words needs to test only the shapes.
 //!
 //! A word is a run of letters and digits. A word that is all hexadecimal and has a digit is replaced whole. In any
 //! other word, each run of digits is replaced.
@@ -22,10 +22,10 @@ const WORD: usize = 2;
 const ID: usize = 3;
 /// A run of fewer bytes does not count as an ID.
 const ID_BYTES_MIN: usize = 16;
-/// A shorter fragment rules out too few shapes to be worth searching for.
+/// The shortest of the [`fragments`]. A shorter one rules out too few shapes to be worth searching for.
 const FRAGMENT_BYTES_MIN: usize = 3;
 
-/// For each class, a bit for each of 64 bytes.
+/// Describes 64 bytes of a text. Each class has a mask, whose bit `n` is set if byte `n` is of that class.
 type Masks = [u64; 4];
 
 /// For each byte, one bit for each class: bit 0 for `DIGIT`, bit 16 for `HEX`, and so on.
@@ -162,8 +162,8 @@ pub fn preserves(literal: &str) -> bool {
         && !words().next().into_iter().chain(words().next_back()).any(may_be_id)
 }
 
-/// Returns parts of a literal that are in the shape of every text that has the literal. For example,
-/// `user 17 from 10.0.0.1` gives `"user "` and `" from "`.
+/// Returns *fragments* of a search's literal: if a text contains the literal, the text's shape contains each fragment.
+/// For example, `user 17 from 10.0.0.1` gives `"user "` and `" from "`.
 #[doc(hidden)]
 pub fn fragments(literal: &str) -> impl Iterator<Item = &str> {
     let is_hex = |letter: char| letter.is_ascii_hexdigit();

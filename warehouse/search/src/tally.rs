@@ -4,17 +4,17 @@
 //! Say 100,000 messages of one minute come from 40 services. A chart by service and minute then reads the tally's 40
 //! groups, and none of the messages. A tally names its own columns, so later writers may choose others.
 //!
-//! A stored tally is its decompressed size followed by a zstd frame with the [`Tally`] in postcard's encoding. That
-//! encoding has no field names, so the types in this module must never change.
+//! A stored tally is its decompressed size followed by a zstd frame with the [`Tally`], in the binary encoding of the
+//! `postcard` crate. That encoding has no field names, so the types in this module must never change.
 use crate::column::{compress, decompress};
 use serde::{Deserialize, Serialize};
 
-/// The steps of [`duration_bucket`] from one power of two to the next, in 64ths. Each step is less than a tenth above
-/// the one before.
+/// The values to which [`duration_bucket`] rounds between 64 and 128. Between higher powers of two, the same steps are
+/// scaled up. Each step is less than a tenth above the one before.
 const STEPS: [i64; 8] = [64, 70, 76, 83, 91, 99, 108, 117];
 
 /// The names of the spans with which Node.js begins a trace for a new connection. A tally counts by these names even if
-/// the other names are too many, so that such traces can be told from requests.
+/// spans have too many names to count by all, so that such traces can be told from requests.
 pub const CONNECTION_NAMES: [&str; 3] = ["tcp.connect", "tls.connect", "dns.lookup"];
 
 /// Groups of rows that are alike. `counts` and the following lists have one item for each group.

@@ -1,4 +1,4 @@
-//! Where a remote store is, for other engines that read it with credentials of their own.
+//! Where a remote store is, for other query engines that read it with credentials of their own.
 use object_store::ObjectStore;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};

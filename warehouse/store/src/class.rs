@@ -1,8 +1,9 @@
 //! The three classes of a store's errors, which decide what a reader or a compactor does next.
 use object_store::Error;
 
-/// Error codes and messages that refuse one object, whatever the status. Amazon and Azure send some for an object in an
-/// archive tier, and all three clouds send the others if the object's encryption key is unavailable.
+/// Error codes and messages with which a store refuses one object, whatever the HTTP status. The first three mean that
+/// the object is in an archive tier, at Amazon or Azure. The others, from Amazon, Google and Azure, mean that the
+/// object's encryption key is unavailable.
 const REFUSALS: [&str; 10] = [
     "InvalidObjectState",
     "BlobArchived",
@@ -48,7 +49,7 @@ impl From<&Error> for ErrorClass {
         match error {
             Error::NotFound { .. } => ErrorClass::Gone,
             _ if mentions(error, &STORE_FAULTS) => ErrorClass::Failing,
-            // The client turns 409, with which Azure refuses a read, into `AlreadyExists`.
+            // Azure refuses a read with the status 409, which `object_store` turns into `AlreadyExists`.
             Error::PermissionDenied { .. } | Error::AlreadyExists { .. } => ErrorClass::Refused,
             _ if names_refusal(error) || mentions(error, &KEY_REFUSALS) => ErrorClass::Refused,
             _ => ErrorClass::Failing,
@@ -56,8 +57,10 @@ impl From<&Error> for ErrorClass {
     }
 }
 
-/// True if the store has said why it refuses an object, which therefore exists. A 403 without a reason does not prove
-/// that, because some stores also send it for a missing object.
+/// True if the store has said why it refuses an object, for example that the object is archived.
+///
+/// Such a reason proves that the object exists. A 403 without a reason does not, because some stores also send it for a
+/// missing object.
 pub fn names_refusal(error: &Error) -> bool {
     mentions(error, &REFUSALS)
 }

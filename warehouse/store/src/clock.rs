@@ -1,4 +1,5 @@
-//! Detects leaps of the clock for a warehouse in a local directory, which has no clock but its machine's.
+//! Detects leaps of the clock for a warehouse in a local directory, where there is no store's clock to compare the
+//! machine's with.
 //!
 //! Retention deletes rows by their age, so a clock that is wrongly ahead would delete them early. A stored [`Record`]
 //! therefore keeps the time that has provably been *reached*, and advances only with the machine's uptime, which nobody
@@ -18,7 +19,8 @@ use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 use std::time::Instant;
 
-/// The key of the [`Record`]. The first listener of a directory creates the record, and compactors advance it.
+/// The key of the [`Record`]. The first process that stores rows in a directory creates the record, and compactors
+/// advance it.
 pub const KEY: &str = "catalog/clock.json";
 /// A clock that is up to this many µs ahead of the record has not leapt.
 pub const SLACK_MICROS: i64 = 10 * 60 * SECOND;
@@ -104,7 +106,8 @@ impl Record {
         self.starts.push((uptime.start.clone(), self.reached - uptime.micros));
         self.starts.drain(..self.starts.len().saturating_sub(STARTS_MAX));
         let lead = now - self.reached;
-        // A second leap does not join the first, but waits for a week of its own afterwards.
+        // A leap that is waiting never grows. If the clock leaps again, the second leap begins its own week only when
+        // the first has been counted.
         let leap = leap.unwrap_or(Leap { micros: lead, waited: 0 });
         self.leap = (lead > SLACK_MICROS).then_some(Leap { micros: leap.micros.min(lead), ..leap });
         if self.leap.is_some() { lead } else { 0 }

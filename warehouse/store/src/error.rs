@@ -11,7 +11,7 @@ pub enum StoreError {
     Url {
         /// The text that was given, without credentials.
         url: String,
-        /// The parser's error, with `: ` before it, or nothing.
+        /// Either empty, or `: ` followed by the URL parser's error.
         detail: String,
     },
     /// An option that this kind of store does not have.

@@ -85,8 +85,8 @@ fn create_directory(directory: &Path) -> io::Result<()> {
     })
 }
 
-/// Gives a file its final name, and syncs the directories above. They are synced even if the name exists already,
-/// because the process that created the name may have been killed before syncing.
+/// Gives a file its final name, and syncs the directories above the file. They are synced even if the name exists
+/// already, because the process that created the name may have been killed before syncing.
 fn publish(root: &Path, from: &Path, to: &Path, link: Link) -> io::Result<()> {
     create_directory(to.parent().unwrap_or(root))?;
     let linked = link(from, to);

@@ -1,9 +1,11 @@
 //! *Markers*: empty objects that announce *late* objects, which are stored well after the end of their hour.
 //!
-//! Readers do not list an hour that is fully merged, and so would miss a late object, unless a marker names the hour.
+//! Once an hour is fully merged, readers take its objects from the catalog instead of listing its directory. They would
+//! miss a late object, so a marker tells them to list the hour again.
 //!
-//! A listener writes the marker after the object, so a compactor that sees the marker also sees the object. The
-//! listener counts the rows as delivered only after both writes, so after a crash in between, it repeats both.
+//! A *listener*, a process that receives and stores rows, writes the marker after the object, so a compactor that sees
+//! the marker also sees the object. The listener counts the rows as delivered only after both writes, so after a crash
+//! in between, it repeats both.
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};

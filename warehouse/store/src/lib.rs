@@ -12,8 +12,9 @@
 //! | `checksum` | adds and checks the checksums of objects |
 //! | `secret` | keeps credentials out of errors, for stores and all other connections |
 //!
-//! Listeners, compactors and queries share nothing but the store, so they communicate through objects. This crate names
-//! these objects, so that a writer and a reader cannot disagree about a name.
+//! *Listeners* receive rows and store them, *compactors* merge the stored objects, and queries read them. The three
+//! share nothing but the store, so they communicate through objects. This crate names these objects, so that a writer
+//! and a reader cannot disagree about a name.
 //!
 //! # Invariants
 //!
@@ -26,7 +27,7 @@
 //!
 //! At 12:30 a listener stores rows from 10:15. Readers no longer list that hour, because the hour is fully merged. So
 //! after the object, the listener writes an empty marker under [`late::key`]. The marker makes readers list the hour
-//! again, until a compactor has committed a manifest that knows the object, and has deleted the marker.
+//! again, until a compactor has recorded the object in the catalog, and has deleted the marker.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod address;
 pub mod checksum;
@@ -64,20 +65,24 @@ pub use status::redact_stored_status;
 /// replace their *originals*, the objects that listeners have stored, only in a warehouse with this key, because the
 /// readers and backups of an older warehouse may rely on the originals.
 ///
-/// The key cannot be reconstructed, so it lies outside the directories that may be deleted and rebuilt.
+/// Nothing else shows how a warehouse was created, so the object lies outside the directories that may be deleted and
+/// rebuilt, such as `catalog/`.
 pub const ONE_COPY_KEY: &str = "_created-to-keep-one-copy";
 
 /// Where earlier releases wrote [`ONE_COPY_KEY`]. A compactor moves the object to the current key.
 pub const EARLIER_ONE_COPY_KEY: &str = "catalog/created-to-keep-one-copy";
 
-/// The listener name of the objects with rows that a compactor has moved to their hours. Such rows were first stored in
-/// the *unknown partition*, the directory for rows that have no hour's directory yet.
+/// An object's name normally begins with that of its listener. This name is used instead for rows that a compactor has
+/// moved to their hours. Such rows were first stored in the *unknown partition*, the directory for rows that have no
+/// hour's directory yet.
 pub const MOVED: &str = "metlog.moved";
 
 /// The directory in which listeners report objects that they have stored, but that a restored warehouse lacks. Each
-/// report is an empty object that repeats the missing key.
+/// report is an empty object, whose key is this directory followed by the missing key.
 pub const MISSING_KEY: &str = "_owners/.missing";
 
-/// Queries reuse a listing for this long after the listing began. Every other cache of a query is keyed by the versions
-/// in listings, so erased rows are out of all results once this time has passed.
+/// Queries reuse a listing for this long after the listing began.
+///
+/// Every other cache of a query is keyed by the objects' versions, which come from listings. So once this time has
+/// passed after an erasure, no cache can put the erased rows into a result.
 pub const LISTING_REUSE_TIME: std::time::Duration = std::time::Duration::from_secs(5);

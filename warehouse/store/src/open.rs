@@ -1,7 +1,7 @@
 //! Opens the object store that a URL names, and checks the store's options.
 //!
-//! The binary opens the store once, and hands it to both the sink and the query engine, which do not depend on each
-//! other.
+//! The binary opens the store once, and hands it to both the sink, which writes rows, and the query engine, which do
+//! not depend on each other.
 use crate::address::{self, Address, public_endpoint};
 use crate::error::StoreError;
 use crate::remote::{Connector, RETRY_TIME, Remote, S3Signer, redacted};
@@ -259,10 +259,13 @@ pub fn faults(url: &str, options: &[(String, String)], environment: &[(String, S
     faults
 }
 
-/// Returns the index of the option that is at fault: one that causes the same error alone, such as an invalid value, or
-/// one whose removal fixes the error, such as half of a key pair.
+/// Returns the index of the option that is to blame for the error `message`.
+///
+/// That is an option which causes the same error alone, as an invalid value does. Failing that, it is an option without
+/// which the store opens, such as an access key ID whose secret is missing.
 fn blamed(url: &str, options: &[(String, String)], environment: &[(String, String)], message: &str) -> Option<usize> {
     let complete: Vec<_> = COMPLETE.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    // True if these options cause the same error when the environment has only the dummy values.
     let said = |options: &[(String, String)]| refused(url, options, &complete).is_some_and(|said| said == message);
     let without = |at: usize| [&options[..at], &options[at + 1..]].concat();
     let mut places = 0..options.len();

@@ -1,5 +1,7 @@
-//! Limits how long an upload to a gateway or a store can stall before it is given up. The total time is not limited, so
-//! a slow link delays an upload but never stops it.
+//! Limits how long an upload can stall before it is given up.
+//!
+//! The upload goes to a store, or to a *gateway*, a metlog server that receives rows from other hosts. The total time
+//! is not limited, so a slow link delays an upload but never stops it.
 //!
 //! Progress shows only when the connection takes more of the body. Buffers in the kernel and in proxies take megabytes
 //! at once, and show no progress while they drain. So each time an upload is given up, the next one gets twice the
@@ -17,8 +19,8 @@ use tokio::time::{Instant, sleep};
 
 /// The body is handed to the connection in pieces of this size.
 const PIECE_BYTES: usize = 16 << 10;
-/// The slowest link that is allowed for. The limit exceeds the configured one by at most the time that a whole body
-/// takes at this rate.
+/// The rate of the slowest link that must still work. The limit can grow only up to the configured limit plus the time
+/// that a whole body takes at this rate.
 const BYTES_PER_SECOND_MIN: usize = 100;
 /// The buffers between a sender and its peer are taken to hold no more than this.
 const BUFFERED_BYTES_MAX: usize = 8 << 20;
@@ -42,9 +44,9 @@ impl Patience {
         Patience { configured, current: watch::Sender::new(configured), allows_for_buffers: false }
     }
 
-    /// Extends the limit for large bodies, whose progress buffers can hide. Each MiB, up to 8, adds the limit once
-    /// more, so a limit of 30 s becomes 90 s for a body of 2 MiB. This suits a sender that has no other peer to turn
-    /// to, and so gains nothing by giving up early.
+    /// Extends the limit for large bodies, because buffers can hide their progress. Each MiB, up to 8, adds the limit
+    /// once more, so a limit of 30 s becomes 90 s for a body of 2 MiB. This suits a sender that has no other peer to
+    /// turn to, and so gains nothing by giving up early.
     #[must_use]
     pub fn allowing_for_buffers(self) -> Patience {
         Patience { allows_for_buffers: true, ..self }

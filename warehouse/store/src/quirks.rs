@@ -1,4 +1,4 @@
-//! Finds out whether a remote store behaves as the warehouse needs, beyond granting permissions.
+//! Finds out whether a remote store behaves as the warehouse needs. Permissions are checked elsewhere.
 use crate::Store;
 use crate::remote::REWRITE_PAUSE;
 use futures::TryStreamExt;
@@ -35,7 +35,8 @@ pub enum Quirk {
 
 /// Probes a store with two temporary objects in `_probe`. The store must be known to allow writing and deleting.
 ///
-/// Offsets, delimiters, paging and bulk deletes are not probed here, because the store's client checks them during use.
+/// Bulk deletes, and the offsets, delimiters and paging of listings, are not probed here, because the store's client
+/// checks them during use.
 #[boxed]
 pub async fn quirks(store: &Store) -> Vec<Quirk> {
     if store.folder.is_some() {
@@ -52,8 +53,8 @@ pub async fn quirks(store: &Store) -> Vec<Quirk> {
     is_forbidden.then_some(Quirk::ForbidsMissing).into_iter().chain(conditions).chain(others).collect()
 }
 
-/// Copies the object at `path`, deletes the copy, and checks that listings show both changes. A listener's credentials
-/// need not allow reading or listing, so a denied request is not a quirk.
+/// Copies the object at `path`, deletes the copy, and checks that listings show both changes. A process that only
+/// stores rows needs no permission to read or list, so a denied request is not a quirk.
 async fn try_copy_and_listings(store: &Store, directory: &Path, path: &Path, copy: &Path) -> Option<Quirk> {
     let read = async |path: &Path| store.objects.get(path).await?.bytes().await;
     let is_listed = async || {

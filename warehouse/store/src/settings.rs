@@ -7,7 +7,8 @@ use object_store::gcp::GoogleConfigKey;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// How one kind of store is configured. The names are `object_store`'s, and match any spelling of a setting.
+/// How one kind of store is configured. Settings are named as in `object_store`, the store's client. It accepts several
+/// spellings of a setting, such as `endpoint` and `aws_endpoint_url`, and each name here stands for all of them.
 pub struct Rules {
     scheme: &'static str,
     /// The prefix of the store's environment variables.
@@ -16,9 +17,9 @@ pub struct Rules {
     renamed: &'static [(&'static str, &'static str)],
     /// Settings that give the store's address, in the client's order of preference.
     addresses: &'static [&'static str],
-    /// The ways to authenticate, each as a list of settings whose first selects that way. If an option selects one way,
-    /// the variables of the other ways are dropped. Otherwise the client's fixed order of preference could let a
-    /// variable override an option.
+    /// The ways to authenticate, each as a list of settings. A way is selected by giving the first of its settings. If
+    /// an option selects one way, the variables of the other ways are dropped. Otherwise the client's fixed order of
+    /// preference could let a variable override an option.
     credentials: &'static [&'static [&'static str]],
 }
 
@@ -46,7 +47,8 @@ pub const GS: Rules = Rules {
 pub const AZ: Rules = Rules {
     scheme: "az",
     prefix: "AZURE_",
-    // Set by App Service, Functions and Container Apps. The client reads the matching IDENTITY_HEADER itself.
+    // Set by Azure's hosting services: App Service, Functions and Container Apps. The client reads the matching
+    // IDENTITY_HEADER itself.
     renamed: &[("IDENTITY_ENDPOINT", "msi_endpoint")],
     addresses: &["endpoint"],
     credentials: &[&["bearer_token"], &["account_key"], &["federated_token_file"], &["client_secret"], &["sas_token"]],
@@ -55,7 +57,7 @@ pub const AZ: Rules = Rules {
 /// Variables that choose an identity for AWS's own tools, but that the client does not read.
 const PROFILE_VARIABLES: [&str; 4] =
     ["AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"];
-/// Pairs of settings of which the client ignores the first unless the second is set too.
+/// In each pair, the client ignores the first setting unless the second is set too.
 const PAIRS: [(&str, &str); 3] = [
     ("aws_role_arn", "aws_web_identity_token_file"),
     ("aws_web_identity_token_file", "aws_role_arn"),
@@ -136,7 +138,7 @@ impl<K: FromStr + PartialEq> Settings<K> {
         Ok(settings)
     }
 
-    /// Reads the store's variables. An empty variable counts as unset, because a Compose file passes on an empty value
+    /// Reads the store's variables. An empty variable counts as unset, because Docker Compose passes on an empty value
     /// for a variable that the host lacks.
     fn from_environment(rules: &Rules, environment: impl IntoIterator<Item = (String, String)>) -> Settings<K> {
         let mut settings = Vec::new();
@@ -171,8 +173,8 @@ impl<K: FromStr + PartialEq> Settings<K> {
         }
     }
 
-    /// Returns a warning for each S3 setting that has no effect, so that requests are made under an unexpected
-    /// identity.
+    /// Returns a warning for each setting of S3 credentials that has no effect. With such a setting, requests are made
+    /// under another identity than the user expects.
     pub fn ignored_by_s3(&self, environment: &[(String, String)]) -> Vec<String> {
         let has = |name: &str| self.get(name).is_some();
         let source = if has("access_key_id") {

@@ -1,4 +1,5 @@
-//! Notes of what a listener has stored, so that the loss of an object is noticed even before a compactor has listed it.
+//! Notes of what a *listener*, a process that receives rows, has stored. With these notes, the loss of an object is
+//! noticed even if no compactor has ever listed the object.
 //!
 //! A note is an empty object whose name lists the objects of one *segment*, a numbered batch of the listener's rows.
 //! Hours are counted from 1970:

@@ -13,7 +13,8 @@ pub fn push_plain(page: &mut Vec<u8>, value: &[u8]) {
 /// Where a string is in a [`Dictionary`].
 pub struct Lookup {
     pub index: u32,
-    /// True if this is the string's first lookup for the data page.
+    /// True if this is the string's first lookup for the current data page. The caller must then add the string to that
+    /// page's statistics.
     pub is_new_to_page: bool,
 }
 

@@ -70,10 +70,10 @@ impl Writer {
 
     /// Makes the writer record more about columns of sorted strings, as the `parquet` crate's own writer does.
     ///
-    /// - A string that repeats in consecutive rows is stored once with a count, from which PromQL finds each series'
-    ///   rows.
-    /// - A column with a minimum and a maximum for each page also records whether these ascend, and each page's
-    ///   unpacked size, by which readers size their batches.
+    /// - A string that repeats in consecutive rows is stored once with a count. From these counts, a PromQL query of
+    ///   metrics finds each series' rows.
+    /// - If a column has a minimum and a maximum for each page, it also records whether these ascend, and each page's
+    ///   unpacked size. Readers use the sizes to decide how many rows to read at a time.
     #[must_use]
     pub fn with_details(self) -> Writer {
         Writer { is_detailed: true, ..self }
@@ -100,7 +100,8 @@ impl Writer {
         Ok(Writer { arrangement: Arrangement::ByShape, ..Writer::new(&table.schema(), properties.build(), true)? })
     }
 
-    /// Writes these rows as one or more whole row groups. Messages that [`Writer::indexing`] sorts may be in any order.
+    /// Writes these rows as one or more whole row groups. If the writer was made by [`Writer::indexing`], messages may
+    /// be in any order, because it sorts them.
     ///
     /// # Errors
     /// If the batches do not have the object's columns.
@@ -114,7 +115,7 @@ impl Writer {
         self.write_runs(batches, &runs)
     }
 
-    /// Writes only these runs of rows from the batches. Messages must be in the order of their times.
+    /// Writes only these *runs*, or ranges of rows, from the batches. Messages must be in the order of their times.
     ///
     /// # Errors
     /// If the batches do not have the object's columns.
@@ -185,8 +186,8 @@ impl Writer {
         self.file.flushed_row_groups().iter().map(|group| group.num_rows().unsigned_abs()).sum()
     }
 
-    /// Returns the finished object, with checksums, and with these key-values in the footer. A key-value that locates
-    /// another object's index is left out.
+    /// Returns the finished object, with checksums, and with these key-values in the footer. If `key_values` were
+    /// copied from another object, the entry that locates that object's search index is left out.
     ///
     /// # Errors
     /// If Parquet refuses the footer, which would be a bug.

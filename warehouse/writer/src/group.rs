@@ -112,8 +112,9 @@ impl<'b> Input<'b> {
     /// first converted to [`Maps`], which gives each distinct pair of a key and a value a number.
     fn arrange(&mut self, arrangement: Arrangement) -> Result<Option<Vec<u8>>, ParquetError> {
         let is_indexed = arrangement != Arrangement::Plain;
-        // A column of maps may arrive as a struct array, which holds the fields that many rows share only once. Only
-        // `Maps` can read that form, so such a column is converted even without an index.
+        // A column of maps may arrive as a struct array. In that form, fields that many rows share, such as a pod's
+        // labels, are held only once. Only `Maps` can read that form, so such a column is converted even without an
+        // index.
         let is_numbered = |column: &index::Column<'_>| {
             *column.field.data_type() == map_type()
                 && (is_indexed || column.arrays.iter().any(|array| array.as_struct_opt().is_some()))
@@ -140,7 +141,8 @@ fn leaves_of(column: usize, schema: &SchemaDescriptor) -> Vec<ColumnDescPtr> {
     leaves.map(|leaf| schema.column(leaf)).collect()
 }
 
-/// Returns the batches that `runs` use, which may be few of many, and the runs renumbered to index that list.
+/// Returns a list of the batches that `runs` use, which may be only a few of all batches. Also returns the runs,
+/// changed to name each batch by its position in that list.
 fn used(batches: usize, runs: &[Run]) -> (Vec<usize>, Vec<Run>) {
     let mut used = Vec::new();
     let mut places = vec![None; batches];
@@ -190,8 +192,8 @@ struct Column<'b> {
     arrays: Vec<&'b dyn Array>,
     /// The strings by leaf and batch, if [`encode::strings`] can encode the column.
     strings: Option<Vec<Vec<Leaf<'b>>>>,
-    /// The longest array, if all rows are equal, as in most columns of spans. Any rows of that array can then be
-    /// written without gathering.
+    /// The longest array, if all rows are equal, as in most columns of spans. The order then makes no difference, so
+    /// slices of this array are written instead of gathered copies.
     constant: Option<&'b dyn Array>,
     /// The texts by batch, if any batch holds them as a dictionary array. The `parquet` crate is then given plain
     /// copies of the texts.

@@ -1,4 +1,5 @@
-//! Writes the Parquet objects of a warehouse, for the sink and the compactor.
+//! Writes the Parquet objects of a warehouse, for the sink, which stores new rows, and the compactor, which merges
+//! them.
 //!
 //! This crate is internal: its API may change in any release.
 //!
@@ -16,10 +17,10 @@
 //!
 //! # Example
 //!
-//! Two pods log by turns, and each row has its pod's five labels. In an indexed object, the writer finds that the rows
-//! form two *streams*, sets of rows that share some fields, and sorts the rows by logger, shape (the text without its
-//! numbers) and stream. Similar lines then lie together and compress well, and the index holds each label once per
-//! stream instead of once per row.
+//! Two Kubernetes pods log by turns, and each row has its pod's five labels. In an indexed object, the writer finds
+//! that the rows form two *streams*, sets of rows that share some fields, and sorts the rows by logger, shape (the text
+//! without its numbers) and stream. Similar lines then lie together and compress well, and the index holds each label
+//! once per stream instead of once per row.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod dictionary;
 mod encode;

@@ -6,9 +6,9 @@
 //! numbers   [0, 1], [0, 2]
 //! ```
 //!
-//! Sorting, indexing and encoding all work on the numbers, so only this module looks up the strings of each row. Fields
-//! that a batch holds once for many rows, such as a pod's labels, are looked up once for that batch, and a field that
-//! repeats the previous row's is not hashed.
+//! Sorting, indexing and encoding all work on the numbers, so only this module looks up the strings of each row. Two
+//! shortcuts make that cheaper. If a batch holds some fields once for many rows, such as a pod's labels, they are
+//! looked up only once. And a field that equals the one at the same position in the previous row is not hashed.
 use crate::rows::Rows;
 use arrow::array::{Array, AsArray, MapArray, StringArray};
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};

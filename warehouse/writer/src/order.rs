@@ -102,12 +102,13 @@ pub(crate) fn split(runs: &[Run], rows_max: usize) -> Vec<Vec<Run>> {
     parts
 }
 
-/// A row's rank, the index of its batch, and its index in that batch.
+/// A row's rank (see [`Ranks`]), the index of its batch, and its index in that batch.
 type RankedRow = (u32, u32, u32);
 
-/// The rank of every row's sort key among the distinct keys of a table's batches.
+/// For every row of some batches, the *rank* of its sort key: the key's position in the sorted list of distinct keys.
 ///
-/// Keys such as service and operation repeat, so only the few distinct ones are compared; rows are sorted as numbers.
+/// Keys repeat, for example a span's service and name. So only the few distinct keys are compared, and the rows are
+/// then sorted by their ranks.
 pub struct Ranks {
     /// The ranks, by batch and row.
     ranks: Vec<Vec<u32>>,

@@ -1,7 +1,7 @@
 //! Writes and reads the Avro container files that Iceberg uses for manifests and manifest lists.
 //!
 //! Iceberg requires its own entries in the file's header, so this module writes the header itself. The header also
-//! holds metlog's data as JSON, from which the next export continues.
+//! holds the file's *source*: metlog's own description of the records, as JSON.
 use arrow::datatypes::Schema;
 use arrow::error::ArrowError;
 use arrow_avro::compression::CompressionCodec;
@@ -19,8 +19,8 @@ use std::collections::HashMap;
 use std::io::Write;
 use std::sync::Arc;
 
-/// The header entry with the data from which a file was made. The next export reads this entry, because Iceberg has no
-/// fields for some of the data.
+/// The header entry with the source. To update a file, the next export starts from this entry rather than from the
+/// records, because Iceberg has no fields for some of the data, such as an object's ETag.
 const SOURCE_KEY: &str = "metlog.source";
 /// Records are encoded this many at a time, since each record takes kilobytes of memory as a JSON value.
 const BLOCK_RECORDS: usize = 1_000;
@@ -36,7 +36,8 @@ pub(super) fn encode(
     let source = serde_json::to_string(source).map_err(|error| ArrowError::JsonError(error.to_string()))?;
     let own = [(SCHEMA_METADATA_KEY, schema.to_owned()), ("avro.codec", "null".to_owned()), (SOURCE_KEY, source)];
     let header: HashMap<_, _> = header.iter().cloned().chain(own).map(|(key, text)| (key.to_owned(), text)).collect();
-    // Only the library's reader can translate an Avro schema to Arrow, so read the schema from a file without records.
+    // The writer needs an Arrow schema, but in `arrow_avro` only the reader can translate an Avro schema to Arrow. So
+    // let the reader open a file that has only the header.
     let empty = Container::default().header(&header);
     let schema = arrow_avro::reader::ReaderBuilder::new().build(empty.as_slice())?.schema();
     let schema = Schema::new_with_metadata(schema.fields().clone(), header);
@@ -70,7 +71,7 @@ pub(super) fn records<T: DeserializeOwned>(file: &[u8]) -> Option<Vec<T>> {
     Some(records)
 }
 
-/// Like the library's container format, except that the header gets all metadata of the schema.
+/// Like the container format of `arrow_avro`, except that the header gets every metadata entry of the Arrow schema.
 #[derive(Debug)]
 struct Container {
     sync_marker: [u8; 16],

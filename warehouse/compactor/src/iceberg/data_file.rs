@@ -1,4 +1,6 @@
-//! [`DataFile`]: what the Iceberg export records about one object, taken from the object's footer.
+//! [`DataFile`]: what the Iceberg export records about one Parquet object, taken from the object's footer.
+//!
+//! The export lets other query engines read the warehouse. Its *manifests* are files that list the objects.
 use super::schema::RECEIVED_AT;
 use crate::catalog::{Contents, time_range};
 use crate::error::Result;
@@ -22,11 +24,11 @@ pub(crate) struct DataFile {
     pub(crate) hour: Option<i64>,
     /// The number of rows, or `None` if the footer cannot be read.
     pub(super) rows: Option<i64>,
-    /// The first and the last time of the rows. Both must be exact, because Spark answers `min` and `max` from these
-    /// bounds.
+    /// The first and the last time of the rows. Both must be exact, because the query engine Spark answers `min` and
+    /// `max` from these bounds, without reading the rows.
     pub(super) times: Option<(i64, i64)>,
-    /// The first and the last value of [`RECEIVED_AT`]. These bounds are not serialised, but read back from the Iceberg
-    /// manifest's entry.
+    /// The first and the last value of [`RECEIVED_AT`]. The other fields are stored as JSON in the manifest's header.
+    /// These bounds are instead read back from the object's entry in the manifest.
     #[serde(skip)]
     pub(super) received: Option<(i64, i64)>,
 }

@@ -1,9 +1,11 @@
-//! The *links* through which an Iceberg snapshot names the objects of the *unknown partition*, the directory for rows
-//! without an hour's directory. A link is a hard link in a local warehouse, and a copy in a bucket.
+//! *Links*: second names for objects that may be deleted while queries on the Iceberg export still read them.
+//!
+//! The export uses links for the objects of the *unknown partition*, the directory for rows without an hour's
+//! directory. A link is a hard link in a local warehouse, and a copy in a bucket.
 //!
 //! Once the compactor has moved such an object's rows to their hours, the object is deleted at once, because engines
-//! that read the table's directory fail while a row is there twice. If the snapshot named the object directly, the
-//! deletion would break running queries on the export:
+//! that read the table's directory fail while a row is there twice. If a version of the export named the object
+//! directly, the deletion would break running queries on the export:
 //!
 //! ```text
 //! version 4 names a link to web-7     a query starts on version 4
@@ -31,8 +33,9 @@ pub(crate) fn directory(table: Table) -> String {
     format!("{ICEBERG_DIRECTORY}/{}/{DIRECTORY}", table.name())
 }
 
-/// Parses a link's name, and returns the version number with which the name begins. Only that version of the export may
-/// be the first to use the link. Returns `None` for the name of any other file.
+/// Parses a link's name, and returns the version number with which the name begins. The link was made for that version
+/// of the export, and a later version can only inherit the link from its predecessor. Returns `None` for the name of
+/// any other file.
 pub(super) fn version_in(name: &str) -> Option<u64> {
     name.strip_suffix(".parquet")?.split_once('-')?.0.parse().ok()
 }
@@ -79,6 +82,8 @@ impl Transaction {
 
     /// Deletes the links that neither `version` nor a later version uses.
     pub(super) async fn delete_links_before(&self, version: &Version) -> Result<()> {
+        // A link that was made for a later version is kept. Any other link is in a later version only if it is in
+        // `version` too.
         let is_decided = |name: &str| version_in(name).is_some_and(|number| number <= version.number);
         let mut links = Vec::from_iter(self.files.iter().filter(|(name, _)| is_decided(name)).map(|(_, meta)| meta));
         let Some(manifests) = version.manifests.as_ref().filter(|_| !links.is_empty()) else { return Ok(()) };

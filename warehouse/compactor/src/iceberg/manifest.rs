@@ -1,4 +1,5 @@
-//! Encodes Iceberg's manifests, which list data files, and the manifest list of a snapshot.
+//! Encodes two kinds of files of the Iceberg export: *manifests*, which list data files, and the *manifest list*, which
+//! names the manifests of one snapshot of the table.
 //!
 //! The export has one manifest for each day, and one for the *unknown partition*, which holds the rows without an
 //! hour's directory. Iceberg's manifests are unrelated to the manifests in metlog's catalog.
@@ -23,9 +24,9 @@ const UNKNOWN_COUNT: i64 = -1;
 pub(crate) struct ManifestFile {
     /// The first and the last hour of the manifest's files, or `None` for the unknown partition.
     pub(crate) hours: Option<(i64, i64)>,
-    /// A checksum of the day's state in metlog's catalog, taken before the day's objects were looked up. As long as the
-    /// catalog gives the same checksum, the day needs no new export. `None` if the day must be looked up again in any
-    /// case, as when it had unfinished work.
+    /// A checksum of the day's state in metlog's catalog, taken before the export looked up the day's objects. As long
+    /// as the catalog gives the same checksum, the day needs no new export. `None` if the next export must look up the
+    /// objects in any case, for example because the compactor had unfinished work on the day.
     pub(crate) digest: Option<u32>,
     pub(super) name: String,
     pub(super) size: usize,
@@ -86,7 +87,7 @@ pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile
             "partition": {"dt": hour.map(Hour::date), "hour": hour.map(Hour::of_day)},
             "record_count": file.rows.unwrap_or(UNKNOWN_COUNT),
             "file_size_in_bytes": file.size,
-            // This field is optional, but PyIceberg's `inspect.entries()` fails without it.
+            // This field is optional, but `inspect.entries()` in the Python library PyIceberg fails without it.
             "column_sizes": [],
             "lower_bounds": bounds(file, |(first, _)| first),
             "upper_bounds": bounds(file, |(_, last)| last),

@@ -1,5 +1,8 @@
 //! The read-only Iceberg table in `iceberg/<table>/metadata/`: reading the newest version, committing the next, and
-//! deleting old versions. `compact::export` decides which objects the table has.
+//! deleting old versions.
+//!
+//! Iceberg is a table format that other query engines understand. Its metadata files list the table's Parquet objects.
+//! `compact::export` decides which objects these are.
 //!
 //! ```text
 //! v7.metadata.json                  version 7, with one snapshot
@@ -11,9 +14,9 @@
 //! A commit creates `v<N+1>.metadata.json`, and fails if that file exists. The objects in the commit were listed after
 //! version N was read, so a later version never shows an older state.
 //!
-//! Old files can be deleted without reading every version. A commit reuses files only from version N, and a new Avro
-//! file's name starts with the number of the only version that can introduce it. So if version 7 does not use a file
-//! whose name starts with 3, no later version does either.
+//! Old files can be deleted without reading every version. An Avro file's name starts with the number of the version
+//! for which it was written, and any later version can only inherit the file from its predecessor. So if version 7 does
+//! not use a file whose name starts with 3, no later version does either.
 mod avro;
 mod data_file;
 mod links;
@@ -42,12 +45,13 @@ use schema::TableSchema;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 
-/// The file with the newest version's number, for engines that read Iceberg without a catalog.
+/// The file with the newest version's number, for engines that have no Iceberg catalog service to ask.
 const VERSION_HINT: &str = "version-hint.text";
 /// A file that exists while the first version is being made, and is deleted once that version is stored.
 ///
-/// The name sorts before the versions. So a listing that comes too late to see this file reaches the versions later
-/// still, and finds the first one.
+/// A listing never misses both this file and the first version. Listings go by name, and this name sorts before the
+/// versions. So if the file is already deleted when the listing passes it, the version is stored by the time the
+/// listing gets there.
 const FIRST_EXPORT: &str = "first-export.text";
 /// A superseded version is normally kept for an hour. If there are more versions than this, the oldest are kept for
 /// only half an hour, which is the time for which running queries are promised to keep working.
@@ -152,10 +156,12 @@ impl Transaction {
     /// that version.
     ///
     /// A compactor normally updates the export before deleting objects, but skips that for a table without an export.
-    /// The first version could then name objects that are being deleted. The announcement prevents that. If the
-    /// deleting compactor sees the announcement, it updates the export too. If it has looked too early to see it, it
-    /// had already committed to metlog's catalog that the objects are no longer used, so the lookup for the first
-    /// version leaves them out.
+    /// The first version could then name objects that are being deleted. The announcement, the file `FIRST_EXPORT`,
+    /// prevents that.
+    ///
+    /// The deleting compactor first records in metlog's catalog that the objects are no longer used, and then looks for
+    /// the announcement. If it finds one, it updates the export too. If it finds none, the lookup for the first version
+    /// has not begun yet, and will leave out the objects because of that record.
     pub(crate) async fn announce_if_first(&self) -> Result<()> {
         if self.is_unexported() {
             self.storage.put(&self.key(FIRST_EXPORT), "metlog is writing the first version.\n".into()).await?;
@@ -173,7 +179,8 @@ impl Transaction {
         self.base.manifests.as_deref().unwrap_or_default()
     }
 
-    /// Returns the newest version's manifest of a day, unless a lifecycle rule has deleted the file.
+    /// Returns the newest version's manifest of a day, unless the file is gone, for example because a bucket's
+    /// lifecycle rule has deleted it for its age.
     pub(crate) fn manifest(&self, day: Option<Day>) -> Option<&ManifestFile> {
         self.manifests().iter().find(|manifest| manifest.day() == day && self.files.contains_key(&manifest.name))
     }
@@ -340,8 +347,8 @@ impl Transaction {
         if !self.storage.create(&self.key(&metadata_name(version)), bytes.clone()).await? {
             return Err(Error::Conflict);
         }
-        // After a long stall, the create may have succeeded only because this version had been committed and pruned
-        // meanwhile. So check that no later version exists.
+        // If this process has stalled for long, another compactor may meanwhile have committed this version, and
+        // deleted it again as outdated. Creating the file then succeeds wrongly. So check that no later version exists.
         self.list().await?;
         let is_newest = self.versions().pop().is_some_and(|newest| newest.number == version);
         if is_newest { Ok((version, bytes)) } else { Err(Error::Conflict) }
@@ -351,7 +358,7 @@ impl Transaction {
     pub(crate) async fn prune(&self, keep_since: i64, now: i64) -> Result<()> {
         let versions = self.versions();
         // Keep the version that was the newest at `keep_since`, and all later ones. If more than `VERSIONS_MAX` exist,
-        // the surplus goes too, but only as far as it was superseded in the first half of the time since then.
+        // delete the oldest of those too, but none that was still the newest halfway between `keep_since` and `now`.
         let in_use_at = |time: i64| versions.iter().rposition(|version| version.created_at <= time).unwrap_or(0);
         let surplus = versions.len().saturating_sub(VERSIONS_MAX).min(in_use_at(keep_since.midpoint(now)));
         let first_kept = in_use_at(keep_since).max(surplus);

@@ -19,11 +19,10 @@ const IDS_PER_COLUMN: usize = 100;
 /// The ID of the first partition field, as in `manifest_entry.avsc`.
 const FIRST_PARTITION_ID: usize = 1000;
 pub(super) const LAST_PARTITION_ID: usize = FIRST_PARTITION_ID + PARTITION_COLUMNS.len() - 1;
-/// The first ID of the column whose block would begin at `FIRST_PARTITION_ID`. That column, the tenth, uses only the
-/// second half of its block: the IDs from 1050 on.
+/// The first ID of the tenth column: 1050 instead of 1000, because the partition fields have the IDs from 1000 on.
 ///
-/// Java readers put partition fields and columns into one struct, as for `select _partition, fields`, and older readers
-/// fail if a partition field and a column have the same ID.
+/// Iceberg's Java readers put partition fields and columns into one struct, for example for `select _partition,
+/// fields`. Older versions of these readers then fail if a partition field and a column have the same ID.
 const FIRST_ID_AFTER_PARTITIONS: usize = FIRST_PARTITION_ID + IDS_PER_COLUMN / 2;
 
 /// The column with the time at which a row was received. Its bounds are exported, so that a batch job can find late
@@ -59,8 +58,9 @@ impl TableSchema {
         }
         let columns: Vec<_> = fields.iter().map(Node::field).collect();
         Ok(TableSchema {
-            // Earlier exports, in which a column shares a partition field's ID, use `last_id` as their schema ID.
-            // Adding 1 keeps this schema distinct from the earlier one.
+            // The schema ID is derived from `last_id`, so that it changes when a column is appended. Earlier releases
+            // used `last_id` itself, for a schema in which the tenth column had the ID 1000. Adding 1 keeps the two
+            // schemas apart.
             json: json!({"type": "struct", "schema-id": last_id + 1, "fields": columns}),
             name_mapping: fields.iter().map(Node::mapping).collect(),
             last_id,

@@ -67,7 +67,7 @@ pub fn unpack(bytes: &[u8], width: usize, count: usize, numbers: &mut Vec<u32>) 
     })
 }
 
-/// Calls `visit` with each number and its count of repetitions. Consecutive calls may have the same number.
+/// Calls `visit` with each number and how often it occurs in a row. Consecutive calls may have the same number.
 pub fn each_run(bytes: &[u8], width: usize, count: usize, mut visit: impl FnMut(u32, usize)) -> Option<()> {
     let mask = (width <= 32).then(|| (1_u64 << width) - 1)?;
     runs(bytes, width, count, |run, start, end| match run {
@@ -99,7 +99,7 @@ pub fn find_zeros(bytes: &[u8], count: usize, places: &mut Vec<u32>) -> Option<(
     })
 }
 
-/// True if the numbers are stored only as repetitions of `number`.
+/// True if every run is a repeated run of `number`. A bit-packed run gives false, whatever its numbers are.
 pub fn repeats(bytes: &[u8], width: usize, count: usize, number: u32) -> Option<bool> {
     let mut is_same = true;
     runs(bytes, width, count, |run, _, _| is_same &= matches!(run, Run::Repeated(it) if it == number))?;

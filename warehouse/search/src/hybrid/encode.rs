@@ -11,8 +11,8 @@
 //! ```
 use metlog_model::wire::varint;
 
-/// The lengths of a page's lists, as pairs of a length and its number of consecutive rows. For example, the lengths 2,
-/// 2, 2, 0 are kept as `(2, 3), (0, 1)`.
+/// The lengths of a page's lists, as pairs of a length and the number of consecutive rows with that length. For
+/// example, the lengths 2, 2, 2, 0 are kept as `(2, 3), (0, 1)`.
 #[derive(Default)]
 pub struct Lengths(Vec<(usize, usize)>);
 
@@ -27,7 +27,7 @@ impl Lengths {
     }
 
     /// Writes the lengths into a page as repetition and definition levels, clears them, and returns the number of
-    /// levels. An empty list gets the definition level `empty`, and each string gets `present`.
+    /// levels. An empty list gets the definition level `empty`, and each item of a list gets `present`.
     pub fn write(&mut self, empty: u8, present: u8, page: &mut Vec<u8>) -> usize {
         with_length(page, |page| self.write_repetition(page));
         with_length(page, |page| {
@@ -55,6 +55,7 @@ impl Lengths {
     }
 }
 
+/// Counts the levels of one kind: one for each item, and one for each empty list.
 fn levels(lengths: &[(usize, usize)]) -> usize {
     lengths.iter().map(|(length, rows)| length.max(&1) * rows).sum()
 }
@@ -62,6 +63,7 @@ fn levels(lengths: &[(usize, usize)]) -> usize {
 /// Appends dictionary indices, preceded by their width. The width is rounded up to 1, 2 or 4 bits or to whole bytes, so
 /// that repeated indices give repeated bytes, which zstd can compress.
 pub fn write_indices(indices: &[u32], page: &mut Vec<u8>) {
+    // The bits that are set in any index, and those set in all. The two are equal if all indices are the same.
     let (any, all) = indices.iter().fold((0, u32::MAX), |(any, all), index| (any | index, all & index));
     let bits = (u32::BITS - any.leading_zeros()) as usize;
     let width = if bits <= 8 { bits.next_power_of_two() } else { bits.next_multiple_of(8) };

@@ -1,7 +1,9 @@
-//! Parquet's hybrid of run lengths and bit packing, in which a data page stores its levels and its dictionary indices.
+//! Parquet's hybrid of run lengths and bit packing, in which a data page stores its dictionary indices and its
+//! *levels*, the small numbers that say where lists begin and which values are null.
 //!
 //! `metlog-writer` encodes pages with this module, and a search decodes pages without building Arrow arrays. The
-//! encoder and the decoder are both here because they must agree, and the query engine does not depend on the writer.
+//! encoder and the decoder must agree, so they are kept together. They are in this crate because the query engine does
+//! not depend on the writer.
 //!
 //! The numbers of a page all have the same `width` in bits, and are stored as a sequence of runs. A run begins with a
 //! varint `n`. If `n` is even, one number follows, which is repeated `n / 2` times. If `n` is odd, `n / 2` groups of

@@ -1,14 +1,14 @@
-//! Turns a log message into its pattern, by masking the parts that vary between messages of the same statement.
+//! Turns a log message into its pattern, by masking the parts that vary between the messages of one logging statement.
 //!
 //! | message | pattern |
 //! |---|---|
 //! | `dial tcp 10.0.0.7:5432: refused` | `dial tcp <*>: refused` |
 //! | `user=ann request_id=xyz level=error` | `user=<*> request_id=<*> level=error` |
 //!
-//! A pattern depends on its message alone, unlike the templates that the Drain algorithm learns as it reads. A message
-//! therefore has the same pattern in every time range, on every server and for every reader, and a filter can name the
-//! pattern. A pattern is made from the message's [shape](crate::shape), the text with `0` for each number. So nearly
-//! all patterns can be computed from the shapes in the search index.
+//! A pattern depends on its message alone, unlike the templates of log parsers such as Drain, which learn from the
+//! messages that they have seen. A message therefore has the same pattern in every time range, on every server and for
+//! every reader, and a filter can name the pattern. A pattern is made from the message's [shape](crate::shape), the
+//! text with `0` for each number. So nearly all patterns can be computed from the shapes in the search index.
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +19,8 @@ use arrow::array::{Array, StringArray, StringBuilder};
 pub const KEY: &str = "pattern";
 /// Stands for one or more variable parts.
 const MASK: &str = "<*>";
-/// A long pattern keeps this many bytes of both its start and its end, because some stack traces name the error last.
+/// A long pattern is cut to this many bytes from its start, and as many from its end. The end is kept because some
+/// stack traces name the error last.
 const END_BYTES: usize = 250;
 /// Variable parts with only these characters between them get a single mask: lists, times, `host:port`.
 const SEPARATORS: &[u8] = b" ,:;|/.+-";
@@ -37,8 +38,10 @@ pub fn write(text: &str, pattern: &mut String) {
     Finder::default().pattern(text).clone_into(pattern);
 }
 
-/// True if a pattern that was made from a shape may be wrong, so that the text itself is needed. A pattern keeps the
-/// digit in a word such as `S3Exception`, which the shape has replaced by 0.
+/// True if a pattern that was made from a shape may be wrong, so that the text itself is needed.
+///
+/// That is the case if a 0 is left unmasked. For example, the true pattern keeps the word `S3Exception`, but the shape
+/// has only `S0Exception`.
 #[doc(hidden)]
 pub fn needs_text(pattern_of_shape: &str) -> bool {
     pattern_of_shape.contains('0')
@@ -139,8 +142,8 @@ fn remark(rest: &[u8]) -> usize {
     unit.map_or(0, |end| " (".len() + length + end + 1)
 }
 
-/// True for an ASCII letter, a digit or `_`. Other scripts are never masked, since some have no spaces between a number
-/// and the surrounding words.
+/// True for an ASCII letter, a digit or `_`. Other scripts do not count: some have no spaces, so a number would be
+/// masked together with the words around it.
 fn is_letter_or_digit(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
@@ -219,7 +222,8 @@ fn hexadecimal_address(bytes: &[u8]) -> Option<usize> {
     (colons >= 2 && !bytes.get(length).is_some_and(|next| is_letter_or_digit(*next))).then_some(length)
 }
 
-/// True for a host name. Dotted names of classes and settings look alike, so a port or the last label decides.
+/// True for a host name. Dotted names of classes and settings look alike, so the word must be followed by a port, or
+/// end like a domain, as in `.com`.
 fn is_host(word: &[u8], rest: &[u8]) -> bool {
     let has_port = matches!(rest, [b':', b'0'..=b'9', ..]) && !word.iter().any(u8::is_ascii_uppercase);
     let mut labels = word.rsplit(|byte| *byte == b'.');

@@ -3,7 +3,8 @@ use super::{Damage, Integrity};
 use bytes::Bytes;
 
 const MAGIC: &[u8; 4] = b"Obj\x01";
-/// Starts a block of the header's map with one entry: its count, its key, and the length of its value.
+/// The bytes before the checksum's eight hexadecimal digits. Avro stores the header's map in blocks, and this block has
+/// one entry. So the bytes encode the count 1, the key, and the value's length of 8.
 const ENTRY: &[u8; 16] = b"\x02\x1ametlog.crc32c\x10";
 
 fn entry(rest: &[u8]) -> Vec<u8> {
@@ -26,7 +27,8 @@ pub fn add_to_avro(file: &[u8]) -> Result<Bytes, Damage> {
 pub fn check_avro(file: &[u8]) -> Result<Integrity, Damage> {
     let header = file.strip_prefix(MAGIC).and_then(|header| header.split_at_checked(ENTRY.len() + 8));
     let (stored, rest) = header.ok_or(Damage::NotAvro)?;
-    // Bytes that nearly equal the entry are a damaged entry, not a file without a checksum.
+    // If at most two bytes differ from `ENTRY`, the entry is there but damaged. Only a file that differs more counts as
+    // having no checksum.
     if stored.iter().zip(ENTRY).filter(|(found, expected)| found != expected).count() > 2 {
         return Ok(Integrity::NoChecksum);
     }

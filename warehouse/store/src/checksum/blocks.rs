@@ -8,9 +8,11 @@
 //! footer    Parquet's own, with its length and `PAR1`
 //! ```
 //!
-//! Numbers are little-endian. Parquet's own page checksums would cover neither headers, indexes nor the footer. The
-//! footer does not refer to the table, because a program that rewrites the file would copy the footer's key-values, and
-//! leave a stale reference.
+//! Numbers are little-endian. Parquet's own page checksums are not used, because they cover neither headers, indexes
+//! nor the footer.
+//!
+//! The table is found through the locator, not through a key-value in the footer. A program that rewrites the file
+//! would drop the table but copy the key-value, which would then point to other bytes.
 use super::footer::Footer;
 use super::{Damage, Integrity};
 use bytes::Bytes;
@@ -82,7 +84,8 @@ fn ends_in_mark(bytes: &[u8]) -> bool {
 }
 
 impl Checksums {
-    /// Checks the last bytes of an object of this size. `tail` must begin at an offset that [`tail_start`] has given.
+    /// Checks the last bytes of an object of this size. These bytes, the `tail`, must begin at an offset that
+    /// [`tail_start`] has given.
     ///
     /// # Errors
     /// If the bytes are damaged.
@@ -109,7 +112,8 @@ impl Checksums {
         }
         let (before, footer) = split_footer(tail)?;
         if !ends_in_mark(before) {
-            // A damaged footer length also hides the mark, but the supposed footer then fails to parse.
+            // Either the object has no checksums, or the footer's length is damaged, so that the mark was looked for in
+            // the wrong place. In the second case, the supposed footer fails to parse.
             return Footer::parse(footer).map(|_| Tail::Checked(Checksums(None))).ok_or(Damage::NoFooter);
         }
         let damage = Damage::Mismatch { start: footer_start.saturating_sub(LOCATOR_BYTES), end: size };
@@ -201,8 +205,8 @@ pub struct DamagedBlock {
     /// The block's range in the object.
     pub bytes: Range<u64>,
     /// The single bit that must be flipped to make the block match again, if there is one. Bits are counted from the
-    /// start of the object, and from the lowest bit of each byte. Other damage looks like one flipped bit in 1 of
-    /// 65,536 cases.
+    /// start of the object, and from the lowest bit of each byte. This is a guess: in 1 of 65,536 cases, other damage
+    /// also looks like one flipped bit.
     pub flipped_bit: Option<u64>,
 }
 

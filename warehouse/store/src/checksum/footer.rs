@@ -1,7 +1,8 @@
 //! Reads and edits the key-values of a Parquet footer, and leaves the footer's other bytes unchanged.
 //!
-//! A footer is a struct in Thrift's compact protocol. The `parquet` crate is not used here, because it can only encode
-//! a whole footer anew, drops unknown fields, and panics on some damaged footers.
+//! A footer is a struct in the *compact protocol*, a binary encoding of the serialization framework Thrift. The
+//! `parquet` crate is not used here, because it can only encode a whole footer anew, drops unknown fields, and panics
+//! on some damaged footers.
 use metlog_model::wire::varint;
 
 // The codes with which the compact protocol marks the end of a struct, and the kinds of values.
@@ -27,7 +28,7 @@ const KEY_VALUES: i16 = 5;
 const KEY: i16 = 1;
 /// The ID of the value in an item of `key_value_metadata`.
 const VALUE: i16 = 2;
-/// A list with this size in its first byte has its real size after it.
+/// A list's first byte has four bits for the size. If they have this value, the real size follows as a varint.
 const LONG_LIST: u8 = 15;
 /// Deeper nesting counts as malformed. Real footers nest about eight deep.
 const DEPTH_MAX: usize = 32;

@@ -2,7 +2,7 @@
 //! 1.
 //!
 //! A checksum field would not fit into an array or a map, and would go stale if a program edited the document. White
-//! space is skipped by every parser, and dropped by every rewrite.
+//! space has neither problem: every parser skips it, and a program that rewrites the document drops it.
 use super::{Damage, Integrity};
 use bytes::Bytes;
 use serde::Serialize;

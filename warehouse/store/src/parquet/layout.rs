@@ -18,7 +18,8 @@ const BOUND_BYTES_MAX: usize = 64;
 const DICTIONARY_BYTES_MAX: usize = 256 * 1024;
 /// The Bloom filter false positive rate.
 const BLOOM_FALSE_SHARE: f64 = 0.01;
-/// Initial capacity of a label's Bloom filter, in distinct values. The filter is later folded down to the size needed.
+/// The initial capacity, in distinct values, of the Bloom filter of a *label*, a column with few distinct values. The
+/// filter is later shrunk to the size needed.
 const LABEL_VALUES_MAX: u64 = 16 * 1024;
 /// Rows per page in the *unknown partition*, the directory for rows that have no hour's directory yet. An object there
 /// spans many hours, and small pages let readers skip most of it by time.
@@ -26,8 +27,8 @@ const STRAY_PAGE_ROWS: usize = 1_024;
 /// Rows per page in a table with a *key column*, by which a few rows are looked up at a time, such as a trace ID. Pages
 /// are small because the rows of one key are scattered, and a lookup decodes a page of every column for each row.
 const KEYED_PAGE_ROWS: usize = 4 * 1_024;
-/// The dictionary of a key column has room for all keys that a listener stores at a time, so that a lookup decompresses
-/// each key once, not once per row.
+/// The size limit of a key column's dictionary. It has room for all keys of an object that is not merged yet, so that a
+/// lookup decompresses each key once, not once per row.
 const KEY_DICTIONARY_BYTES_MAX: usize = 1_280 * 1024;
 
 /// An object's sort columns, as named in the table.

@@ -1,4 +1,5 @@
-//! Deletes objects one by one on a store that lacks S3's `DeleteObjects` or Azure's Blob Batch.
+//! Deletes objects one by one on a store that lacks bulk deletes, which are `DeleteObjects` in S3 and Blob Batch in
+//! Azure.
 //!
 //! `object_store` sends even a single delete as a bulk request, and has no option to turn that off. So if the store
 //! does not understand a bulk request, this module sends one `DELETE` for each key, and makes up the bulk response that
@@ -28,8 +29,8 @@ const S3_DELETED: &str = "<DeleteResult><Deleted><Key>all</Key></Deleted></Delet
 const AZURE_DELETED: &str =
     "--all\r\nContent-ID: 0\r\n\r\nHTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n--all--\r\n";
 
-/// The source of an S3 store's credentials. The reference is weak because the source owns an HTTP client, which would
-/// otherwise keep the source alive in a cycle.
+/// The source of an S3 store's credentials. The source owns an HTTP client, which in turn holds this reference. So the
+/// reference is weak, or neither would ever be freed.
 pub type S3Signer = Weak<dyn CredentialProvider<Credential = AwsCredential>>;
 
 #[derive(Debug, Clone, Copy)]
@@ -120,7 +121,7 @@ impl Deletes {
             }
             Ok(request)
         };
-        // Without a key, the request would delete the bucket.
+        // Skip empty keys, because a `DELETE` without a key would delete the bucket.
         body.split("<Key>").skip(1).filter(|element| !element.starts_with('<')).map(of_element).collect()
     }
 }

@@ -1,7 +1,8 @@
 //! Retries a request that the store throttles or fails for the moment, within the caller's deadline.
 //!
-//! The client of `object_store` has one rule for all failures. Two quick retries suit an unreachable store, which
-//! should be reported at once, but a store that throttles needs seconds.
+//! The retries of `object_store` are not enough, because they follow one rule for all failures. That rule is set to two
+//! quick retries, so that an unreachable store is reported at once. A store that throttles needs seconds, which this
+//! module gives it.
 use metlog_runtime::backoff::Backoff;
 use std::cell::Cell;
 use std::time::Duration;
@@ -59,8 +60,8 @@ impl Retries {
         Retries { backoff: BACKOFF, end: None }
     }
 
-    /// Waits before the next attempt, for `at_least` or more if that much time is left. Returns false if the time is
-    /// up.
+    /// Waits before the next attempt. The wait lasts `at_least` or longer, but never beyond the end of the retries.
+    /// Returns false if that end has already come.
     pub async fn wait(&mut self, at_least: Duration) -> bool {
         let now = Instant::now();
         let end = *self.end.get_or_insert(now + RETRY_TIME);

@@ -1,6 +1,7 @@
 //! The HTTP client beneath a remote store, which retries transient failures and masks credentials in error responses.
 //!
-//! The masking happens here because no other layer sees short-lived credentials, such as an assumed role's.
+//! The masking happens here because no other layer sees short-lived credentials, such as those that AWS issues for a
+//! role.
 use super::deletes::{Deletes, S3Signer};
 use super::listings::paging_fault;
 use super::retry::{REWRITE_PAUSE, Retries, note_doubt};
@@ -19,14 +20,15 @@ use std::time::Duration;
 
 /// The statuses after which Amazon, Google and Microsoft all advise waiting and trying again.
 const TRANSIENT_STATUSES: [u16; 6] = [408, 429, 500, 502, 503, 504];
-/// S3's codes for transient failures that come with other statuses: a conditional write has raced with another, or KMS
-/// throttles.
+/// S3's codes for transient failures that come with other statuses: a conditional write has raced with another, or KMS,
+/// the service that holds the encryption keys, throttles.
 const TRANSIENT_CODES: [&str; 3] = ["ConditionalRequestConflict", "OperationAborted", "KMS.ThrottlingException"];
 
 /// Makes the clients for a store and for its source of credentials.
 #[derive(Debug, Clone, Default)]
 pub struct Connector {
-    /// The source of credentials for signing single deletes. Set once an S3 store is built.
+    /// The source of credentials for signing the single deletes that replace an unsupported bulk delete (see
+    /// `deletes`). Set once an S3 store is built.
     pub signer: Arc<OnceLock<S3Signer>>,
 }
 
@@ -89,7 +91,8 @@ fn requested_wait(request: &HttpRequest, status: StatusCode, headers: &HeaderMap
     seconds.map_or(if is_rewrite { REWRITE_PAUSE } else { Duration::ZERO }, Duration::from_secs)
 }
 
-/// Fails for a page of a listing that the client would wrongly take for the last page, or would request for ever.
+/// Checks a response that is a page of an S3 listing. Fails if `object_store` would wrongly take the page for the last
+/// one, or would request the same page for ever.
 async fn check_paging(request: &HttpRequest, response: HttpResponse) -> Result<HttpResponse, HttpError> {
     let Some(query) = request.uri().query().filter(|query| query.contains("list-type=2")) else { return Ok(response) };
     let (head, body) = response.into_parts();

@@ -37,6 +37,8 @@ impl UrlParts<'_> {
         let port = authority.rsplit_once(':').map(|(_, port)| port).filter(|port| !port.contains(['@', ']']));
         // A bucket has no port, so in a bucket's URL even digits after a colon are the start of a password.
         let is_bucket = ["s3://", "s3a://", "gs://", "az://", "azure://"].contains(&scheme);
+        // An invalid port suggests that the `/`, `?` or `#` at the end of `authority` is part of a password, as in
+        // `https://ann:a/b@host`. The `@` is then searched for in the whole URL.
         let is_cut_in_password = port.is_some_and(|port| is_bucket || port.parse::<u16>().is_err());
         let (user, rest) = match if is_cut_in_password { rest } else { authority }.rfind('@') {
             Some(at) => (&rest[..at], &rest[at + 1..]),
@@ -47,7 +49,8 @@ impl UrlParts<'_> {
     }
 }
 
-/// Returns a warehouse's URL without a password or a query, which no store uses. The result is safe to show and store.
+/// Returns a warehouse's URL without a password or a query. No store needs either, so the result still names the
+/// warehouse, and is safe to show and to save.
 pub fn without_credentials(url: &str) -> String {
     let UrlParts { scheme, user, location, .. } = UrlParts::parse(url);
     match scheme {

@@ -70,7 +70,9 @@ impl Secrets {
     pub fn add_option(&mut self, name: &str, value: &str) {
         if ends_with_any(name, SECRET_NAMES) {
             self.add(value);
-            // A shared access signature is a query, and `Bearer TOKEN` or a JAAS line have the credential as one word.
+            // A part of the value may be echoed alone, so add the parts too. Azure's shared access signature has the
+            // form of a URL's query. In `Bearer TOKEN`, and in Kafka's login setting `jaas.config`, the credential is
+            // one of the words.
             self.add_named_parameters(value);
             value.split([' ', ';', '"']).skip(1).for_each(|word| self.add_unless_ordinary(word));
         } else if ends_with_any(name, IDENTITY_NAMES) {
@@ -116,7 +118,8 @@ impl Secrets {
         parameters.filter(|(name, _)| ends_with_any(name, SECRET_NAMES)).for_each(|(_, value)| self.add(value));
     }
 
-    /// Adds `name:password`, also as Basic authentication sends it. Some services take a token as the name.
+    /// Adds the password of `name:password`, and the pair in Base64, as Basic authentication sends it. The name is
+    /// added too unless it looks ordinary, because some services take a token as the name.
     fn add_user(&mut self, user: &str) {
         let (name, password) = user.split_once(':').unwrap_or((user, ""));
         self.add_unless_ordinary(name);

@@ -280,8 +280,8 @@ fn write_runs(indices: &[u32], page: &mut Vec<u8>) {
     }
 }
 
-/// The statistics of a constant column. Old versions of Hive read only the deprecated bounds, so both kinds are
-/// written.
+/// The statistics of a constant column. Parquet has a current and a deprecated pair of fields for the minimum and
+/// maximum. Both are written, because old versions of the query engine Hive read only the deprecated pair.
 fn of_constant<T: Copy>(value: T) -> ValueStatistics<T> {
     ValueStatistics::new(Some(value), Some(value), None, Some(0), false).with_backwards_compatible_min_max(true)
 }

@@ -14,8 +14,8 @@ use arrow::datatypes::{DataType, UInt32Type};
 use metlog_model::wire::short::equal;
 use std::ops::Range;
 
-/// If a batch has over this many times more shared strings than rows, visiting the rows is quicker than scanning all
-/// the strings.
+/// [`Leaf::longest`] normally scans all shared strings. If there are more than this many strings for each row, it
+/// visits only the strings that the rows use, which is quicker.
 const FEW_ROWS_NTH: usize = 4;
 
 /// The strings of one Parquet leaf in one batch.
@@ -76,7 +76,8 @@ impl<'a> Leaf<'a> {
         Some(Leaf { entries, indexes: None, offsets, bytes, constant: None })
     }
 
-    /// Returns the first of `rows`, and how many rows from there on are known to be equal without comparing strings.
+    /// Returns the strings of the first of `rows`, and the number of consecutive rows that are known to have the same.
+    /// No strings are compared, so the number may be too low.
     #[inline(always)]
     pub(super) fn first_run(&self, rows: Range<usize>) -> (Cell<'a>, usize) {
         match (self.constant, self.indexes) {

@@ -15,7 +15,8 @@ const DICTIONARY_BYTES_MAX: usize = 2 << 20;
 /// A dictionary is used only if it is this many times smaller than the plain values. Otherwise zstd does better on the
 /// plain values.
 const DICTIONARY_GAIN_MIN: usize = 4;
-/// Texts that occur this often come first in the dictionary, so that their indices differ in few bytes.
+/// Texts that occur at least this often come first in the dictionary. Their indices are then small, so the high bytes
+/// of most indices are alike, and compress well.
 const FREQUENT_COUNT: u32 = 16;
 
 /// Encodes the leaf of the keys and the leaf of the values. Neither may need a minimum, a maximum or a Bloom filter.

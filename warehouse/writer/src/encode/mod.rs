@@ -43,8 +43,10 @@ pub fn is_bare(column: &ColumnDescPtr, properties: &WriterProperties) -> bool {
         && properties.bloom_filter_properties(column.path()).is_none()
 }
 
-/// True if [`strings`] can write this leaf. The `parquet` crate must write a plain column that is nullable or whose
-/// bounds would need truncating, and any leaf of a list or a map that has bounds.
+/// True if [`strings`] can write this leaf.
+///
+/// Three kinds of leaves are left to the `parquet` crate: a plain column that is nullable, a plain column whose bounds
+/// would need truncating, and a leaf with bounds inside a list or a map.
 pub fn is_supported(column: &ColumnDescPtr, batches: &[Leaf<'_>], properties: &WriterProperties) -> bool {
     let bound_bytes_max = properties.statistics_truncate_length().unwrap_or(usize::MAX);
     let has_bounds = properties.statistics_enabled(column.path()) != EnabledStatistics::None;
@@ -118,7 +120,7 @@ struct Encoder<'a, 'c> {
     previous: Cell<'a>,
     is_nested: bool,
     /// A page ends at each multiple of this many rows, even if the previous page ended early, so that pages line up
-    /// with the blocks of the search index.
+    /// with the blocks of rows that the search index can skip.
     block_rows: usize,
     /// The number of rows at which the current page reaches the next multiple of `block_rows`.
     page_rows_max: usize,

@@ -1,9 +1,8 @@
 //! Builds the part of a row group's search index that is about one column of maps.
 //!
 //! Every *field*, a pair of a key and a value, gets *postings*, which say in which blocks of rows the field occurs. A
-//! key also gets a *column*, a copy of its values that is quick to test, if it has few distinct values, only numbers,
-//! or the names of users. The rows' *exception texts*, the joined values of fields such as `error.message`, get one
-//! more column.
+//! key also gets a *column*, a copy of its values that is quick to test, if its values are few, are all numbers, or
+//! name users. The rows' *exception texts*, the joined values of fields such as `error.message`, get one more column.
 //!
 //! A column has a dictionary of the distinct values, and a *code* for each row: 0 for null, or one more than the
 //! value's index. A *stream* is a set of rows that share some fields, such as a pod's labels. If a key occurs only
@@ -25,7 +24,8 @@ const COLUMNS_MAX: usize = 64;
 const ROWS_PER_VALUE_MAX: usize = 128;
 /// The most distinct values in a column of texts, except for the keys of users.
 const DISTINCT_MAX: usize = 4_096;
-/// The limit on the dictionary's bytes for each occurrence of the key, so that a column does not duplicate the object.
+/// A key's distinct values may together take this many bytes for each occurrence of the key. With more, the column
+/// would be nearly a second copy of the data.
 const DICTIONARY_BYTES_PER_VALUE: usize = 4;
 /// The keys that name a user. Charts count distinct users over all rows, so these keys get a column however many values
 /// they have. Doing the same for every key would store each request's ID twice.
@@ -33,7 +33,7 @@ const DICTIONARY_BYTES_PER_VALUE: usize = 4;
 /// The exception is a row group whose rows mostly belong to streams, as the logs of pods do. Users are rarely counted
 /// in such logs, and the column would take 8 % of their bytes.
 const USER_KEYS: [&str; 4] = ["user", "user_id", "user.id", "enduser.id"];
-/// The limit on the dictionary's bytes for each occurrence of a user key. Longer values are documents, not names.
+/// Like `DICTIONARY_BYTES_PER_VALUE`, for the keys of users. Longer values are documents, not names.
 const USER_BYTES_PER_VALUE: usize = 256;
 /// Every search for a word reads all distinct exception texts of a row group, so the texts get a column only up to this
 /// size.
@@ -126,12 +126,13 @@ fn choose(maps: &Maps<'_>, streams: &InferredStreams) -> Vec<Chosen> {
     keys.into_iter().filter_map(column).take(COLUMNS_MAX).collect()
 }
 
-/// Returns the codes of each chosen column, with one code for each of `lists`, which are the fields of rows or of
-/// streams.
+/// Returns the codes of each chosen column. Each of `lists` has the fields of one row or of one stream, and gets one
+/// code in each column.
 fn codes<'l>(maps: &Maps<'_>, columns: &[Chosen], lists: impl ExactSizeIterator<Item = &'l [u32]>) -> Vec<Vec<u32>> {
     if columns.is_empty() {
         return Vec::new();
     }
+    // For each field whose key was chosen, the key's column and the value's code.
     let mut places: Vec<Option<(u16, u32)>> = vec![None; maps.fields.len()];
     for (column, chosen) in (0..).zip(columns) {
         (1..)

@@ -31,7 +31,7 @@ pub struct Column<'a> {
     pub field: &'a Field,
     /// The column's array in each batch.
     pub arrays: Vec<&'a dyn Array>,
-    /// For a column of maps, the rows with a number in place of each distinct field.
+    /// For a column of maps, the same rows with a number in place of each *field*, a key with its value.
     pub maps: Option<Maps<'a>>,
 }
 
@@ -73,8 +73,8 @@ impl Index {
         Index { surveys: columns.iter().map(|column| survey(column, rows)).collect(), tally: tally::of(columns, rows) }
     }
 
-    /// Stably sorts messages by logger, shape and stream. Similar lines then compress together, and a word or a label
-    /// selects few pages.
+    /// Stably sorts messages by logger, shape and stream. Similar lines then compress together, and a search for a word
+    /// or a label has to read few pages.
     pub fn sort(&self, columns: &[Column<'_>], rows: &mut Rows) {
         // Each sort is stable, so sort by the least significant criterion first.
         for survey in self.surveys.iter().flatten() {
@@ -133,7 +133,7 @@ fn add_items(column: &Column<'_>, rows: &Rows, postings: &mut Postings) {
     }
 }
 
-/// Passes the keys of the items and entries of some lists and maps to `add`, at any depth.
+/// Passes to `add` the key of each list item and each map entry in these rows, however deeply they are nested.
 fn visit_nested(array: &dyn Array, rows: Range<usize>, keys: &Keys, add: &mut impl FnMut(u64)) {
     let inner = |offsets: &[i32]| offsets[rows.start] as usize..offsets[rows.end] as usize;
     if rows.is_empty() {

@@ -6,8 +6,9 @@
 //! id=19  pod=a image=x zone=1    the first stream again
 //! ```
 //!
-//! All rows start as one group. A group is split by the next field from either end, for as long as that leaves large
-//! groups. So the rows may be in any order, and need not say which fields they share.
+//! All rows start as one group. A group is split by the last field in which its rows differ, or else by the first. That
+//! is repeated for as long as it gives large groups. So the rows may be in any order, and need not say which fields
+//! they share.
 use crate::maps::Maps;
 use crate::rows::Rows;
 
@@ -68,8 +69,8 @@ impl Group {
         self.leading += common.len();
     }
 
-    /// Splits the group into a part for each frequent field at one end, and a part for all other rows. Returns `None`
-    /// if no field is frequent.
+    /// Splits the group by the field that `end` picks from each row's own fields, the first or the last. Each frequent
+    /// field gets a part, and the other rows form one more. Returns `None` if no field is frequent.
     fn split(&self, maps: &Maps<'_>, end: impl Fn(&[u32]) -> Option<&u32>) -> Option<Vec<Group>> {
         let mut keyed = Vec::new();
         let mut others = Vec::new();

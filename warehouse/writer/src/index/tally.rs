@@ -2,8 +2,8 @@
 //! rows.
 //!
 //! The rows are first grouped by minute. Each [`Dimension`], a column or a map's key such as `severity`, then splits
-//! the groups in turn, and is left out of the tally if that would make too many groups. For 4,000 rows, which allow 500
-//! groups:
+//! the groups in turn, and is left out of the tally if that would make too many groups. For example, 4,000 rows may
+//! have up to 500 groups:
 //!
 //! ```text
 //! minute        2 groups
@@ -20,7 +20,8 @@ use metlog_model::time::MINUTE;
 use metlog_search::dimensions::{Dimension, OF_TABLES};
 use metlog_search::tally::{CONNECTION_NAMES, Detail, Tally, TallyColumn, Value, authority, duration_bucket};
 
-/// With fewer rows in an average group, a tally would save little time, and take more than two bytes for each row.
+/// The fewest rows that a group must have on average. With fewer, a tally would save little time, and take more than
+/// two bytes for each row.
 const GROUP_ROWS_MIN: usize = 8;
 
 /// A row's value for a dimension, reduced to the [`Detail`] that the tally keeps. Of a URL, for example, only the host
@@ -28,6 +29,7 @@ const GROUP_ROWS_MIN: usize = 8;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Cell<'a> {
     Null,
+    /// The value is not recorded, and can be anything.
     Unknown,
     Text(&'a str),
     Integer(i64),
@@ -107,8 +109,8 @@ impl Groups {
 
 /// Returns the value to store for a cell.
 ///
-/// A query treats the stored value like a row's real value, and reduces it to `detail` again, which must give the same
-/// cell. So the host `db:80` is stored as the URL `//db:80`.
+/// A query treats the stored value like a row's real value: for example, it extracts the host from what it takes for a
+/// URL. That must give the same cell again, so the host `db:80` is stored as the URL `//db:80`.
 fn stand_in(cell: Cell<'_>, detail: Detail) -> Value {
     match cell {
         Cell::Null => Value::Null,
@@ -120,6 +122,7 @@ fn stand_in(cell: Cell<'_>, detail: Detail) -> Value {
     }
 }
 
+/// Reduces a text to `detail`. `?` stands for all the texts that the detail does not tell apart.
 fn text_cell(text: &str, detail: Detail) -> Cell<'_> {
     Cell::Text(match detail {
         Detail::Emptiness if !text.is_empty() => "?",
@@ -210,6 +213,7 @@ pub fn of(columns: &[Column<'_>], rows: &Rows) -> Option<Tally> {
     let times: Vec<i64> = (0..rows.len() as u32).map(time).collect::<Option<_>>()?;
     let all = Groups { of_rows: vec![0; rows.len()], firsts: vec![0] };
     let mut groups = all.split(&|row| Cell::Integer(times[row as usize].div_euclid(MINUTE)))?;
+    // The dimensions that did not make too many groups, with their values.
     let mut kept = Vec::new();
     for dimension in dimensions {
         let Some(cells) = source.cells(dimension) else { continue };

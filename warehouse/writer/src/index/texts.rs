@@ -13,8 +13,8 @@ use parquet::errors::Result;
 
 /// Shapes are worth sorting by and storing if the texts are at least this many times as large as their distinct shapes.
 const SHAPES_FRACTION: usize = 8;
-/// Collecting shapes is abandoned early once they exceed the size that `SHAPES_FRACTION` allows by this many bytes. The
-/// margin is needed because the first rows nearly all have new shapes, even where later rows repeat them.
+/// The scan stops collecting shapes once they are this many bytes larger than `SHAPES_FRACTION` allows for the texts so
+/// far. The margin is needed because the first rows nearly all have new shapes, even where later rows repeat them.
 const EXCESS_BYTES_MAX: usize = 1 << 20;
 
 /// Texts as a dictionary and a code for each row.
@@ -59,7 +59,7 @@ impl Coded {
 /// The keys and shapes of the payloads, by row number.
 pub struct Texts {
     keys: Lists<u64>,
-    /// The shapes of the texts; `None` if too few rows share each.
+    /// The shapes of the texts; `None` if they repeat too little to be worth storing.
     pub shapes: Option<Coded>,
 }
 

@@ -28,7 +28,8 @@ const BATCH_ROWS: usize = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
     Parquet,
-    /// Parquet with spans. The trace index must have an entry for each trace and this hour.
+    /// Parquet with the spans of the given hour. The trace index, which tells where each trace's spans are, must list
+    /// this hour for each trace in the object.
     Spans(i64),
     SearchIndex,
 }
@@ -39,7 +40,7 @@ pub(super) struct Content {
     /// True if the store has refused to deliver the object, so that nothing is known about its content.
     pub(super) is_refused: bool,
     pub(super) damage: Option<String>,
-    /// True if the object is damaged only in data derived from the rows, such as the search index.
+    /// True if the object is damaged, but only in data derived from the rows, such as the search index.
     pub(super) has_whole_rows: bool,
     /// The number of rows, according to the object's footer.
     pub(super) rows: Option<u64>,
@@ -78,8 +79,8 @@ impl Inspector<'_> {
             let has_whole_rows = damage.is_some() && Remains::from_damaged(&bytes).is_some_and(|it| it.lost_rows == 0);
             let mut content = Content { damage, has_whole_rows, rows: rows(&bytes), ..Content::default() };
             if let (Format::Spans(hour), Ok(_)) = (format, &integrity) {
-                // An object that matches its checksums but cannot be decoded is not an error: a newer release may have
-                // added a column.
+                // An object that matches its checksums but cannot be decoded is not an error, because a newer release
+                // may have added a column. Its traces are then not checked.
                 let traces = traces_in(self.context, bytes).unwrap_or_default();
                 content.unindexed = self.unindexed(hour, traces.into_iter().collect()).await?;
             }

@@ -1,10 +1,11 @@
-//! Inspects one partition for `metlog verify`: reads the partition's objects, and compares them with the day's
-//! manifest. The result is a list of problems, each with the fix that a repair would apply. Nothing here writes to the
-//! store.
+//! Inspects one partition, usually an hour, for `metlog verify`: reads the partition's objects, and compares them with
+//! the day's *manifest*, the catalog's record of these objects. The result is a list of problems, each with the fix
+//! that a repair would apply. Nothing here writes to the store.
 //!
-//! An *original* is an object that a listener has stored. A merged object is a *copy* while it lies outside the table,
-//! and a *replacement* once it takes the place of its inputs. A *guard* is a file that makes other engines fail while
-//! rows are in the table twice. Some problems and their fixes:
+//! An *original* is an object as a *listener*, a process that receives rows, has stored it. A merged object is a *copy*
+//! while it lies outside the table, and a *replacement* once it takes the place of its inputs. During that exchange,
+//! rows are in the table twice, so a *guard* file makes other query engines fail instead of miscounting. Some problems
+//! and their fixes:
 //!
 //! ```text
 //! web-7 is missing, but a copy has its rows        Fix::PutBack
@@ -30,7 +31,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A replacement or a move whose guards are older than this many µs is taken to have been interrupted.
+/// If a guard is older than this many µs, the work that it guards is taken to have been interrupted. That work is a
+/// replacement, or a *move* of rows to their hours.
 const REPLACING_MICROS_MAX: i64 = 10 * 60 * SECOND;
 
 const NOT_DELETED: &str = "metlog did not delete it";
@@ -38,7 +40,8 @@ const NOT_DELETED: &str = "metlog did not delete it";
 /// The result of inspecting one partition.
 pub(super) struct Inspection {
     pub(super) problems: Vec<Problem>,
-    /// The day's manifest, with the hour's state corrected to match the objects. `None` for the unknown partition.
+    /// The day's manifest, with the hour's state corrected to match the objects. `None` for the *unknown partition*,
+    /// the directory for rows that have no hour's directory yet.
     pub(super) manifest: Option<Manifest>,
     /// The objects that are not damaged.
     pub(super) listing: Vec<Listed>,
@@ -97,7 +100,7 @@ impl Inspector<'_> {
         Ok(listing)
     }
 
-    /// Inspects the *unknown partition*, the directory for rows that have no hour's directory yet.
+    /// Inspects the unknown partition.
     async fn look_at_unpartitioned(&mut self) -> Result<Inspection> {
         let mut manifest = Manifest::clone(&*self.manifest(Day::UNPARTITIONED).await?);
         let noted = self.state.noted.get(&Partition::Unknown).cloned().unwrap_or_default();
@@ -129,11 +132,12 @@ impl Inspector<'_> {
         let storage = self.context.storage.clone();
         let table = self.table;
         let stored = self.manifest(hour.into()).await?;
-        // List the copies first. A copy is written after its inputs, so the later listing of the hour must have these
-        // inputs.
+        // List the copies before the hour. A copy is written after its inputs, so an input that the hour's listing
+        // lacks is really gone. In the other order, the input could just be newer than that listing.
         let copies = storage.list(&layout::directory(&format!("{COPIES}/{}", table.name()), hour)).await?;
         // Besides the objects in the manifest, expect those that listeners have reported. If the manifest has never
-        // listed the hour, also expect those in the hour's list in `history/`.
+        // listed the hour, also expect those in the hour's *inventory*, a list in `history/` that survives the loss of
+        // the catalog.
         let mut expected = self.state.noted.get(&Partition::Hour(hour)).cloned().unwrap_or_default();
         if stored.hour(hour).listed_at == 0 {
             expected = expected.union(&read_inventory(&self.context.storage, table, hour.into()).await?);
@@ -146,8 +150,9 @@ impl Inspector<'_> {
         }
         let mut problems = self.update_marks(state, &all);
         problems.extend(self.drop_wrong_counts(state, hour, &all));
-        // A copy that the manifest does not know normally shows, by its footer, which originals should exist. But an
-        // upload can finish after its hour has expired, so ignore such copies in an expired hour.
+        // A copy's footer names its originals. So even a copy that the manifest does not know shows which originals
+        // should exist. Ignore such copies in an expired hour, though: their upload may have finished after the
+        // originals were deleted for their age.
         let has_expired = all.is_empty() && stored.expired.objects > 0;
         let sizes = copies.into_iter().map(|meta| (meta.location, meta.size)).collect();
         if !has_expired {
@@ -201,8 +206,9 @@ impl Inspector<'_> {
         problems
     }
 
-    /// Finds what remains of moves out of the unknown partition (see `moves`) that were interrupted, or that a restore
-    /// has partly undone: their guards, and the objects whose rows have been moved.
+    /// Finds what a move out of the unknown partition (see `moves`) has left behind: guards, and objects whose rows are
+    /// already in their hours. They remain if the move was interrupted, or if a restore from a backup has partly undone
+    /// it.
     async fn look_at_moves(&self, manifest: &Manifest, listing: &[Listed]) -> Result<Vec<Problem>> {
         if listing.is_empty() {
             return Ok(Vec::new());
@@ -261,7 +267,8 @@ impl Inspector<'_> {
                 if self.is_whole(&key).await? {
                     return Ok(put_back(Source::Copy(key)));
                 }
-                // If the inputs are all still there, deleting the damaged object is enough: a pass merges them again.
+                // If the inputs are all still there, deleting the damaged object is enough: the compactor merges them
+                // again.
                 let has_inputs = merged.inputs.objects > 0 && !merged.is_filtered && merged.is_intact(all);
                 if is_itself(merged) && has_inputs && !merged.inputs_in(all).any(|it| state.losses.is_damaged(it)) {
                     return Ok(Fix::Delete);
@@ -304,8 +311,8 @@ impl Inspector<'_> {
                         Some(merged) if merged.state == State::Replacing && age < REPLACING_MICROS_MAX => continue,
                         Some(merged) if state.merged.contains(merged) && merged.state != State::Copy => Fix::Pass,
                         // The catalog and the merged object are both gone, so nothing shows whether the interrupted
-                        // replacement had deleted originals. Rows may be lost, so only accepting the loss removes this
-                        // guard.
+                        // replacement had deleted originals. Rows may be lost, so the guard stays until the user
+                        // accepts the loss.
                         None if stored.listed_at == 0 && state.merged.is_empty() => Fix::None,
                         _ => Fix::Delete,
                     };

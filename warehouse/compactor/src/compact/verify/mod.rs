@@ -1,13 +1,13 @@
 //! Verification: reads everything that a warehouse holds, and reports the objects that are damaged, are missing, or
 //! repeat rows. On request, a verification also repairs these objects.
 //!
-//! A verification handles one hour and a few objects at a time, and may run beside any number of listeners and
-//! compactors. A repair of one day has these steps:
+//! A verification handles one hour and a few objects at a time, and may run beside any number of compactors and
+//! *listeners*, the processes that receive rows and store them. A repair of one day has these steps:
 //!
 //! 1. An `Inspector` reads the day's objects, and lists the problems.
 //! 2. The *remedies* (see `remedy`) put lost objects back, and remove damaged ones.
-//! 3. An ordinary *pass*, or run of the compactor, over the day, without retention, rebuilds the *derived* objects:
-//!    merged copies, summaries, rollups and the like.
+//! 3. A *pass*, an ordinary run of the compactor, rebuilds the day's *derived* objects: merged copies, summaries,
+//!    rollups and the like. This pass ignores the retention settings.
 //! 4. A second inspection shows which problems are left.
 mod content;
 mod counts;
@@ -69,7 +69,7 @@ pub enum FindingOutcome {
     Repaired,
     /// The loss is accepted, and the object's rows are given up.
     Accepted,
-    /// The store refused to deliver the object, so it was not checked or changed.
+    /// The store refused to deliver the object, for example because it is archived. So it was not checked or changed.
     Skipped,
 }
 
@@ -195,9 +195,9 @@ impl Compactor {
         if scope.tables == Table::ALL {
             Box::pin(verify_records(&self.context, scope, on_event)).await?;
         }
-        // Listeners write a *note* about each object that they store. A noted object that does not exist is a loss.
-        // When accepting losses, the notes have been entered in the manifests above. Ignore any that could not be
-        // deleted there, because such a note would report an accepted loss again.
+        // Listeners write a *note* about each object that they store. A noted object that does not exist is a loss. If
+        // losses are to be accepted, `enter_notes` above has already copied the notes into the manifests, and tried to
+        // delete them. Ignore the notes that remain, because they would report an accepted loss again.
         let notes = if scope.accepts_losses { Default::default() } else { read_notes(&self.context.storage).await? };
         let mut totals = Totals::default();
         for table in scope.tables.iter().copied() {
@@ -264,8 +264,9 @@ impl Verifier<'_> {
         self.mend(&index).await?;
         let left = if self.scope.repairs { Vec::new() } else { self.inspector().look_at_index().await? };
         self.tell(index, left);
-        // A *gap* is a listener's batch of spans whose entries the trace index has lost. Only a repair of all hours may
-        // declare the gaps closed, because only such a repair adds every lost trace.
+        // The trace index tells where the spans of each trace are. A *gap* is a listener's batch of spans whose entries
+        // the index has lost. Only a repair of all hours adds every lost trace again, so only such a repair may declare
+        // the gaps closed, with `retire` below.
         let has_all_hours = self.scope.hours.start <= Hour(0) && self.scope.hours.end >= Hour::of(TIMESTAMP_END);
         let index_gaps = match layout::has_traces(table) && self.scope.repairs && has_all_hours {
             true => Box::pin(self.compactor.index_keeper().survey(&Cover::default(), true)).await?,
@@ -320,6 +321,7 @@ impl Verifier<'_> {
         used.extend(storage.hours(&format!("{COPIES}/{}", self.table.name()), day).await?);
         used.extend(storage.hours(&layout::history(self.table), day).await?);
         used.extend(day.hours().filter(|hour| self.state.noted.contains_key(&Partition::Hour(*hour))));
+        // The hours with problems, which are inspected again after the pass.
         let mut troubled = Vec::new();
         for hour in used.into_iter().filter(|hour| self.scope.hours.contains(hour)) {
             let hours_done = progress.start + hour.of_day() as usize;
@@ -403,8 +405,8 @@ impl Verifier<'_> {
 }
 
 impl Inspector<'_> {
-    /// Finds the damaged versions of a day's manifest, and its damaged *splits*, the files from which readers fetch
-    /// single hours.
+    /// Finds the damaged versions of a day's *manifest*, the catalog's record of the day's objects. Also finds the
+    /// manifest's damaged *splits*, the files from which readers fetch single hours.
     async fn look_at_manifests(&self, day: Day) -> Result<Vec<Problem>> {
         let storage = &self.context.storage;
         let versions = Versions::list(storage, self.table).await?;

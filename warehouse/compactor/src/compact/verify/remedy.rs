@@ -2,8 +2,8 @@
 //! objects. All other repairs are left to a *pass*, an ordinary run of the compactor.
 //!
 //! The rows of a lost object may survive in a *copy*, which is a merged object outside the table, or in a *daily
-//! object*, which repeats a day's small merged objects. For example, with two *originals*, as listeners' objects are
-//! called:
+//! object*, which repeats a day's small merged objects. An *original* is an object as it was first stored, before any
+//! merge. For example, with two originals:
 //!
 //! ```text
 //! found     a copy of web-7 and web-8; web-7 is intact, and web-8 is missing
@@ -46,8 +46,8 @@ pub(super) enum Fix {
     Delete,
     /// The object is written again from its own rows.
     Rewrite(ObjectPath),
-    /// The catalog marks the object as damaged, but it is whole again. Committing the corrected manifest removes the
-    /// mark.
+    /// The catalog marks the object as damaged, but it is whole again. The inspection removes the mark from its
+    /// *corrected manifest*, a private version of the catalog's record of the day. The fix is to commit that version.
     Unmark,
     /// An interrupted *move* is finished. A move takes rows to their hours from the *unknown partition*, the directory
     /// for rows that have no hour's directory yet.
@@ -69,6 +69,7 @@ pub(super) enum Source {
 struct OtherParts<'o, F> {
     time: &'o str,
     hour: Hour,
+    /// Matches the rows that the hour's other merged objects have.
     repeats: F,
 }
 
@@ -81,9 +82,10 @@ impl<F: RowFilter> RowFilter for OtherParts<'_, F> {
     }
 }
 
-/// True if carrying out moves may mend a problem. Besides `Fix::Move`, that holds for a missing *piece*, an object that
-/// a move has put into an hour. If the objects from which the piece was cut have been restored, moving them again
-/// brings its rows back.
+/// True if carrying out moves may mend a problem.
+///
+/// That holds for `Fix::Move`, and for a missing *piece*: an object that a move has put into an hour. The piece's rows
+/// came from objects of the unknown partition. If those have been restored, moving them again brings the rows back.
 fn may_need_move(Problem { finding, fix }: &Problem) -> bool {
     let is_piece = || ObjectPath::parse(&finding.key).is_some_and(|path| path.listener == metlog_store::MOVED);
     matches!(fix, Fix::Move) || (matches!((fix, finding.defect), (Fix::None, Defect::Missing)) && is_piece())
@@ -132,8 +134,8 @@ impl Verifier<'_> {
             self.state.contents.retain(|_, content| !content.has_whole_rows);
         }
         let Some((hour, manifest)) = partition.hour().zip(look.manifest) else {
-            // Have the unknown partition's *inventory*, the list of its objects in `history/`, written again, in case
-            // `mend` has just deleted a damaged one.
+            // A partition's *inventory* is the list of its objects in `history/`. `mend` may just have deleted a
+            // damaged inventory, so have the unknown partition's written again.
             self.compactor
                 .unpartitioned()
                 .update(self.table, &Cover::default(), |state| state.inventory = None)
@@ -198,8 +200,9 @@ impl Verifier<'_> {
         let others: RowSet = rows_of(&self.compactor.context, self.table, others.map(|it| it.meta).collect()).await?;
         let filter = OtherParts { time: self.table.definition().time, hour, repeats: others.repeats() };
         let Rewritten { object, rows } = self.compactor.context.codec.erase(&path, daily, &filter)?;
-        // Trust the result only if it has the part's recorded number of rows. Without a record, the part must be the
-        // hour's only lost merged object, or the result would include the rows of others.
+        // Trust the result only if it has as many rows as the manifest records for the part. If the manifest has no
+        // count, the part must be the hour's only lost merged object: the filter cannot match the rows of other lost
+        // objects, so they would be in the result too.
         if !state.checked.get(&path.key()).map_or(state.losses.merged.len() == 1, |checked| checked.rows == rows) {
             tracing::warn!("warehouse: the rows of {} cannot be told apart in its daily object", path.key());
             return Ok(None);
@@ -212,7 +215,8 @@ impl Verifier<'_> {
     pub(super) async fn accept(&mut self, partition: Partition) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
         let look = self.inspector().look(partition).await?;
-        // Accept nothing while the store refuses a copy or a daily object of this day, which may still have the rows.
+        // Accept nothing while the store refuses to deliver a copy or a daily object of this day, because that object
+        // may still have the rows.
         let copies = partition.hour().map(|hour| Day::from(hour).directory(&format!("{COPIES}/{}", self.table.name())));
         if copies.is_some_and(|copies| self.compactor.context.refusals.has_any_below(&copies)) {
             return Ok(());
@@ -255,9 +259,9 @@ impl Verifier<'_> {
                 .update(table, &Cover::default(), |state| state.release(&accepted))
                 .await;
         };
-        // Delete the copies of the accepted objects. A copy's footer names its inputs, so a later inspection would
-        // report the loss again. No rows are lost by that: such a copy is either damaged too, or a repair has already
-        // used it.
+        // Delete the copies of the accepted objects. A copy's footer names its inputs, so if the copy stayed, a later
+        // inspection would report the loss again. No rows are lost by that: such a copy is either damaged too, or a
+        // repair has already used it.
         let is_useless =
             |merged: &&Merged| accepted.contains(&merged.id.path(table, hour)) || merged.cover.overlaps(&accepted);
         let useless = manifest.hour(hour).losses.merged.iter().filter(is_useless);

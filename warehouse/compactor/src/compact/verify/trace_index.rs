@@ -26,8 +26,8 @@ use std::time::Duration;
 /// The most entries that are kept in memory at a time, each as a hash of eight bytes. A single hour with more entries
 /// is still loaded whole.
 const LOADED_ENTRIES_MAX: u64 = 8 << 20;
-/// A listener stores index entries after their spans. If unindexed spans are younger than this many µs, the check waits
-/// for `PATIENCE` and looks again.
+/// A *listener*, a process that receives spans, stores the spans first and their index entries afterwards. So if
+/// unindexed spans are younger than this many µs, the check waits for `PATIENCE` and looks again.
 const FRESH_MICROS: i64 = 60 * SECOND;
 /// How long the check waits for the index entries of fresh spans.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -183,15 +183,17 @@ impl Inspector<'_> {
 }
 
 impl Verifier<'_> {
-    /// Indexes the traces that are spread over several objects, in the partitions that `gaps` may affect. The gaps are
-    /// the *segments*, the listeners' numbered batches of spans, whose index objects are lost.
+    /// Indexes the traces that are spread over several objects, in the partitions that `gaps` may affect.
     ///
-    /// Such a trace needs an entry for each object. If only one entry has survived, the trace passes the ordinary
-    /// check, but a lookup finds only some of its spans.
+    /// Listeners store spans in numbered batches, called *segments*. A *gap* is a segment whose index object is lost.
+    ///
+    /// A trace in several objects needs an entry for each object. If only one entry has survived, the trace passes the
+    /// check in `look_at_traces`, but a lookup finds only some of its spans.
     pub(super) async fn add_split_traces(&mut self, gaps: &Cover) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
-        // A listener's index object is named after its segments, which tell the affected partitions. An object that the
-        // compactor wrote is not, so if one of those is lost, every partition may be affected.
+        // A listener's index object is named after its segments, so its loss affects only the partitions that have
+        // spans of these segments. The name of an index object that the compactor wrote says nothing about the spans,
+        // so its loss may affect every partition.
         let affects_all = gaps.listeners().any(|(name, _)| name.starts_with(OWN_PREFIX));
         let is_affected = |segments: &Cover| segments.overlaps(gaps) || (affects_all && !segments.is_empty());
         for partition in span_partitions(&self.compactor.context.storage, is_affected).await? {

@@ -39,15 +39,16 @@ const ROWLESS_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) hour: i64,
-    /// The version of the day's manifest that the job was planned for. The version becomes part of the copy's name, and
-    /// no other version may add the copy to the manifest.
+    /// The version of the day's *manifest*, the catalog's record of the day's objects, that the job was planned for.
+    /// The version becomes part of the copy's name. Only the commit of that version may add the copy to the manifest.
     pub(crate) version: u64,
     /// The key and size of each input.
     pub(crate) inputs: Vec<(String, u64)>,
     /// For each input that is a merged object, its *cover*: the set of objects that were merged into it. The key is the
     /// position in `inputs`.
     pub(crate) covers: BTreeMap<usize, Cover>,
-    /// The job takes no further input once it has this many bytes. The limit is set after larger merges have crashed.
+    /// The job takes no further input once its inputs add up to this many bytes. There is a limit only if a larger
+    /// merge of this hour has crashed.
     pub(crate) piece_bytes: Option<u64>,
     /// True if the job must merge all inputs, however large the copy gets.
     pub(crate) takes_all: bool,
@@ -77,8 +78,8 @@ impl Job {
             .fold(paths.iter().collect(), |all: Cover, it| all.union(it))
     }
 
-    /// Returns how many inputs the job takes however large the copy gets. If the first input is a merged object, the
-    /// minimum is two, because merging that object alone gains nothing.
+    /// Returns the fewest inputs that the job must take, even if the copy gets too large. If the first input is a
+    /// merged object, the minimum is two, because merging that object alone gains nothing.
     fn inputs_min(&self) -> usize {
         if self.takes_all { self.inputs.len() } else { 1 + usize::from(self.covers.contains_key(&0)) }
     }
@@ -97,7 +98,7 @@ pub(crate) struct JobResult {
     /// The positions of the inputs that have no rows.
     #[serde(default)]
     pub(crate) rowless: BTreeSet<usize>,
-    /// True if the job had a filter, and some rows were not removed by the filter.
+    /// True if the job had a filter that removes rows, and at least one row was left.
     #[serde(skip)]
     pub(crate) keeps_rows: bool,
     /// How many inputs at the end of the list did not fit in the copy.
@@ -316,9 +317,9 @@ impl Worker {
         done: &mut JobResult,
     ) -> Result<Bytes> {
         let key_in_table = key.strip_prefix(COPIES).map(|rest| rest.trim_start_matches('/'));
-        // Reject an input that is itself a copy and has no checksums. Damage in that copy could not be detected, and
-        // the merge would store the damaged rows with valid checksums. Nothing is lost by rejecting it, because the
-        // copy can be made again from the objects that were merged into it.
+        // Reject an input that is itself a copy and, being from an earlier release, has no checksums. Damage in that
+        // copy could not be detected, and the merge would store the damaged rows with valid checksums. Nothing is lost
+        // by rejecting it, because the copy can be made again from the objects that were merged into it.
         if key_in_table.is_some() && self.codec.check(&object)? == Integrity::NoChecksum {
             return Err(ParquetError::General("it has no checksums".to_owned()).into());
         }

@@ -1,8 +1,8 @@
-//! Divides the compactor's memory among the jobs that run side by side.
+//! Divides the compactor's memory among the merge jobs that run side by side.
 //!
-//! Each job reserves twice the stored size of its inputs, plus working memory that depends on the unpacked size of
-//! their rows. With 512 MiB, for example, two jobs of 32 MiB run together if each unpacks to 160 MiB, but one after the
-//! other if each unpacks to 400 MiB.
+//! Each job reserves twice the stored size of its inputs, plus working memory that depends on their *unpacked* size,
+//! the memory that their rows take when decoded. With 512 MiB, for example, two jobs of 32 MiB run together if each
+//! unpacks to 160 MiB, but one after the other if each unpacks to 400 MiB.
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

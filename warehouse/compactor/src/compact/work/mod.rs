@@ -1,7 +1,8 @@
 //! Runs a batch of merge jobs, several at a time, and shares the batch with other servers.
 //!
 //! A *job* merges some objects of one hour into a new object, and uploads the result. The caller plans the jobs, and
-//! afterwards records all their results in one commit of the day's manifest.
+//! afterwards records all their results in one commit of the day's *manifest*, the catalog's record of the day's
+//! objects.
 //!
 //! A server that has more jobs than it can run at once posts an *offer*: a file in the store that lists the jobs. Any
 //! server, including the one that posted the offer, may then *claim* a job by creating a file for it, which only one
@@ -76,9 +77,9 @@ impl JobRunner<'_> {
         jobs: &[Job],
         deadline: i64,
     ) -> Result<Vec<Option<JobResult>>> {
-        // Only a dedicated server shares jobs, and only if it cannot start them all at once. While the compactor
-        // retries an hour whose merge has crashed an earlier process, it shares nothing: the same jobs could crash the
-        // other servers too.
+        // A compactor shares jobs only if it runs on a machine that is dedicated to metlog, not on an application's
+        // host, and only if it cannot start all jobs at once. While the compactor retries an hour whose merge has
+        // crashed an earlier process, it shares nothing: the same jobs could crash the other servers too.
         let shares = self.lease.role == Role::Server && jobs.len() > self.workers() && !self.crashes.is_retrying();
         let name = shares.then(|| Offer::name(deadline, self.context.random()));
         let Some(name) = name else { return self.run_claimed(worker, jobs, deadline, None).await };

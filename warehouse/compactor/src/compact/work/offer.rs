@@ -1,7 +1,7 @@
 //! The files through which one server shares its merge jobs with other servers.
 //!
-//! The *planner* is the server that has planned a *round*: a batch of jobs whose results go into one commit of a day's
-//! manifest. The planner lists the jobs in an *offer*, and idle servers help by running some of them. The servers
+//! The *planner* is the server that has planned a *round*: a batch of jobs whose results go into one commit of the
+//! catalog. The planner lists the jobs in an *offer*, and idle servers help by running some of them. The servers
 //! communicate only through these files in the store:
 //!
 //! | file in `catalog/jobs` | written by | meaning |
@@ -26,7 +26,7 @@ use std::time::Duration;
 const DIRECTORY: &str = "catalog/jobs";
 const OFFER: &str = "offer";
 /// The version of the offers' format. Servers ignore offers of other versions. An offer without a number is of version
-/// 1, whose jobs produce copies without checksums.
+/// 1, whose jobs produce merged objects without checksums.
 const FORMAT: u32 = 2;
 
 /// How long a planner waits for the jobs that other servers have claimed: `polls` listings, with a `pause` after each.
