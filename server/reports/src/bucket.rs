@@ -1,6 +1,7 @@
 //! Infers the length of the time buckets in the result of a query that a user wrote.
 //!
-//! Empty buckets have no rows, so the distance between two rows is not enough. For rows at 01:26 and 01:34:
+//! A *bucket* is the period that one row summarises. Empty buckets have no rows, so neighbouring rows can be several
+//! buckets apart. For example, for rows at 01:26 and 01:34:
 //!
 //! | the SQL has | length |
 //! |---|---|
@@ -36,10 +37,11 @@ static CALL: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// Returns the bucket length in µs. That is the longest length that the SQL names and that fits `times`, or else the
-/// longest length, up to a day, that divides all times. `times` must be sorted.
+/// longest length that divides every gap and every time of day. `times` must be sorted.
 pub fn length(sql: &str, times: &[i64]) -> i64 {
     let common = || {
-        // Weeks are not aligned with the start of 1970, so only the time of day and the gaps are used.
+        // Find the greatest common divisor of the gaps and the times of day. The times themselves would not do for
+        // weeks: they count from a Thursday, 1 January 1970, so Mondays are not multiples of a week.
         let of_day = times.iter().map(|at| at.rem_euclid(DAY * SECOND));
         let found = gaps(times).chain(of_day).fold(0, divisor);
         if found == 0 { DAY * SECOND } else { found }

@@ -1,4 +1,5 @@
-//! Computes the hours, days, weeks and months of a time zone, so that chart buckets follow the reader's calendar.
+//! Computes the hours, days, weeks and months of a time zone, so that a chart's *buckets*, the steps of its time axis,
+//! follow the reader's calendar.
 //!
 //! Times are µs since 1970 UTC, and a bucket's nominal length is in seconds. The real length can differ: in
 //! `Europe/Berlin`, the bucket of 86,400 seconds for 30 March 2025 lasts 23 hours, because the clocks change.
@@ -15,8 +16,8 @@ pub use crate::number::MONTH_SECONDS;
 pub const DAY_SECONDS: i64 = 86_400;
 /// The usual length of a week, which begins on Monday.
 pub const WEEK_SECONDS: i64 = 7 * DAY_SECONDS;
-/// Every time zone in use differs from UTC by a multiple of this length. Buckets that divide it are the same in all
-/// zones.
+/// Every time zone in use differs from UTC by a multiple of this length. Buckets whose length divides this one are
+/// therefore the same in all zones.
 const QUARTER_HOUR_SECONDS: i64 = 900;
 
 /// True for buckets that begin at midnight.
@@ -40,8 +41,8 @@ pub(crate) fn interval(seconds: i64) -> String {
     if seconds == MONTH_SECONDS { "interval '1 month'".to_owned() } else { format!("interval '{seconds} seconds'") }
 }
 
-/// Returns a number of seconds that leads from a bucket's start into the next bucket, unless a change of clocks has
-/// made the bucket longer.
+/// Returns how many seconds to add to a bucket's start to land in the next bucket. That is too little if a change of
+/// clocks has made the bucket longer.
 pub(crate) fn stride(seconds: i64) -> i64 {
     if seconds == MONTH_SECONDS { 31 * DAY_SECONDS } else { seconds }
 }

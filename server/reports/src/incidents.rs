@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// The parameter that stands for a table of the incidents in the time range.
 pub const PARAMETER: &str = "incidents";
-/// The name of the rule that `alert.incidents` turns on.
+/// The name of the built-in alert rule, which the setting `alert.incidents` turns on.
 pub const RULE: &str = "metlog-incidents";
 /// The query of the built-in rule. The text columns become the labels of alerts, so the query leaves out the columns
 /// that change during an incident.
@@ -49,7 +49,7 @@ pub struct Baselines {
 struct Latest {
     /// The baselines that the last judgement passes on to the next.
     memory: Arc<Memory>,
-    /// The end of the time that this judgement has covered.
+    /// The end of the time range that the last judgement analysed.
     judged: Micros,
 }
 
@@ -81,7 +81,7 @@ impl Baselines {
         }
     }
 
-    /// Returns the end of the time that the latest judgement of the present has covered.
+    /// Returns the end of the time range that the last judgement analysed. Judgements of past ranges do not count.
     pub(crate) fn judged(&self) -> Micros {
         self.latest.lock().judged
     }
@@ -114,7 +114,7 @@ impl Baselines {
 pub type RunPrepared<'r> =
     Box<dyn Fn(Prepared) -> BoxFuture<'static, Result<Vec<RecordBatch>, Error>> + Send + Sync + 'r>;
 
-/// The warehouse as one user sees it.
+/// Gives the analysis access to the stored data that one user may read.
 pub struct Reader<'r> {
     /// Runs queries with the user's permissions.
     pub run: RunPrepared<'r>,
@@ -181,17 +181,17 @@ impl Warehouse for Reader<'_> {
 }
 
 impl Reader<'_> {
-    /// Looks for incidents in a time range. If the range is about the present and the user may read everything, also
+    /// Looks for incidents in a time range. If the range reaches the present and the user may read everything, also
     /// stores the baselines of the open incidents.
     ///
     /// # Errors
-    /// If the figures cannot be read.
+    /// If the services' statistics cannot be read.
     #[boxed]
     pub async fn report(&self, range: &Range, now: Micros) -> Result<Report, metlog_incidents::Error> {
         let memory = self.baselines.map(|baselines| Arc::clone(&baselines.latest.lock().memory)).unwrap_or_default();
         let mut report = Report::read(self, range.start..range.end, now, &memory).await?;
-        // The judgement of a user who may read only some loggers lacks the other services, and must not replace the
-        // shared baselines.
+        // The judgement of a user who may read only some services lacks the others, and must not replace the shared
+        // baselines.
         if let Some((baselines, next)) = self.baselines.zip(report.memory.take())
             && !self.user.is_restricted()
         {
@@ -204,7 +204,8 @@ impl Reader<'_> {
     /// Returns the incidents that are open at the end of a range, or that ended during the range.
     ///
     /// # Errors
-    /// If figures or traces cannot be read. Without traces, one fault would be reported as several incidents.
+    /// If the services' statistics or traces cannot be read. Traces show which services call each other, so without
+    /// them one fault would be reported as a separate incident for each service that it affects.
     #[boxed]
     pub async fn incidents(&self, range: &Range) -> Result<Vec<Incident>, Error> {
         let now = chrono::Utc::now().timestamp_micros();

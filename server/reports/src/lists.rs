@@ -49,7 +49,7 @@ fn in_sql(text: &str, (begin, end, _): Place) -> Option<Edit> {
         let is_list = word.eq_ignore_ascii_case("in") && after.starts_with([')', ',']);
         return is_list.then(|| Edit { start: end, end, with: String::new() });
     }
-    // An operator after the parameter would bind more tightly than the comparison, as in `a = :j || 'x'`.
+    // The parameter must be the whole right side. For example, `a = :j || 'x'` cannot be rewritten.
     let is_whole = after.chars().next().is_none_or(|c| c.is_alphabetic() || matches!(c, ')' | ',' | ';'));
     let mut operators = [("!=", " not in"), ("<>", " not in"), ("=", " in")].into_iter();
     let (left, operator) = operators.find_map(|(sign, operator)| Some((before.strip_suffix(sign)?, operator)))?;
@@ -63,7 +63,8 @@ fn in_promql(text: &str, (begin, end, is_in_string): Place) -> Option<Edit> {
     if before.ends_with("=~") || before.ends_with("!~") {
         return Some(Edit { start: end, end, with: String::new() });
     }
-    // The parameter must be the whole string, since any other text there would become a regular expression too.
+    // `=` becomes `=~`, which reads the string as a regular expression. So the parameter must be the whole string, or
+    // the text around it would change its meaning.
     let is_whole = !is_in_string || (start + 1 == begin && text[end..].starts_with(['"', '\'']));
     let is_in_matcher = before.rfind('{') > before.rfind('}') || is_in_string;
     let mut operators = [("!=", "!~"), ("=", "=~")].into_iter();

@@ -12,13 +12,14 @@ use crate::range::{Range, timestamp};
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// The number of chart buckets that `:bucket` aims for.
+/// The parameter `:bucket` is the time that one point of a chart covers. It is chosen to give about this many points.
 const BUCKETS: i64 = 100;
 
 /// The parameter for the name of the reader's time zone.
 pub const TIME_ZONE: &str = "time_zone";
 
-/// Grafana's PromQL variables for the window of a rate, the step, and the length of the time range.
+/// The PromQL variables of the dashboard tool Grafana, which queries copied from there use: the window of a rate, the
+/// step between points, and the length of the time range.
 pub const OF_GRAFANA: [&str; 3] = [RATE_INTERVAL, INTERVAL, RANGE];
 pub(crate) const RATE_INTERVAL: &str = "__rate_interval";
 pub(crate) const INTERVAL: &str = "__interval";
@@ -27,8 +28,8 @@ const RANGE: &str = "__range";
 /// OpenTelemetry and Prometheus.
 const SAMPLE_SECONDS: i64 = 60;
 
-/// Matches a parameter in SQL, or a piece in which a colon begins no parameter: a string, a quoted name, a comment or
-/// the operator `::`. A quote or comment that is never closed runs to the end.
+/// Matches a parameter in SQL, and also the text that must be skipped although it may contain a colon: a string, a
+/// quoted name, a comment or the operator `::`. A quote or comment that is never closed runs to the end.
 static SQL_TOKEN: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#"(?s)'[^']*'?|"[^"]*"?|`[^`]*`?|--[^\n]*|/\*.*?(?:\*/|\z)|::|:[A-Za-z_][A-Za-z0-9_]*"#)
         .expect("a constant pattern is valid")
@@ -63,7 +64,7 @@ impl Value {
     }
 
     /// Returns an SQL literal that is safe next to any operator. A negative number gets parentheses, or `10-:n` would
-    /// begin a comment.
+    /// become `10--3`, in which `--` begins a comment.
     fn operand(&self) -> String {
         let literal = self.literal();
         if literal.starts_with('-') { format!("({literal})") } else { literal }
@@ -120,6 +121,7 @@ pub struct Filled {
     /// For each literal, the start and end byte offsets in `sql`, followed by the offsets of the parameter in the
     /// original.
     places: Vec<[usize; 4]>,
+    /// The original query, before the parameters were filled in.
     pub(crate) written: String,
 }
 
@@ -156,8 +158,8 @@ pub(crate) fn promql_names(text: &str) -> Vec<&str> {
     distinct(text, found_in_promql(text))
 }
 
-/// Returns true if PromQL has `$name` only inside strings and without braces, as in `{name="mssql$sales"}`. In an alert
-/// rule, that is plain text unless the report declares the parameter.
+/// Returns true if PromQL has `$name` only inside strings and without braces, as in `{name="mssql$sales"}`. An alert
+/// rule treats such a `$name` as plain text, unless the report declares the parameter.
 pub fn may_be_text(promql: &str, name: &str) -> bool {
     let places = Vec::from_iter(found_in_promql(promql).into_iter().filter(|place| name_at(promql, *place) == name));
     let is_plain = |&(start, _, is_in_string): &Place| is_in_string && !promql[start..].starts_with("${");
@@ -177,8 +179,8 @@ fn distinct(text: &str, places: Vec<Place>) -> Vec<&str> {
     names
 }
 
-/// Returns a parameter's name. Grafana's suffixes `:regex` and `:pipe` are dropped, since several values always become
-/// a regular expression.
+/// Returns a parameter's name. In Grafana, `${name:regex}` and `${name:pipe}` ask for several values to be joined into
+/// a regular expression. metlog always does that, so these suffixes are dropped.
 pub(crate) fn name_at(text: &str, (begin, end, _): Place) -> &str {
     let name = text[begin + 1..end].trim_matches(['{', '}']);
     name.strip_suffix(":regex").or(name.strip_suffix(":pipe")).unwrap_or(name)
@@ -269,7 +271,7 @@ fn reference_length(text: &[u8]) -> usize {
 }
 
 /// Finds the parameters in PromQL. As in Grafana, a label matcher's string may hold a parameter. In other strings,
-/// `$name` is left alone, since `label_replace` uses that syntax.
+/// `$name` is left alone, since `label_replace` uses that syntax for the groups of its regular expression.
 pub(crate) fn found_in_promql(text: &str) -> Vec<Place> {
     let bytes = text.as_bytes();
     let mut found = Vec::new();

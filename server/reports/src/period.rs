@@ -13,6 +13,7 @@ use crate::range::{Micros, Range, is_relative, named};
 use chrono::NaiveDate;
 use metlog_model::time::{HOUR, SECOND};
 
+/// How far back the previous period lies: a fixed length of time, or calendar days or months, whose length varies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Distance {
     Micros(i64),
@@ -21,7 +22,7 @@ enum Distance {
 }
 
 impl Distance {
-    /// Returns the distance of the fewest whole buckets of `seconds` that cover a `length` in µs.
+    /// Rounds a `length` in µs up to a whole number of *buckets*, the steps of a chart's time axis, of `seconds` each.
     fn from_buckets(seconds: i64, length: Micros) -> Distance {
         let bucket = seconds * SECOND;
         // The slack keeps a slightly longer unit from being rounded up to two: a day of 25 hours is still one day, and
@@ -65,8 +66,8 @@ impl Shift {
         Shift { calendar, distance: Distance::Days(days), length: days * DAY_SECONDS * SECOND, now }
     }
 
-    /// Rounds the shift up to whole buckets, so that a chart over time cuts both periods into buckets alike. For
-    /// example, a shift of 90 minutes becomes 2 hours for buckets of an hour.
+    /// Rounds the shift up to whole buckets, so that each bucket of the range lines up with one of the previous period.
+    /// For example, a shift of 90 minutes becomes 2 hours for buckets of an hour.
     #[must_use]
     pub fn in_buckets(self, seconds: i64) -> Shift {
         let keeps_buckets = match self.distance {
@@ -103,8 +104,8 @@ impl Shift {
         if matches!(self.distance, Distance::Months(_)) && day_of_month(earlier) != day_of_month(start) {
             return None;
         }
-        // After a change of clocks, an exact distance can miss the start of a long bucket by an hour, so aim at the
-        // bucket's middle.
+        // After a change of clocks, going back by a fixed number of µs can land an hour before the wanted bucket's
+        // start. So aim at the bucket's middle.
         let is_exact = matches!(self.distance, Distance::Micros(_));
         Some(self.calendar.start(seconds, earlier + if is_exact { seconds * SECOND / 2 } else { 0 }))
     }

@@ -1,4 +1,4 @@
-//! Parses a view's time range from the URL. Each end is either relative, such as `-1h`, or absolute.
+//! Parses the time range of a page or a report from the URL. Each end is either relative, such as `-1h`, or absolute.
 use crate::calendar::{Calendar, DAY_SECONDS, MONTH_SECONDS, WEEK_SECONDS};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime};
 use metlog_model::duration::millis;
@@ -36,7 +36,7 @@ const NAMED: [(&str, i64, i64); 6] = [
     ("last month", MONTH_SECONDS, 1),
 ];
 
-/// The default start of a view's range.
+/// The default start of a range.
 pub const FROM: &str = "-1h";
 
 /// A time in µs since 1970 UTC, or a length of time.
@@ -135,7 +135,8 @@ impl Range {
         self.to == "now" && is_relative(&self.from)
     }
 
-    /// Returns a round bucket length, in seconds, that splits the range into at most about `count` buckets.
+    /// Returns a round bucket length, in seconds, that splits the range into at most about `count` *buckets*, the steps
+    /// of a chart's time axis.
     pub fn bucket_seconds(&self, count: i64) -> i64 {
         const LENGTHS: [i64; 22] = [
             1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 10_800, 21_600, 43_200, 86_400, 172_800,
@@ -150,8 +151,8 @@ impl Range {
         Calendar::default().starts(seconds, self.start..self.end)
     }
 
-    /// Returns the SQL condition that `column` lies in the range. The condition also lets the engine skip the
-    /// partitions outside the range, without listing them.
+    /// Returns the SQL condition that `column` lies in the range. Data is stored in directories by time, and the
+    /// condition lets the query engine skip those outside the range without listing them.
     pub fn condition(&self, column: &str) -> String {
         format!("{column} >= {} and {column} < {}", timestamp(self.start), timestamp(self.end))
     }

@@ -1,4 +1,7 @@
-//! A query in SQL or PromQL, from the text that a user wrote to the request that is sent to a query worker.
+//! Turns a query that a user wrote, in SQL or Prometheus's PromQL, into a request for a *query worker*, a process that
+//! runs queries.
+//!
+//! A [`Statement`] is the text with its parameters. Filling in a time range gives a [`Prepared`] query.
 use crate::calendar::Calendar;
 use crate::exceptions::{self, Run};
 use crate::parameter::{self, Filled, Value, of_range};
@@ -89,8 +92,8 @@ impl Statement {
         }
     }
 
-    /// Prepares the query for a time range. PromQL is evaluated once for each bucket. The steps are counted back from
-    /// the end of the range, so that the latest samples show.
+    /// Prepares the query for a time range. PromQL is evaluated once for each point of a chart. These times are counted
+    /// back from the end of the range, so that the last point has the latest samples.
     pub fn over(&self, range: &Range) -> Prepared {
         let end = range.end / 1_000;
         let step = parameter::bucket_seconds(range) * 1_000;
@@ -121,8 +124,8 @@ pub struct Prepared {
     /// The times at which PromQL is evaluated. `None` for SQL.
     pub(crate) timing: Option<Result<Timing, Error>>,
     pub(crate) range: Range,
-    /// For an alert rule, the listing of the store that the query shares with the other rules that were due at the same
-    /// time.
+    /// Set for an alert rule. Rules that are due at the same time share this, so that the data files are listed only
+    /// once.
     pub(crate) round: Option<Arc<Round>>,
     /// For an alert rule, the moment that SQL takes as `now()`, and whether later rows are hidden.
     pub(crate) as_of: Option<AsOf>,

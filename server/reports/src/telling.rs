@@ -4,7 +4,8 @@
 const FIELDS_MAX: usize = 6;
 /// The longest value that is shown. A longer value would crowd out the other fields.
 const VALUE_BYTES_MAX: usize = 80;
-/// The last parts of the keys that describe a request, in the order in which they are shown.
+/// The keys that describe a request, in the order in which they are shown. Only the part after a key's last dot is
+/// compared, so `req.method` matches `method`.
 const OF_REQUEST: [&[&str]; 4] = [
     &["method"],
     &["route", "path", "url", "uri", "target"],
@@ -12,7 +13,8 @@ const OF_REQUEST: [&[&str]; 4] = [
     &["duration", "duration_ms", "elapsed", "latency", "ms", "request_time", "responseTime", "took", "took_ms"],
 ];
 const STATUS: [&str; 3] = ["status", "status_code", "statusCode"];
-/// The first parts of the keys that describe the sender, the logger or the trace, or that repeat a column.
+/// A field is left out if its key, up to the first dot, is one of these. Such fields describe the sender, the logger or
+/// the trace, or repeat a column.
 const ROUTINE: &str = "agent caller cloud code container dropped_attributes ecs env exception file host hostname k8s \
     kubernetes label level log logger namespace node otel otelServiceName otelSpanID otelTraceID otelTraceSampled pid \
     pod process resource scope service service_version severity_text span span_id spanId spanid stream telemetry \
@@ -33,7 +35,7 @@ pub fn is_status(key: &str, value: &str) -> bool {
 }
 
 /// Returns the fields to show: a request's method, path, status and duration, and then other short fields whose values
-/// the payload does not repeat.
+/// are not already in the `payload`, the message's text.
 pub fn fields<'m>(payload: &str, all: impl Iterator<Item = (&'m str, &'m str)>) -> Vec<(&'m str, &'m str)> {
     let is_routine = |key: &str| {
         let first = key.split(['.', '[', '#']).next();

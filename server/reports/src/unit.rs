@@ -1,4 +1,5 @@
-//! The units of charts: which unit a name or OTLP implies, and how much `2s` or `500MB` is in a chart's unit.
+//! Finds the unit of a chart from a name such as `took_ms` or from what an OpenTelemetry sender declares, and converts
+//! input such as `2s` or `500MB` to that unit.
 
 /// The units that can be converted into each other, in families, each unit with its size.
 #[rustfmt::skip]
@@ -29,7 +30,8 @@ pub fn of_name(name: &str) -> &'static str {
     }
 }
 
-/// Translates a unit of OTLP. There, `1` and a word in braces, such as `{request}`, stand for a plain number.
+/// Translates a unit from OpenTelemetry's protocol, OTLP. There, `1` and a word in braces, such as `{request}`, stand
+/// for a plain number.
 pub(crate) fn of_otlp(unit: &str) -> &str {
     match unit {
         "By" => "bytes",
@@ -47,7 +49,7 @@ pub(crate) fn per_second(unit: &str) -> String {
     if unit == "s" { String::new() } else { format!("{unit}/s") }
 }
 
-/// Returns the sizes of two units of one family.
+/// Returns the sizes of two units, or `None` if one cannot be converted to the other.
 fn sizes(typed: &str, wanted: &str) -> Option<(f64, f64)> {
     if let Some(((typed, typed_time), (wanted, wanted_time))) = typed.split_once('/').zip(wanted.split_once('/')) {
         let [amounts, times] = [sizes(typed, wanted)?, sizes(typed_time, wanted_time)?];

@@ -14,8 +14,8 @@ use crate::parameter::{fill, of_range};
 use crate::range::{Micros, Range, timestamp, within};
 use metlog_model::time::{HOUR, MINUTE};
 
-/// How long after a range an overlapping window may end, as an SQL interval and in µs. Without this bound, all later
-/// objects would be read.
+/// How long after a range an overlapping window may end, as an SQL interval and in µs. Without this bound, a query
+/// would have to read all data files after the range.
 const LATE: (&str, Micros) = ("1 hour", HOUR);
 /// For a range of at least this length, [`Windows::new`] rounds the end up to a whole minute instead of testing for
 /// overlap.
@@ -25,8 +25,11 @@ const PLAIN: &str = "timestamp > :from and timestamp <= :to";
 
 /// Returns the SQL condition that a window overlaps the time from `start` to `end`.
 ///
-/// A value with its own timestamp has a window of length 0, and rows in the oldest format have no `window_start`. Only
-/// bare columns are compared with the times, so that the engine can use one plan for every range.
+/// The condition allows for two special rows: a value that was sent with its own timestamp has a window of length 0,
+/// and a row in the oldest file format has no `window_start`.
+///
+/// The times are compared only with plain columns, not with expressions such as `timestamp - window_seconds`. The query
+/// engine can then reuse one query plan for every range.
 fn overlaps(start: &str, end: &str) -> String {
     let has_begun = format!("window_start < {end} or (window_start is null and timestamp <= {end})");
     format!("(timestamp > {start} or window_seconds = 0) and ({has_begun})")
@@ -56,9 +59,9 @@ impl Windows {
     /// Chooses the condition for a range that is read at `now`.
     ///
     /// Queries are faster if they can read rollups, the stored aggregates of many rows. Rollups do not record their
-    /// rows' windows, so they cannot serve the test for overlap, only a plain range of timestamps. The plain condition
-    /// is therefore used where it leaves out little or nothing: if the range reaches the present, or lasts at least a
-    /// day.
+    /// rows' windows, so they cannot serve the test for overlap, but they can serve [`PLAIN`]. That condition misses a
+    /// window that ends after the range. It is used if the range reaches the present, where no such window has arrived
+    /// yet, or lasts at least a day, where one window hardly matters.
     pub(crate) fn new(range: &Range, now: Micros) -> Windows {
         if range.end >= now {
             let present = if range.end == now { ":to" } else { "now()" };
@@ -108,12 +111,14 @@ pub fn overlapping(range: &Range, now: Micros) -> String {
     fill(&Windows::new(range, now).condition, &of_range(range)).sql
 }
 
-/// Returns the union of a query over the parts of each range, with the range's index as the column `period`. `select`
-/// writes the query, given the condition on time.
+/// Splits each range into up to three parts, and returns the union of one query for each part. `select` writes that
+/// query, given the condition on time. The added column `period` has the range's index.
 ///
 /// The whole hours within a range form a separate part. That part needs no test for overlap, so the engine can read it
-/// from *rollups*, the stored aggregates of many rows. A window that overlaps both the first range and the preceding
-/// one counts only for the first range.
+/// from *rollups*, the stored aggregates of many rows.
+///
+/// `ranges[0]` is the current range, and the others are earlier ranges for comparison. A window that crosses the end of
+/// an earlier range does not count for that range, since it may already count for the current one.
 pub fn over(ranges: &[Range], select: impl Fn(&str) -> String) -> String {
     let mut queries = Vec::new();
     for (period, range) in ranges.iter().enumerate() {

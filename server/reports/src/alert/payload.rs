@@ -1,5 +1,8 @@
 //! Formats alerts for each kind of receiver: as Alertmanager's webhook body (version 4), as a request to Alertmanager's
 //! API, as a message for Slack, Teams or mail, and as an event for PagerDuty.
+//!
+//! Alertmanager is Prometheus's service for routing alerts, and PagerDuty is a service that calls whoever is on duty. A
+//! [`Group`] is one notification: the alerts of one rule for one receiver.
 use super::instances::shortened;
 use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
 use super::urgency::Urgency;
@@ -20,7 +23,7 @@ const LINES_MAX: usize = 20;
 const CHARACTERS_MAX: usize = 350;
 /// The most characters of a description in a message.
 const DESCRIPTION_CHARACTERS_MAX: usize = 1_000;
-/// The most bytes of JSON for the lines of a card. Teams refuses a message of more than 28 KB.
+/// The most bytes of JSON for the lines of a message to Teams, which refuses a message of more than 28 KB.
 const TEAMS_BYTES_MAX: usize = 16_000;
 /// The longest subject. Mail programs do not show more.
 const SUBJECT_CHARACTERS_MAX: usize = 160;
@@ -68,7 +71,9 @@ fn fingerprint(labels: &Map<String, Value>) -> String {
 }
 
 /// Returns a link to the report at the time of `alerts`. The link for a single alert includes the alert's labels.
-/// Alerts about an exception or an incident link to the page of the exception or the incidents instead.
+///
+/// An alert about an exception links to that exception's page instead, and one about an incident to the incidents page.
+/// If there is no report, as for a test notification, the link opens the list of alerts.
 fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
     if group.rule.is_empty() || group.rule == OUTAGE {
         return format!("{url}/alerts");
@@ -193,7 +198,10 @@ pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
 }
 
 /// Sorts a group's alerts for a human reader: new alerts by severity, then resolved alerts, then alerts that were
-/// already notified. The first alert becomes a subject or a preview, so a firing alert is moved to the front.
+/// already notified.
+///
+/// The first alert becomes a mail's subject or a chat's preview, and must not suggest that all is well. So if any alert
+/// is firing, the first such alert is moved to the front.
 fn in_reading_order(group: &Group) -> Vec<&Tracked> {
     let is_resolved = |tracked: &Tracked| tracked.alert.phase == Phase::Resolved;
     let mut alerts = Vec::from_iter(group.alerts.values());
@@ -280,10 +288,10 @@ pub fn for_mail(url: &str, group: &Group) -> Mail {
     Mail { subject, text: format!("{}\n\n{link}\n", lines.join("\n")) }
 }
 
-/// Returns a text that identifies a notification among the rule's notifications, and stays the same across retries.
+/// Returns a text that identifies a notification. A retry has the same text, by which the mailer recognises it.
 ///
-/// An alert's value is not part of the text. The time of the alert's last notification is included, so that a reminder
-/// or a worsened incident becomes a new mail.
+/// An alert's value is left out, since it may change between retries. The time of the alert's last notification is
+/// included, so that a reminder or a worsened incident becomes a new mail.
 pub fn news(group: &Group) -> String {
     let mut alerts = Vec::new();
     for (key, tracked) in &group.alerts {

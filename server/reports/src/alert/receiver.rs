@@ -1,5 +1,8 @@
 //! The receivers of notifications: webhooks, Alertmanagers, Slack, Teams, PagerDuty and mail. A receiver's address is a
 //! secret, and is kept out of errors and status pages.
+//!
+//! Alertmanager is Prometheus's service for routing alerts. PagerDuty is a service that *pages*, that is, calls whoever
+//! is on duty. An alert pages if it is newly firing with the severity `page` or `critical`.
 mod mail;
 mod smtp;
 
@@ -27,7 +30,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_secs(3_600);
 /// The wait that PagerDuty advises after status 429.
 const PAGERDUTY_WAIT: Duration = Duration::from_secs(30);
-/// PagerDuty accepts 120 events in any minute. After this many, the remainder is reserved for alerts that page.
+/// PagerDuty accepts 120 events in any minute. Any alert may use this many of them, and the rest are reserved for
+/// alerts that page.
 const PAGERDUTY_SHARED_EVENTS: usize = 80;
 /// The pause between chat messages. Slack accepts one message a second, and Teams only a few more.
 const CHAT_PAUSE: Duration = Duration::from_secs(1);
@@ -39,7 +43,7 @@ const REASON_CHARACTERS_MAX: usize = 200;
 const REPEAT: Micros = 4 * HOUR;
 /// How often firing alerts are resent to an Alertmanager, which would otherwise let them expire.
 const REPEAT_ALERTMANAGER: Micros = 60 * SECOND;
-/// The lifetime given to firing alerts sent to Alertmanager.
+/// How long Alertmanager keeps an alert firing if the alert is not sent again.
 const LIFETIME_ALERTMANAGER: Micros = 4 * REPEAT_ALERTMANAGER;
 /// The path of Alertmanager's own alert API.
 const ALERTMANAGER_PATH: &str = "/api/v2/alerts";
@@ -52,7 +56,7 @@ fn kind_of(url: &Url) -> ReceiverKind {
     }
 }
 
-/// A receiver's limits on the size and frequency of requests. The default accepts whole notifications at any rate.
+/// A receiver's limits on the size and frequency of requests. The default has no limits.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Rate {
     /// True if each alert needs a request of its own.
@@ -259,8 +263,9 @@ impl Endpoint {
         Err(ReceiverError::Status { status, reason, retry_after })
     }
 
-    /// Extracts a safe explanation from an error response: a code such as Slack's, or PagerDuty's complaint about an
-    /// invalid event. Any other body is left out, because the body may repeat the request.
+    /// Extracts an explanation from an error response: a code such as Slack's `channel_is_archived`, or PagerDuty's
+    /// complaint about an invalid event. Any other body is left out, because it may repeat the request with its
+    /// secrets.
     fn reason(&self, status: StatusCode, body: &str) -> Option<String> {
         if self.kind != ReceiverKind::PagerDuty || status != StatusCode::BAD_REQUEST {
             let is_code = body.contains('_') && body.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
@@ -309,7 +314,8 @@ impl Receiver {
     }
 
     /// Decides whether an error is final, following each service's documentation, or RFC 5321 for mail. A webhook has
-    /// no such contract, and may answer anything while it is being deployed, so only "410 Gone" is final there.
+    /// no documented status codes, and may answer anything while it is being deployed, so only "410 Gone" is final
+    /// there.
     pub(super) fn outcome(&self, error: &ReceiverError) -> Outcome {
         let is_final = match error {
             ReceiverError::Mail(MailError::Partly(_)) => return Outcome::Delivered,
@@ -330,7 +336,8 @@ impl Receiver {
         self.status.lock().clone()
     }
 
-    /// True for an Alertmanager, which merges what several servers send, and resolves what is not sent again.
+    /// True for an Alertmanager, which merges equal alerts from several servers, and resolves an alert that is no
+    /// longer resent.
     pub(super) fn is_alertmanager(&self) -> bool {
         self.kind == ReceiverKind::Alertmanager
     }
@@ -358,7 +365,8 @@ impl Receiver {
         }
     }
 
-    /// Creates a silence in an Alertmanager, and returns the ID that the Alertmanager assigned.
+    /// Creates a silence, which holds back notifications, in an Alertmanager, and returns the ID that the Alertmanager
+    /// assigned.
     pub(super) async fn create_silence(&self, silence: &Silence, now: Micros) -> Result<String, ReceiverError> {
         let api = self.endpoint()?;
         let request = api.client.post(api.beside_alerts(&["silences"])).json(&silence_for_alertmanager(silence, now));

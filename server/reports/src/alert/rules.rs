@@ -1,4 +1,7 @@
-//! The set of rules that are in force at one moment, and the reading of rule files from the reports folder.
+//! Holds the alert rules that are in force at one moment, and reads the rules in the reports folder.
+//!
+//! A rule comes either from a report with an `[alert]` table, or from a *rule file*: a YAML file in Prometheus's
+//! format, which can hold many rules.
 use super::definition::Definition;
 use super::details::Details;
 use super::rule::{Rule, RuleError};
@@ -8,7 +11,7 @@ use std::path::Path;
 
 /// The most rules that may come from reports, whether in the folder or saved by users.
 ///
-/// Prometheus's *rule files* may have as many again. They are counted separately, so that adding such a file never
+/// Rule files may together have as many again. Their rules are counted separately, so that adding such a file never
 /// displaces a saved rule.
 pub const RULES_MAX: usize = 200;
 
@@ -28,7 +31,8 @@ pub struct Rules {
     pub receivers: BTreeMap<String, Vec<String>>,
     /// The description, runbook and labels of each rule, by the rule's name.
     pub details: BTreeMap<String, Details>,
-    /// The recording rules in Prometheus's rule files, which metlog does not run, each as `NAME in FILE`.
+    /// The recording rules in rule files, each as `NAME in FILE`. In Prometheus, such a rule stores a query's result as
+    /// a new metric. metlog does not run them.
     pub skipped: Vec<String>,
 }
 
@@ -39,13 +43,14 @@ impl Rules {
         self.valid.push(rule);
     }
 
-    /// Returns the error of the rule file that the rule called `name` came from, if that whole file is now invalid.
+    /// If the rule called `name` came from a rule file that is now invalid as a whole, returns the file's error.
     pub(super) fn error_of_file(&self, name: &str) -> Option<&RuleError> {
         let mut of_files = self.errors.iter().filter(|error| is_rule_file(Path::new(&error.name)));
         of_files.find(|file| name.strip_prefix(&file.name).is_some_and(|rest| rest.starts_with(':')))
     }
 
-    /// Adds the rules of a file. If they do not all fit, none is added, so that the file raises only one alert.
+    /// Adds the rules of a file. If they would exceed [`RULES_MAX`], none is added. Each error raises an alert, so the
+    /// file gets one error instead of one for each surplus rule.
     fn add_file(&mut self, path: &Path) -> Result<(), Problem> {
         let ReportFile { reports, skipped } = ReportFile::read(path)?;
         let read = |(name, text): (String, Result<String, Problem>)| match text {

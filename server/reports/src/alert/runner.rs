@@ -1,7 +1,8 @@
 //! Owns the state of all alert rules, and runs the background tasks that evaluate rules and notify receivers.
 //!
 //! One task starts the evaluations that are due, and each receiver has a task that sends its notifications. A further
-//! task coordinates with the other servers of the warehouse, so that they do not notify twice.
+//! task coordinates with the other servers that use the same *warehouse*, the store of all data, so that no
+//! notification is sent twice.
 use super::pacing::Pacing;
 use super::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
 use super::rule::Rule;
@@ -33,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A function that runs SQL, and returns either all rows or an error message.
 pub type RunQuery = Arc<dyn Fn(String) -> Rows + Send + Sync>;
-/// A function that runs a query with a rule's permissions. If the result is partial, one batch is marked with
+/// A function that runs a query with a rule's permissions. If some rows could not be read, one batch is marked with
 /// [`MaybePartial::into_marked`].
 pub(super) type RunQueryAs = Box<dyn Fn(Prepared, Permissions) -> Rows + Send + Sync>;
 type Rows = BoxFuture<'static, Result<Vec<RecordBatch>, String>>;
@@ -80,7 +81,8 @@ pub struct Alerts {
     pub(super) config: Config,
     pub(super) run_query: RunQueryAs,
     pub(super) schedule: Schedule,
-    /// False if `run_query` gets only the text of a query, and so cannot run the query as of an earlier moment.
+    /// True if `run_query` can run a query as if the present were an earlier moment, to check a period that a rule
+    /// missed. False after [`Alerts::new`], whose function is given only the SQL text.
     pub(super) can_rewind: bool,
     /// The state as it was last written to the state file. The lock is held during a write, since the tasks that
     /// evaluate and the tasks that notify both write the file.
@@ -93,13 +95,15 @@ pub struct Alerts {
     pub(super) state: Mutex<State>,
     /// The rules that were valid when they were last read.
     pub(super) rules: Mutex<Vec<Rule>>,
-    /// The recording rules that Prometheus's rule files had when they were last read. metlog does not run such rules.
+    /// The recording rules in Prometheus's rule files, as last read. Such rules compute new metrics instead of alerts,
+    /// and metlog does not run them.
     pub(super) skipped: Mutex<Vec<String>>,
-    /// The silences as they were last read. To avoid a deadlock, lock this before `state`.
+    /// The silences, which hold back notifications, as they were last read. To avoid a deadlock, lock this before
+    /// `state`.
     pub(super) silences: Mutex<LoadedSilences>,
     /// The record in the warehouse of which server has sent what. Set by [`Alerts::share`].
     pub(super) log: OnceLock<NotificationLog>,
-    /// What was usual for each service before its open incident began.
+    /// For each service with an ongoing incident (many failing or slow requests), how the service behaved before.
     pub(super) baselines: Baselines,
 }
 
@@ -186,8 +190,8 @@ impl Alerts {
         Ok(alerts)
     }
 
-    /// Replaces the receivers. Notifications that are due for a name go to that name's new address. Needs a Tokio
-    /// runtime.
+    /// Replaces the receivers. If a receiver keeps its name, its unsent notifications go to its new address. Needs a
+    /// Tokio runtime.
     pub fn replace_receivers(self: &Arc<Alerts>, receivers: Receivers) {
         self.receivers.send_replace(receivers);
         self.start_notifying();
@@ -244,17 +248,18 @@ impl Alerts {
         rules
     }
 
-    /// Returns the number of valid rules that count towards the limit for saving another.
+    /// Returns the number of valid rules that count towards `RULES_MAX` when a user saves another rule.
     pub fn rule_count(&self) -> usize {
         count_of_reports(&self.rules.lock())
     }
 
-    /// Returns the recording rules in the rule files, which are not run. Restricted users see no rules from files.
+    /// Returns the recording rules in the rule files, which are not run. A user who may read only some of the data gets
+    /// none, since such users see no rules from files.
     pub fn skipped_for(&self, user: &Permissions) -> Vec<String> {
         if user.is_restricted() { Vec::new() } else { self.skipped.lock().clone() }
     }
 
-    /// Returns the library that stores the saved rules and the decisions about exceptions.
+    /// Returns the store of what users have saved, including rules and their decisions to resolve or ignore exceptions.
     pub fn library(&self) -> &Library {
         &self.saved_rules.library
     }

@@ -1,9 +1,9 @@
 //! Loads the rules among saved reports, and decides whose permissions each rule runs with and who may see its alerts.
 //!
 //! A saved report is one that a user stored in the warehouse's [`Library`]. The report's *creator* saved it first, and
-//! its *author* saved it last. Its rule may read only the loggers that the author may read now, and that the creator
-//! could read. If ann, who reads only `web`, creates a rule, the rule stays limited to `web` even after an
-//! administrator edits it.
+//! its *author* saved it last. Permissions are granted by *logger*, the name under which a program sends its data. The
+//! report's rule may read only the loggers that the author may read now, and that the creator could read. For example,
+//! if ann, who reads only `web`, creates a rule, the rule stays limited to `web` even after an administrator edits it.
 use super::definition::Definition;
 use super::rule::{Rule, RuleError};
 use super::rules::{RULES_MAX, Rules, count_of_reports};
@@ -104,14 +104,15 @@ impl SavedRules {
         }
     }
 
-    /// Adds the saved rules to `rules`. A file with the same name takes precedence. `known` names the rules that have a
-    /// state.
+    /// Adds the saved rules to `rules`. A file with the same name takes precedence. `known` names the rules that this
+    /// server has evaluated before, and which may therefore have alerts.
     pub(super) async fn add_to(&self, rules: &mut Rules, known: &[String]) {
         self.refresh().await;
         let files: BTreeSet<String> = rules.names().map(str::to_owned).collect();
         let Loaded { items, error, grants, .. } = &mut *self.loaded.lock();
         let Some(items) = items else {
-            // The library has never been listed. The known rules may still exist, so their alerts must not resolve.
+            // No listing has succeeded yet, so the known rules may still exist. Report them as unreadable, since
+            // leaving them out would resolve their alerts.
             let unknown = known.iter().filter(|name| !files.contains(*name));
             return rules.errors.extend(unknown.map(|name| RuleError { name: name.clone(), message: error.clone() }));
         };
@@ -189,7 +190,8 @@ impl SavedRules {
     }
 }
 
-/// Returns the rule that `alert.incidents` turns on.
+/// Returns the built-in rule that alerts on *incidents*, in which many of a service's requests fail or are slow. The
+/// setting `alert.incidents` turns it on.
 pub(super) fn incident_rule() -> Result<Option<Rule>, RuleError> {
     let alert = "threshold = 'any'\nwindow = '5m'\nevery = '30s'";
     Rule::read(incidents::RULE, &format!("title = 'Incidents'\nsql = {:?}\n[alert]\n{alert}", incidents::RULE_SQL))

@@ -1,8 +1,8 @@
 //! Tracks which alert rules are being evaluated, staggers their starts, and measures how late each rule is.
 //!
-//! Queries run in worker processes, and a query that finds every worker busy needs another worker, whose caches are
-//! cold. Rules that are due together therefore start one at a time. A rule holds the *turn* until its evaluation ends
-//! or a timeout passes, and only then may the next rule start. With a timeout of 250 ms:
+//! Queries run in worker processes, and a query that finds every worker busy goes to an additional worker, whose caches
+//! are still empty. Rules that are due together therefore start one at a time. A rule holds the *turn* until its
+//! evaluation ends or a timeout passes, and only then may the next rule start. With a timeout of 250 ms:
 //!
 //! ```text
 //! rule   takes    starts at
@@ -22,9 +22,9 @@ use tokio::time::{Instant, timeout};
 /// The shortest timeout of a turn. Rules that are quicker than this run one after another, and share one query worker
 /// and its caches.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// How long the first rule's turn may last for each rule that is due with it: 2 s for 100 rules.
+/// When several rules are due together, the first one's timeout is this long for each of them: 2 s for 100 rules.
 ///
-/// The first rule lists the files of the warehouse, and the other rules reuse that listing. If the next rule started
+/// The first rule lists the data files in the store, and the other rules reuse that listing. If the next rule started
 /// too soon, it would go to a second worker, which would have to repeat the listing.
 const PATIENCE_PER_RULE: Duration = Duration::from_millis(20);
 /// The longest timeout of a turn.
@@ -93,7 +93,7 @@ impl Schedule {
         }
     }
 
-    /// Counts, for the metrics, a period of data that the rule never checked.
+    /// Adds `time` to the metric that shows how long a period of data the rule has never checked.
     ///
     /// After a delay or a restart, a rule *catches up*: it also runs its query for the periods that it missed. A period
     /// is skipped if it is too old, or cannot be read completely and in time.
@@ -102,7 +102,7 @@ impl Schedule {
     }
 
     /// Waits for the turn and for a permit from `slots`, and then runs `evaluation` to its end. `served` is the number
-    /// of rules that will use this evaluation's listing of the warehouse, and sets the timeout of the turn.
+    /// of rules that will use this evaluation's listing of the data files, and sets the timeout of the turn.
     pub async fn in_turn<T>(&self, served: usize, evaluation: impl Future<Output = T>) -> T {
         let turn = self.turn.lock().await;
         let _slot = self.slots.acquire().await;

@@ -1,5 +1,5 @@
 //! Keeps servers with the same rule and receiver from repeating each other's notifications, through a record in the
-//! warehouse.
+//! *warehouse*, the object store that the servers share.
 //!
 //! Every server evaluates every rule. A server with something to send reads the rule's record, and skips the alerts
 //! that the receiver has already accepted. To send the rest, the server must create the record's next version, which
@@ -13,8 +13,9 @@
 //! records the accepted alerts   later reads version 5, and marks these alerts as sent
 //! ```
 //!
-//! The new version gives A a lease: the sole right to notify, for long enough that the other servers evaluate the rule
-//! again. Without that wait, B could resolve an alert that A has just fired, only because B's last evaluation is older.
+//! The new version gives A a *lease*: the sole right to notify. The lease lasts until the other servers have had time
+//! to evaluate the rule again. Without that wait, B could resolve an alert that A has just fired, only because B's last
+//! evaluation is older.
 //!
 //! **Invariant.** If the store fails or is read-only, the server notifies anyway, since twice is better than never. The
 //! server checks the store at start-up, and reports such a problem.
@@ -39,7 +40,7 @@ use std::time::Duration;
 const DIRECTORY: &str = "alerts";
 /// A lease lasts for the rule's interval plus this margin, which allows for a slow receiver and for clock skew.
 const LEASE_MARGIN: Micros = 15 * SECOND;
-/// How long a notification is remembered. Firing alerts are repeated sooner.
+/// How long a record remembers an accepted alert. An alert that keeps firing is resent sooner, which renews its entry.
 const MEMORY: Micros = 24 * HOUR;
 /// The number of versions that are kept. A few must stay. If version 5 were deleted as soon as 6 exists, a stalled
 /// server that had read version 4 could create 5 again, and would believe that it holds the lease.
@@ -162,10 +163,11 @@ impl NotificationLog {
     async fn try_record(&self, directory: &Path) -> io::Result<()> {
         self.newest(directory).await?;
         for attempt in 0..2 {
-            // The two attempts need different content. Otherwise a retry of the second create could mistake the first
-            // attempt's object for its own.
+            // The two attempts need different content. When `create` has to repeat a request and finds an object with
+            // its own content, it assumes that it wrote that object, and reports success.
             let record = Record { lease: (self.server.clone(), attempt), ..Record::default() };
-            // A store checks the permission before the condition, so "already exists" proves that both work.
+            // A store checks the permission before the condition, so "already exists" proves both that this server may
+            // write and that conditional writes work.
             if !metlog_store::create(&*self.store, &path(directory, 0), encode_json(&record)).await? {
                 return Ok(());
             }
@@ -241,12 +243,13 @@ impl NotificationLog {
             let bytes = encode_json(&record);
             if self.store.put(&own, bytes.clone().into()).await.is_err() {
                 // The claim was just written to the same object, and Google Cloud Storage allows only one write a
-                // second.
+                // second to an object.
                 tokio::time::sleep(REWRITE_PAUSE).await;
                 self.store.put(&own, bytes.into()).await?;
             }
             if version > VERSIONS_KEPT {
-                // A failure is ignored, since listeners need not have permission to delete.
+                // A failure is ignored, since a server that only receives and writes data need not have permission to
+                // delete.
                 let _ = self.store.delete(&path(&directory, version - VERSIONS_KEPT)).await;
             }
             Ok(())
@@ -257,10 +260,12 @@ impl NotificationLog {
     }
 }
 
-/// Marks the alerts that `record` lists as accepted by the receiver. Returns the notification if one is still due.
+/// Copies into `state` which alerts the receiver has already accepted, according to `record`. Returns the notification
+/// if one is still due.
 fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<Group> {
-    // `prepare` marks the alerts as posted, which is wanted even if another server ends up posting them. Only a posted
-    // alert gets a resolution, and this server may be the one that has to send it.
+    // `prepare` marks the alerts as posted, meaning that the receiver may know of them. That is wanted even if another
+    // server ends up sending them: a resolution is sent only for an alert with this mark, and this server may be the
+    // one that has to send the resolution.
     let group = state.prepare(due.rule, due.to.receiver)?;
     for (key, tracked) in group.alerts {
         let alert = &tracked.alert;
@@ -271,8 +276,8 @@ fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<G
             state.rules.get_mut(due.rule)?.alerts.remove(&key);
             continue;
         }
-        // An entry may be about earlier news of the same alert, and must then be ignored. That is so if a firing alert
-        // has got worse since the entry, or if the entry resolved the alert before it crossed its threshold again.
+        // Ignore an entry that is out of date. An entry "firing" is out of date if the alert has got worse since. An
+        // entry "resolved" is out of date if the threshold has been crossed again since.
         let is_of_this_breach = if phase == Phase::Firing { tracked.outdated() < Some(at) } else { at >= alert.since };
         if phase == alert.phase && is_of_this_breach && alert.told.is_none_or(|(_, own)| own < at) {
             let one = Group { rule: group.rule.clone(), alerts: [(key, tracked)].into(), ..Group::default() };

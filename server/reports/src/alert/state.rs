@@ -40,7 +40,7 @@ const HISTORY_MAX: usize = 20;
 const RESOLVED_MAX: usize = 5 * INSTANCES_MAX;
 /// The key of the alert for a rule that cannot be evaluated. No label set serialises to this text.
 const BROKEN: &str = "broken";
-/// The name that stands in for a rule's name in the alert which says that rules cannot read all rows. No file or saved
+/// The rule name of the built-in alert "rules cannot read all rows", which belongs to no real rule. No file or saved
 /// rule can have this name.
 pub const OUTAGE: &str = "metlog/outage";
 
@@ -95,12 +95,12 @@ pub struct Tracked {
     /// The rule's receiver when the alert began, or `None` for the default receiver.
     #[serde(skip_serializing_if = "Option::is_none")]
     receiver: Option<String>,
-    /// Whether a silence covers the alert. `None` until the silences are checked, and the alert is not posted before
-    /// then.
+    /// Whether a *silence*, a user's request to hold back notifications, covers the alert. `None` until the silences
+    /// are checked, and the alert is not posted before then.
     #[serde(skip)]
     pub is_silenced: Option<bool>,
-    /// The details as of the last breach. `None` for a rule that cannot be evaluated, and in files from earlier
-    /// releases.
+    /// The description, threshold and link as of the last breach. `None` for a rule that cannot be evaluated, and in
+    /// files from earlier releases.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub context: Option<Context>,
     /// The end of the latest window with a breach. An earlier window cannot resolve the alert.
@@ -108,14 +108,15 @@ pub struct Tracked {
     /// The end of the first window without a breach, while `keep_firing_for` keeps the alert firing.
     #[serde(skip_serializing_if = "Option::is_none")]
     absent_since: Option<Micros>,
-    /// When the alert fired, if the breach was found only in past windows that the rule had missed, as during a
-    /// restart. `None` once the breach is seen in a present window.
+    /// After a gap such as a restart, a rule also reads the past windows that it missed. If the breach was found only
+    /// in those, this is when the alert fired. `None` once the breach is seen in a current window.
     #[serde(skip_serializing_if = "Option::is_none")]
     found_late: Option<Micros>,
     /// When the alert went from pending to firing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) fired: Option<Micros>,
-    /// The history of the incident behind the alert. `None` for other rules, and in files from earlier releases.
+    /// For an alert about an incident (many failing or slow requests), how the incident has developed. `None` for other
+    /// alerts, and in files from earlier releases.
     #[serde(skip_serializing_if = "Option::is_none")]
     course: Option<incidents::Course>,
 }
@@ -174,7 +175,8 @@ impl Tracked {
         self.receiver.as_deref().unwrap_or(DEFAULT_RECEIVER)
     }
 
-    /// Returns true if the alert has never been posted, and a silence covers it or has not been ruled out yet.
+    /// Returns true if the alert has never been posted, and either is silenced or has not been checked against the
+    /// silences yet.
     fn is_withheld(&self) -> bool {
         self.is_silenced != Some(false) && !self.was_posted
     }
@@ -250,9 +252,10 @@ pub struct RuleState {
     pub alerts: BTreeMap<String, Tracked>,
     /// The latest transitions, with the newest first.
     pub history: VecDeque<Transition>,
-    /// True if this state comes entirely from a *saved rule*, which a user has stored in the warehouse. Users who may
-    /// read only some loggers see a state only if this is set. A rule from a file reads all loggers, so such users must
-    /// not see anything that a file's rule with the same name has left here.
+    /// True if this state comes entirely from a *saved rule*, which a user has stored in the warehouse.
+    ///
+    /// Users who may read only some of the data see a state only if this is set. A rule from a file reads all data, so
+    /// such users must not see what an earlier rule from a file, with the same name, has left here.
     pub is_of_saved_rule: bool,
     /// The receivers of new alerts. `alerts` has a copy of each alert for every receiver.
     #[serde(flatten)]
@@ -282,9 +285,9 @@ pub struct State {
     pub version: u32,
     /// The state of each rule, by the rule's name.
     pub rules: BTreeMap<String, RuleState>,
-    /// A rule about new exceptions also alerts on an exception whose rows arrive late, but only if they arrive after
-    /// this time. A state file from an earlier release gets the time of the upgrade, so that the upgrade itself raises
-    /// no alert.
+    /// A rule about new exceptions also alerts on a *backlog*: an exception that occurred before the rule's window, but
+    /// whose rows arrived late. That applies only to rows that arrive after this time. A state file from an earlier
+    /// release gets the time of the upgrade, so that the upgrade itself raises no alert.
     pub backlogs_since: Option<Micros>,
 }
 
@@ -446,8 +449,8 @@ impl RuleState {
         shown
     }
 
-    /// Adds the exception's text and link to each alert whose labels name an exception in `all`. The text cannot be a
-    /// label: it differs between occurrences, and each new label value would start a new alert.
+    /// Adds the exception's text and link to each alert whose labels name an exception in `all`. The text goes into the
+    /// summary, and not into a label: it differs between occurrences, and each new label value would start a new alert.
     pub(super) fn describe_exceptions(&mut self, all: &[Exception]) {
         for tracked in self.alerts.values_mut().filter(|tracked| tracked.alert.phase != Phase::Resolved) {
             let alert = &mut tracked.alert;
@@ -466,9 +469,9 @@ impl RuleState {
 
     /// Sets [`RuleState::is_of_saved_rule`] if that is safe. Called after a saved rule was evaluated, or failed.
     ///
-    /// `is_new` means that the rule had no state before, so the flag is set at once. Otherwise a rule file with the
-    /// same name may have left data here that not all users may see. The flag is then set only once the file's alerts
-    /// are gone, and the file's history is dropped.
+    /// `is_new` means that the rule had no state before, so the flag is set at once. Otherwise a rule from a file with
+    /// the same name may have left data here that not all users may see. The flag is then set only once that rule's
+    /// alerts are gone, and at that point the history is cleared.
     pub fn claim_for_saved_rule(&mut self, is_new: bool) {
         let is_settled = self.error.is_none() && self.alerts.values().all(|it| it.alert.phase != Phase::Resolved);
         if is_new {
@@ -479,7 +482,8 @@ impl RuleState {
         }
     }
 
-    /// Ends all alerts whose key is not in `keys`. Only the alerts that were posted are kept for a notification.
+    /// Ends all alerts whose key is not in `keys`. An ended alert is dropped, unless it was posted and the receiver
+    /// must therefore be told of the resolution.
     fn resolve_all_but(&mut self, keys: &BTreeSet<String>, now: Micros) {
         self.alerts.retain(|key, tracked| {
             if keys.contains(key) {

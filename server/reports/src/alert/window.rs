@@ -1,8 +1,9 @@
 //! Chooses the time range that a rule reads, so that the rule compares the same values as its chart shows.
 //!
-//! A chart has whole *buckets*, the equal steps of its time axis. A rule's *window*, the last so many minutes before an
-//! evaluation, begins and ends anywhere. A rule that compares the value of each bucket therefore reads from the start
-//! of a bucket. Any other rule reads exactly its window.
+//! A chart has whole *buckets*, the equal steps of its time axis. A rule's *window* is a fixed length of time before
+//! the evaluation, and usually begins inside a bucket. Reading only part of that bucket would give another value than
+//! the chart shows. A rule that compares the value of each bucket therefore reads from the start of the bucket. Any
+//! other rule reads exactly its window.
 //!
 //! For example, at 00:20:10, with a window of five minutes and buckets of one minute:
 //!
@@ -28,7 +29,7 @@ use std::sync::LazyLock;
 /// An alert links to a chart. The chart starts this long before the window in which the alert began.
 const LEAD: Micros = 30 * 60_000_000;
 
-/// Matches PromQL that ends in a comparison with a number, such as `up < 1`.
+/// Matches a query in PromQL, Prometheus's query language, that ends in a comparison with a number, such as `up < 1`.
 static CONDITION: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?s)^(.*[^<>=!\s])\s*([<>=!]=|[<>])\s*([-+]?[0-9.]+(?:[eE][-+]?[0-9]+)?)\s*$")
         .expect("a constant pattern is valid")
@@ -70,7 +71,7 @@ impl Rule {
 
     pub(super) fn prepare_between(&self, start: Micros, end: Micros) -> Prepared {
         let range = Range::from_instants(start, end);
-        // A rule has no reader with a time zone, so days begin at midnight UTC.
+        // A chart uses the time zone of the person who views it. A rule has no viewer, so days begin at midnight UTC.
         self.statement().with(&self.parameters).with(&[time_zone(Calendar::default())]).at_end_of(&range)
     }
 
@@ -104,8 +105,8 @@ impl Rule {
 
     /// Returns a function that computes the time range for an alert's link from the time at which the alert began.
     ///
-    /// A chart over time opens with a range that includes the alert's start. A total opens with exactly the window that
-    /// ends at `now`, so that the report shows the value that the rule has found.
+    /// If the rule's report is a chart over time, the range includes the alert's start. If the report shows a total,
+    /// the range is exactly the window that ends at `now`, so that the report shows the value that the rule has found.
     pub(super) fn time_in_question(&self, measure: Measure, now: Micros) -> impl Fn(Micros) -> [Micros; 2] {
         let is_by_bucket = !measure.is_total && !self.bucket_lengths().is_empty();
         let is_chart = self.statement().language == Language::Promql || is_by_bucket;
@@ -136,8 +137,8 @@ fn has_buckets(batch: &RecordBatch, length: Micros) -> bool {
 }
 
 /// Splits PromQL that ends in a comparison with a number into the expression, the comparison and the number. Returns
-/// `None` if the text has a comment, or one of `and`, `or` and `unless`, which are the only operators that bind less
-/// tightly than a comparison.
+/// `None` if the text has a comment, or one of `and`, `or` and `unless`, since the comparison may then not apply to the
+/// whole expression. No other operator binds less tightly than a comparison.
 fn split_condition(promql: &str) -> Option<(&str, Comparison, f64)> {
     let mut words = promql.split(|c: char| !c.is_alphanumeric() && c != '_');
     if promql.contains('#') || words.any(|word| ["and", "or", "unless"].iter().any(|it| word.eq_ignore_ascii_case(it)))

@@ -1,5 +1,7 @@
-//! Selects the rows behind a chart, by a table and a search. Also has the helpers for *buckets*, the steps of a chart's
-//! time axis, and for searches that all kinds of chart share.
+//! Selects the rows behind a chart, by a table and a *search*, which is a filter such as `service=web severity<=3`.
+//!
+//! Also has the helpers that all kinds of chart share for searches and for *buckets*, the steps of a chart's time axis.
+//! A *key*, such as `of`, is one setting of a chart.
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::{interval, stride};
 use crate::range::Range;
@@ -26,7 +28,8 @@ pub(super) const SEEN_SINCE: &str = ":from - interval '7 days'";
 /// Maximum points per chart: the pixel width of a wide screen.
 pub const POINTS_MAX: usize = 4_000;
 
-/// Returns the chosen bucket length, or `None` if that length would give more than [`POINTS_MAX`] buckets.
+/// Returns the bucket length in seconds that the user chose, or `None` if that length would give more than
+/// [`POINTS_MAX`] buckets.
 pub(super) fn fitting(chosen: Option<i64>, range: &Range) -> Option<i64> {
     chosen.filter(|every| (range.end - range.start) / SECOND / every <= POINTS_MAX as i64)
 }
@@ -131,7 +134,7 @@ impl Events {
 #[derive(Debug, Clone)]
 pub(super) struct Buckets {
     pub(super) length: String,
-    /// The interval that leads from a bucket's start into the next bucket. It equals `length`, except that it is 31
+    /// The interval to add to a bucket's start to land in the next bucket. It equals `length`, except that it is 31
     /// days for a month.
     stride: String,
 }
@@ -146,8 +149,8 @@ impl Buckets {
         Buckets { length: length.to_owned(), stride: length.to_owned() }
     }
 
-    /// Returns the SQL for the end of the bucket at `start`. A bucket can be an hour longer than usual when the clocks
-    /// change.
+    /// Returns the SQL for the end of the bucket at `start`. When the clocks change, a bucket can be an hour longer
+    /// than usual. So if adding `stride` lands in the same bucket, the SQL adds another hour.
     pub(super) fn end(&self, start: &str) -> String {
         let Buckets { length, stride } = self;
         let bucket_at = |more: &str| format!("calendar_bucket({length}, {start} + {stride}{more}, :time_zone)");
@@ -201,8 +204,8 @@ fn single_term(text: &str) -> Option<(String, &'static str, String)> {
     is_single.then(|| (column.to_owned(), operator, value))
 }
 
-/// If the search selects one service, returns the start of a select list that adds the service as a column. The alert
-/// then has a `service` label, and appears on that service's page.
+/// If the search selects one service, returns the start of a select list that adds the service as a column. An alert on
+/// the chart then has a `service` label, and appears on that service's page.
 pub(super) fn service_label(filter: &Filter) -> String {
     let mut terms = filter.parts().into_iter().filter_map(|part| single_term(&part.to_string()));
     let service = terms.find(|(column, sign, _)| column == "service" && *sign == "=");

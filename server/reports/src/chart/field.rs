@@ -17,6 +17,7 @@ pub struct Field {
     pub(super) is_time: bool,
 }
 
+/// Where in a row the value is found.
 #[derive(Debug, Clone)]
 enum Place {
     /// A column of text, and the SQL that reads the column.
@@ -27,7 +28,8 @@ enum Place {
     Duration,
     /// A list, and the SQL that reads the list. A row counts once for each item.
     Items(&'static str),
-    /// Map entries such as `fields.user`, or columns of text. The first that a row has supplies the value.
+    /// Map entries such as `fields.user`, or columns of text, in order of preference. A row's value comes from the
+    /// first one that the row has.
     Entries(Vec<String>),
 }
 
@@ -60,7 +62,9 @@ impl Field {
         matches!(self.place, Place::Items(_))
     }
 
-    /// Returns a name that stands for the same value among the `known` fields, or `None` if no row has the value.
+    /// Returns the name under which the rows have the value, given the `known` fields that occur in them. That is
+    /// usually the name itself, but `route`, for example, may become `http.route`. Returns `None` if no row has the
+    /// value.
     pub fn full_name(&self, table: Table, known: &[String]) -> Option<String> {
         match &self.place {
             Place::Entries(entries) if !known.contains(&entries[0]) => places::full_name(table, &self.name, known),

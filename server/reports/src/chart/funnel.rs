@@ -41,7 +41,7 @@ pub struct Funnel {
     pub by: Option<Field>,
     /// If set, the chart lists the users who left after this step, counted from 1.
     pub left: Option<usize>,
-    /// The value of `by` to which the list of users is limited.
+    /// If set, the list of users who left has only those with this value of `by`.
     group: Option<String>,
 }
 
@@ -88,8 +88,8 @@ impl Funnel {
     /// Returns the query for an alert: the percentage of users who took all steps, among the users whose time limit ran
     /// out in the alert's window.
     ///
-    /// Users who started later may still finish, so there is no value while only such users exist. If nobody took the
-    /// first step, the value is 0.
+    /// Users who started later may still finish, so they are not counted. If all users started later, the query returns
+    /// no row. If nobody took the first step at all, the value is 0.
     pub(super) fn alert_sql(&self) -> String {
         let is_by_service = self.by.as_ref().is_some_and(|by| by.name == "service");
         format!(
@@ -115,7 +115,7 @@ impl Funnel {
         self.sql_beyond(self.within)
     }
 
-    /// Returns the query for the period before `range`, when `range` is read at `now`.
+    /// Returns the query for the earlier period with which `range` is compared. `now` is the current time.
     ///
     /// If a range ends now, its last users have had no time yet for the later steps. So the users of the earlier period
     /// get only as much time after its end as the current users have had. Otherwise every range that ends now would

@@ -1,9 +1,11 @@
-//! Writes the SQL that adds up the series of a gauge from statsd or OpenTelemetry.
+//! Writes the SQL that adds up the series of a gauge, a metric such as a queue's length, that was sent with the statsd
+//! or OpenTelemetry protocol.
 //!
 //! A *series* is the gauge of one host with one set of tags. A *line* of the chart combines several series, and a
-//! *bucket* is the time that one point covers. When a pod replaces another, both series are in one bucket, but never
-//! existed at the same time, so a plain sum would be too high. Each series therefore counts only for the time in which
-//! it exists:
+//! *bucket* is the time that one point covers. When one host replaces another, both series can be in one bucket, but
+//! never existed at the same time, so a plain sum would be too high. Each series therefore counts only for the time in
+//! which it exists. The statistic `sum` is the line's mean total in the bucket, and `last` is its total at the bucket's
+//! end:
 //!
 //! | series | value | exists for | adds to `sum` | adds to `last` |
 //! |---|---|---|---|---|

@@ -1,8 +1,9 @@
-//! The chart kinds `measure` and `ratio`: measures of some rows, or the ratio of two searches, grouped by up to two
-//! fields.
+//! The chart kinds `measure` and `ratio`: aggregates such as a count or a mean (*measures*), or the ratio between the
+//! rows of two filters (*searches*). The rows can be grouped by up to two fields.
 //!
-//! A page first asks for the [leading groups](Grouped::ranking_sql), and then [measures](Grouped::folded_sql) these
-//! groups and the rest. With `by = service` and `top = 2`:
+//! A chart shows only the leading groups by name, and *folds* the rest into one group called "other". So a page runs
+//! two queries: [one](Grouped::ranking_sql) finds the leading groups, and [one](Grouped::folded_sql) computes the
+//! values. With `by = service` and `top = 2`:
 //!
 //! ```text
 //! ranking_sql   web, api
@@ -10,8 +11,10 @@
 //! ```
 //!
 //! "Other" is computed from its own rows, because a mean, a percentile or a distinct count cannot be derived from the
-//! groups' values. Exported files and alerts have every group and no "other", and take their values from the same SQL
-//! expressions.
+//! groups' values. Exported files and alerts have every group and no "other", but compute the values with the same SQL
+//! expressions as the chart.
+//!
+//! In a chart over time, a *bucket* is the time that one point covers.
 use super::events::{Buckets, Events, SEEN_SINCE, Source, all_of, fitting, in_words, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
@@ -89,6 +92,7 @@ pub struct Grouped {
     pub events: Events,
     /// The values that are computed from the rows. There is at least one measure.
     pub measures: Vec<Measured>,
+    /// An extra column that divides one measure by another, if the key `divide` asks for one.
     quotient: Option<Quotient>,
     ratio: Option<Ratio>,
     /// The fields to group by. There are at most two.
@@ -265,7 +269,8 @@ impl Grouped {
         self.events.weight(self.is_scaled || !measure.is_total())
     }
 
-    /// Returns a subquery with the time, keys, inputs and weight of each row from `start` on.
+    /// Returns a subquery with each row from `start` on: its time, its values of the grouping fields (the *keys*), the
+    /// value that each measure reads, and its weight.
     fn rows(&self, start: &str) -> String {
         let mut columns = vec!["timestamp".to_owned()];
         columns.extend(self.by.iter().zip(self.keys()).map(|(field, key)| format!("{} as {key}", field.text())));
@@ -371,7 +376,8 @@ impl Grouped {
     pub fn sql(&self, range: &Range, seconds: Option<i64>) -> String {
         let buckets = match seconds {
             None => return format!("{}\n{}", self.select(None, &self.named_keys()), self.order()),
-            // Use the parameter, so that a saved copy of this query still adapts its buckets to the time range.
+            // Write `:bucket` instead of a fixed length, so that a saved copy of this query still adapts its buckets to
+            // the time range.
             Some(seconds) if self.every.is_none() && seconds == bucket_seconds(range) => Buckets::from_sql(":bucket"),
             Some(seconds) => Buckets::from_seconds(seconds),
         };
@@ -382,7 +388,7 @@ impl Grouped {
     ///
     /// If the chart [ranks by rows](Grouped::ranks_by_rows), the query has no values, and only counts each group's
     /// rows. The count includes the rows that lack the measured field, because not reading that field is much faster.
-    /// With `needs_field`, a chart of one measure leaves these rows out.
+    /// If `needs_field` is set and the chart has a single measure, such rows are not counted.
     pub fn ranking_sql(&self, limit: usize, needs_field: bool) -> String {
         if !self.ranks_by_rows() {
             return format!("{}\n{} limit {limit}", self.select(None, &self.keys()), self.order());
@@ -418,9 +424,11 @@ impl Grouped {
         self.select_from(&rows, buckets.as_ref(), &["place".to_owned()])
     }
 
-    /// Returns the query for an alert's value in each combination of `groups`. A ratio of counts or sums has a value
-    /// even if the whole is 0: 100 % if the part is above 0, and else 0. Otherwise the alert would stay quiet when the
-    /// traffic stops, or when all requests fail.
+    /// Returns the query for an alert's value in each combination of `groups`.
+    ///
+    /// If the whole is 0, a ratio would be null, which crosses no threshold. So a ratio of counts or sums is then 100 %
+    /// if the part is above 0, and else 0. For example, an alert on failures per success must fire when all requests
+    /// fail, and one on a low share of successes when the traffic stops.
     fn alert_select(&self, groups: &[String]) -> String {
         let mut values = self.values(None);
         if self.ratio.is_some() && self.measures[0].measure.is_total() {
@@ -433,8 +441,8 @@ impl Grouped {
     /// Returns the query for an alert, with one row for each group.
     ///
     /// A group without rows in the alert's time range has no result row, and so could never cross a threshold such as
-    /// `< 1`. If `is_zero_a_breach`, the query therefore adds a row of zeros for every group that has had rows since
-    /// [`SEEN_SINCE`], and sums these rows with the measured ones.
+    /// `< 1`. If the value 0 would cross the threshold (`is_zero_a_breach`), the query therefore adds a row of zeros
+    /// for every group that has had rows since [`SEEN_SINCE`], and sums these rows with the measured ones.
     pub(super) fn alert_sql(&self, is_zero_a_breach: bool) -> String {
         let is_by_service = self.by.iter().any(|field| field.name == "service");
         let service = if is_by_service { String::new() } else { service_label(&self.events.filter) };

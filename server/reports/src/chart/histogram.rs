@@ -1,5 +1,5 @@
-//! The chart kind `histogram`, which counts the values of a numeric field in bins of equal width. As a heat map, it
-//! has the same bins for each bucket of time.
+//! The chart kind `histogram`, which counts the values of a numeric field in bins of equal width. As a heat map, it has
+//! the same bins for each *bucket*, one step of the time axis.
 use super::events::{Events, of_heat_map};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
@@ -9,7 +9,7 @@ use crate::range::Range;
 pub(super) const KEYS: &[&str] = &["of", "filter", "field", "width", "scaled", "unit", "show", "every"];
 /// About how many bins there are, unless their width is chosen.
 const BINS: usize = 25;
-/// The most bins if the user chooses the width. One extra bin at each end holds the remaining numbers.
+/// The most bins if the user chooses the width. The numbers beyond these bins go into one extra bin at each end.
 pub const BINS_MAX: usize = 100;
 
 /// The settings of a histogram.

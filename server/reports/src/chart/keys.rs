@@ -1,4 +1,5 @@
-//! The text form of a chart: keys and values, as they appear in a URL, a form or a report's file.
+//! The text form of a chart: keys and values, as they appear in a URL, a form or a report's file. For example,
+//! `measure=mean&field=duration&by=service` has three keys. Some keys hold a *search*, a filter such as `service=web`.
 use crate::number::{MONTH, MONTH_SECONDS};
 use metlog_model::duration::millis;
 use metlog_model::table::Table;
@@ -173,7 +174,7 @@ impl Keys {
         number.map(Some).ok_or_else(|| InvalidChart::new(key, format!("must be a number from 1 to {most}")))
     }
 
-    /// Parses the key `every` as a bucket length in seconds.
+    /// Parses the key `every`, the time that one point of the chart covers, into seconds.
     ///
     /// # Errors
     /// If the value is neither a month nor a duration within the limits.

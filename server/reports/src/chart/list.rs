@@ -1,4 +1,4 @@
-//! The chart kind `list`, which shows the newest messages of a search with chosen columns.
+//! The chart kind `list`, which shows chosen columns of the newest log messages that match a filter.
 use super::events::{Events, Source};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
@@ -30,7 +30,8 @@ impl List {
         let chosen = if chosen.is_empty() { List::USUAL_COLUMNS } else { &chosen };
         let mut columns = vec!["timestamp".to_owned()];
         for name in chosen.split(',').map(str::trim) {
-            // `details` is no real column. On the Logs page, it shows a selection of the fields.
+            // `details` is a column only on the Logs page, where it shows some of a message's fields. A list shows all
+            // of them instead.
             let name = if name == "details" { "fields" } else { name };
             if !name.is_empty() && columns.iter().all(|known| known != name) {
                 columns.push(name.to_owned());

@@ -119,7 +119,8 @@ impl Measure {
     }
 
     /// Returns the SQL aggregate for each value. A rate is returned as a count, which the caller divides by the time.
-    /// `x` is the column with the [input](Measure::input), and `only` is an aggregate's `filter` clause or empty.
+    /// `x` is the column with the [input](Measure::input), and `only` is an aggregate's `filter` clause or empty. With
+    /// `is_weighted`, each row stands for as many events as its column `weight` says.
     pub(super) fn aggregates(&self, x: &str, is_weighted: bool, only: &str) -> Vec<String> {
         let weight = if is_weighted { "weight" } else { "1" };
         let one = match self {
@@ -143,7 +144,7 @@ impl Measure {
     }
 }
 
-/// A measure, restricted to the rows of the chart that match the measure's own search.
+/// A measure together with its own filter, `only`, so that one chart can show, for example, all requests and errors.
 #[derive(Debug, Clone)]
 pub struct Measured {
     /// The aggregate that is computed over the matching rows.
@@ -178,13 +179,14 @@ impl Measured {
         self.measure.names().into_iter().map(|name| name + &narrowed).collect()
     }
 
-    /// Returns the name of the subquery's column that holds the measure's [input](Measure::input).
+    /// Returns the name of the column that holds the measure's [input](Measure::input), in the subquery that the chart
+    /// aggregates.
     pub(super) fn input_column(&self) -> String {
         format!("x{}", self.number)
     }
 
-    /// Returns the name of the subquery's column that is true for the measure's rows, or `None` if the measure uses all
-    /// rows.
+    /// Returns the name of the column in that subquery that is true for the measure's rows, or `None` if the measure
+    /// uses all rows.
     pub(super) fn condition_column(&self) -> Option<String> {
         (!self.only.is_all()).then(|| format!("is_of_{}", self.number))
     }
@@ -211,8 +213,8 @@ impl Quotient {
         }
     }
 
-    /// Returns true if the measures differ only in their rows, as errors and requests do. The quotient is then a
-    /// percentage.
+    /// Returns true if both measures are the same function of different rows, such as the count of errors and the count
+    /// of all requests. The quotient is then a percentage.
     pub(super) fn is_share(&self) -> bool {
         self.dividend.measure.names() == self.divisor.measure.names()
     }

@@ -1,5 +1,8 @@
-//! The chart kind `metric`: statistics of the statsd and OTLP metrics in the table `metrics`. A scraped metric has
-//! the same settings and columns, and differs only in its query.
+//! The chart kind `metric`: statistics of the table `metrics`, which has what programs sent with the statsd protocol or
+//! OpenTelemetry's OTLP.
+//!
+//! A *scraped* metric, one in Prometheus's format, is stored elsewhere. Its chart uses the same settings and columns,
+//! but another query (see `scraped`).
 //!
 //! A *series* is one metric name from one host with one set of tags. A *line* of the chart combines one or more series,
 //! although the result's column that names the line is called `series`. A *bucket* is the time that one point covers.
@@ -22,11 +25,12 @@ pub(super) const KEYS: &[&str] =
     &["type", "name", "stat", "find", "by", "every", "gaps", "milliseconds", "show", "previous"];
 /// Maximum rows read per chart, at one row per line and bucket.
 pub const ROWS_MAX: usize = 100_000;
-/// The shortest automatic bucket, in seconds: the default length of a statsd window.
+/// The shortest automatic bucket, in seconds: the default time for which statsd's samples are summed up into one row.
 pub(super) const EVERY_MIN: i64 = 10;
-/// The same for a scraped metric: Prometheus's default time between scrapes.
+/// The shortest automatic bucket for a scraped metric: Prometheus's default time between scrapes.
 const SCRAPED_EVERY_MIN: i64 = 60;
-/// The same for a scraped count, which is uneven if some buckets have one scrape and others two.
+/// The shortest automatic bucket for a scraped count. With shorter buckets, some would have one scrape and others two,
+/// and a steady count would zigzag.
 const SCRAPED_COUNT_EVERY_MIN: i64 = 300;
 /// Buckets per chart, unless their length is chosen.
 const BUCKETS: i64 = 120;
@@ -182,7 +186,7 @@ impl Metric {
         all.join(" and ")
     }
 
-    /// Returns a query for those of the chart's metric names that match the filter's conditions on names. An empty
+    /// Returns a query that lists the chart's metric names, leaving out the names that the filter rules out. An empty
     /// result means that the filter rules out the whole chart. Returns `None` if the filter says nothing about names.
     pub fn matching_names_sql(&self) -> Option<String> {
         let parts = self.filter.parts();
@@ -254,11 +258,12 @@ impl Metric {
         format!("{}\norder by {order}", self.table_sql(&Windows::new(range, now), bucket_seconds))
     }
 
-    /// Returns the query for each `name` and declared `unit` of the chart's metrics, with the usual length of their
-    /// windows as `seconds`. A window is the time that one row of `metrics` sums up.
+    /// Returns a query with a row for each `name` and declared `unit` of the chart's metrics. The column `seconds` has
+    /// the usual length of the metric's windows. A window is the time that one row of `metrics` sums up.
     ///
-    /// The usual length is the median of the longest window in each minute or hour. The query can be served from
-    /// rollups, the stored aggregates of many rows, and these keep only the longest window.
+    /// The query is fast if it can read *rollups*, the stored aggregates of many rows, but a rollup keeps only the
+    /// longest of its windows. So the query takes the longest window of each minute or hour, and then the median of
+    /// these.
     pub fn survey_sql(&self, range: &Range, now: Micros) -> String {
         let period = if range.end - range.start < DAY { "minute" } else { "hour" };
         format!(
@@ -270,7 +275,8 @@ impl Metric {
         )
     }
 
-    /// Returns the query for an alert. In a column of totals, an idle line gets the value 0 instead of disappearing.
+    /// Returns the query for an alert. A line without rows in the time range gets 0 as its count, rate or sum, instead
+    /// of disappearing.
     pub(super) fn alert_sql(&self) -> String {
         let service = service_label(&self.filter);
         let measured = self.table_sql(&Windows::until_present(), None);

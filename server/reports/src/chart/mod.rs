@@ -68,11 +68,11 @@ pub enum Kind {
     Retention(Box<Retention>),
     /// The newest messages.
     List(Box<List>),
-    /// Metrics of statsd or OTLP.
+    /// Metrics that were sent with the statsd protocol or OpenTelemetry's OTLP.
     Metric(Box<Metric>),
-    /// A metric that was scraped, or sent by remote write.
+    /// A Prometheus metric, which was fetched from a program (scraped) or sent by Prometheus's remote write.
     Scraped(Box<Scraped>),
-    /// The new and regressed exceptions.
+    /// The exceptions that are new, or that have come back after being marked as resolved.
     Exceptions(Overview),
     /// The incidents that have not ended.
     Incidents(Overview),
@@ -205,7 +205,8 @@ impl Description {
     /// Adjusts the `chosen` time range to the range that the chart reads.
     ///
     /// "Last 7 days" begins in the middle of a day, which would make that day's values look too low. A chart of days or
-    /// weeks therefore reads all of its first bucket. A chart with a rate stops at the present.
+    /// weeks therefore reads all of its first bucket. A chart with a rate stops at the present, since the count would
+    /// otherwise be divided by time that has not passed yet.
     pub fn range(&self, chosen: &Range, calendar: Calendar, now: Micros) -> Range {
         let mut range = chosen.clone();
         let every = match &self.kind {
@@ -226,7 +227,7 @@ impl Description {
     }
 
     /// Returns the query for the chart's table, for the [adjusted range](Description::range) at `now`. The query takes
-    /// the range as parameters, and returns every group instead of folding some into "other".
+    /// the range as parameters. It returns every group, whereas the drawn chart merges the lesser groups into "other".
     pub fn statement(&self, range: &Range, now: Micros) -> Statement {
         let (language, text) = match &self.kind {
             Kind::Grouped(grouped) => (Language::Sql, grouped.sql(range, grouped.buckets(range))),
@@ -244,15 +245,16 @@ impl Description {
         Statement { language, text }
     }
 
-    /// Returns the [statement](Description::statement) for a default range, which shows the query's language and
-    /// parameters.
+    /// Returns the [statement](Description::statement) for a default range, for callers that only need to know the
+    /// query's language and parameters.
     pub fn outline(&self) -> Statement {
         self.statement(&Range::usual(0), 0)
     }
 
-    /// Returns the query for an alert, with one row for each group over the alert's whole window. Groups that have
-    /// fallen silent are costly to find, so they need only be included if `is_zero_a_breach`, which means that the
-    /// value 0 crosses the alert's threshold.
+    /// Returns the query for an alert, with one row for each group over the alert's whole window.
+    ///
+    /// `is_zero_a_breach` means that the value 0 crosses the alert's threshold. Only then must the query include the
+    /// groups that have no rows in the window, which are costly to find.
     ///
     /// # Errors
     /// If this kind of chart has no single value to compare.
@@ -274,8 +276,8 @@ impl Description {
         Ok(Statement { language, text })
     }
 
-    /// Returns the window in seconds that the chart suggests for a new alert. A user who views counts per hour expects
-    /// a threshold per hour.
+    /// Suggests how many seconds a new alert on the chart should look back. That is usually the chosen bucket length,
+    /// since a user who views counts per hour expects a threshold per hour.
     pub fn alert_window(&self) -> Option<i64> {
         let seconds = match &self.kind {
             Kind::Grouped(grouped) => grouped.every.filter(|_| grouped.show == Show::Time),

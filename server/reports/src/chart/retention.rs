@@ -18,7 +18,8 @@ use metlog_read::filter::Filter;
 pub(super) const KEYS: &[&str] = &["of", "filter", "user", "first", "again", "every", "new"];
 /// The length of each supported period in seconds, and for how many days after the time range returns are read.
 const PERIODS: [(i64, i64); 3] = [(DAY_SECONDS, 30), (WEEK_SECONDS, 84), (MONTH_SECONDS, 366)];
-/// The period that is assigned to all events before the time range, so that earlier users can be left out.
+/// With [`Retention::is_only_new`], all events before the time range get this as their period. Users who started before
+/// the range then fall into this one cohort, which the query drops.
 const LONG_AGO: &str = "timestamp '1970-01-01T00:00:00Z'";
 
 /// The settings of a retention chart.
@@ -69,8 +70,9 @@ impl Retention {
         self.events.titled(&format!("Retention{whose} by {}", self.period()))
     }
 
-    /// Returns the query for how many users of each `cohort` `returned` in each `period`. The column `users` has the
-    /// same number, except in the cohort's own period, where it has the size of the cohort.
+    /// Returns the query for the table in the module's example. The column `returned` counts the cohort's users who
+    /// came back in the period. `users` equals `returned`, except in the cohort's own period, where it is the cohort's
+    /// size.
     pub fn sql(&self) -> String {
         format!(
             "with events as (\n  {}),\n\
@@ -84,8 +86,8 @@ impl Retention {
         )
     }
 
-    /// Returns a much faster query for the same rows. That query works only if all users fit in memory, and there are
-    /// at most 128 periods.
+    /// Returns a much faster query with the same result as [`Retention::sql`]. It works only if all users fit in
+    /// memory, and there are at most 128 periods.
     pub fn in_memory_sql(&self) -> String {
         format!(
             "select * from (select cell['cohort'] as cohort, cell['period'] as period, \

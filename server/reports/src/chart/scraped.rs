@@ -1,9 +1,12 @@
-//! The chart kind `scraped`, for a metric that was scraped or sent by remote write. The counters of such metrics are
-//! running totals, so the chart is translated to PromQL instead of SQL.
+//! The chart kind `scraped`, for a Prometheus metric, which was fetched from a program (scraped) or sent by
+//! Prometheus's remote write.
+//!
+//! A Prometheus counter is a running total that resets when its program restarts. Prometheus's query language, PromQL,
+//! can derive increases from that, so the chart is translated to PromQL instead of SQL.
 //!
 //! A *bucket* is the time that one point of the chart covers, and a *line* of the chart combines one or more series.
-//! Each series is first reduced over the whole bucket, and then the series of a line are combined. The maximum of an
-//! hour is `max(max_over_time(queue[1h]))`, evaluated at the end of that hour.
+//! Each series is first reduced over the whole bucket, and then the series of a line are combined. For example, the
+//! maximum of an hour is `max(max_over_time(queue[1h]))`, evaluated at the end of that hour.
 use super::grouped::{Column, Show};
 use super::keys::{InvalidChart, Keys};
 use super::metric::Metric;
@@ -21,11 +24,13 @@ pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every"
 /// A counter's increase in a bucket is counted from the last sample before the bucket, which may be up to this old.
 /// That is enough for a metric that is scraped once an hour.
 const LOOKBACK: &str = "65m";
-/// The window of one number and of an alert: the whole time range.
+/// The PromQL for the length of the whole time range. It replaces the bucket's length in an alert, and in a chart that
+/// shows one number.
 pub(super) const WHOLE_RANGE: &str = "$__range";
 /// A pattern that captures the first value that is not empty, among label values that are joined by newlines.
 const FIRST_VALUE: &str = r"\n*([^\n]+).*";
-/// The same for a host, without its port. A loopback address names no host, so any later value is preferred.
+/// Like [`FIRST_VALUE`], but captures a host without its port. A loopback address names no host, so any later value is
+/// preferred.
 const FIRST_HOST: &str =
     r"(?:(?:localhost|127\.0\.0\.1|\[::1\]):\d+\n)?\n*(?:([^\n:]+|\[[^\n]+\]):\d+|([^\n]+))(?:\n.*)?";
 
@@ -39,10 +44,10 @@ fn sql(condition: &Condition) -> String {
     }
 }
 
-/// Returns the PromQL that reads each series which meets `condition` and the `matchers`. `read` wraps a selector in a
-/// function, such as `max_over_time(…[1h])`.
+/// Returns the PromQL that reads the series that meet both `condition` and `matchers`, such as `__name__="up"`. `read`
+/// wraps a selector in a function, such as `max_over_time(…[1h])`.
 ///
-/// A selector cannot say "or", so each alternative is read apart: `read({a="1"}) or read({b="1"})`.
+/// A selector cannot say "or", so each alternative is read separately: `read({a="1"}) or read({b="1"})`.
 fn select(condition: &Condition, matchers: &str, read: &dyn Fn(&str) -> String) -> String {
     let parts = if let Condition::All(parts) = condition { parts.as_slice() } else { std::slice::from_ref(condition) };
     let mut matchers = matchers.to_owned();
@@ -164,7 +169,8 @@ impl Scraped {
         &self.metric.statistics[0]
     }
 
-    /// Returns true if the statistic compares the rates of a counter's series, as their maximum does.
+    /// Returns true if the statistic is computed from the rate of each of a counter's series. For example, `max` is
+    /// then the highest of these rates.
     fn is_of_rates(&self) -> bool {
         self.kind == Type::Counter && !self.statistic().is_total() && *self.statistic() != Statistic::Last
     }
@@ -232,8 +238,8 @@ impl Scraped {
         let sum = |series: String| self.across("sum", &series);
         let mean = |sums: String| format!("({} / {})", sum(sums), sum(over_time("count")));
         // Sum the gauges at each moment, and then average these sums. Summing each series' average would count a pod
-        // and the pod that replaced it as if both ran at once. A bucket is sampled at up to 500 moments. A very short
-        // bucket may contain none, and then gets the sum at its end.
+        // and the pod that replaced it as if both ran at once. The sums are taken at up to 500 moments in a bucket, at
+        // least 15 s apart. A very short bucket may contain no such moment, and then gets the sum at its end.
         let mean_over_time =
             |total: String| format!("(avg_over_time({total}[{window}:15s + {window} / 500]) or {total})");
         let by = self.by.first().map(|by| format!(", {}", label(by))).unwrap_or_default();
@@ -278,8 +284,9 @@ impl Scraped {
         format!("100 * ({part} or 0 * {whole}) / ({whole} != 0)")
     }
 
-    /// Returns the queries for the buckets between `edges`, whose rows have a bucket's end as their `time`. PromQL's
-    /// steps are even, so each run of equally long buckets needs a query.
+    /// Returns the queries for the buckets between `edges`, whose rows have a bucket's end as their `time`. A PromQL
+    /// query is evaluated at equal intervals, but days and months differ in length. So each run of equally long buckets
+    /// needs its own query.
     pub fn queries(&self, edges: &[Micros]) -> Vec<Prepared> {
         let buckets = edges.windows(2).map(|pair| (pair[1] / 1_000 - pair[0] / 1_000, pair[1]));
         let buckets = Vec::from_iter(buckets.filter(|(length, _)| *length > 0));
@@ -297,8 +304,12 @@ impl Scraped {
         Statement { language: Language::Promql, text }.at_end_of(range)
     }
 
-    /// Returns the PromQL for an alert. If `is_zero_a_breach`, a count whose series have ended gets the value 0. A
-    /// ratio of counts whose whole is 0 or missing is 100 % if the part is above 0, and otherwise 0.
+    /// Returns the PromQL for an alert, which cannot fire without a value. So two cases get a value that the chart
+    /// lacks:
+    ///
+    /// - If the value 0 would cross the threshold (`is_zero_a_breach`), a count whose series have ended is 0.
+    /// - If a count is divided by a `per` that is 0 or missing, the result is 100 % for a count above 0, and otherwise
+    ///   0.
     pub(super) fn alert_promql(&self, is_zero_a_breach: bool) -> String {
         let name = &self.metric.names[0];
         let mut value = self.promql(WHOLE_RANGE);

@@ -1,8 +1,8 @@
-//! The statistics that can be charted for a series, and the SQL that computes a statistic over any bucket and any
-//! number of series.
+//! The statistics that can be charted for a metric, and the SQL that computes them from the table `metrics`. The rows
+//! of one *bucket*, the time that one point covers, may come from many hosts.
 //!
-//! Percentiles come from merged sketches, which are compact summaries of all values. Unlike percentiles of percentiles,
-//! they are therefore valid across hours and hosts.
+//! Each row of a timer has a *sketch*, a compact summary of its values. A percentile is read from the merged sketches
+//! of all rows, since the rows' own percentiles could not be combined correctly.
 use super::keys::{InvalidChart, Keys};
 use super::measure::MEASURES;
 
@@ -125,7 +125,7 @@ impl Statistic {
             Statistic::Rate | Statistic::Count => "sum(count)".to_owned(),
             Statistic::Sum => "sum(sum)".to_owned(),
             Statistic::Mean => format!("coalesce({mean}, avg(value))"),
-            // A set has only the count of its members, so that count serves as the value.
+            // A metric of the type `set` counts distinct members, and has no value but that count.
             Statistic::Min => "min(coalesce(min, value, case kind when 'set' then count end))".to_owned(),
             Statistic::Max => "max(coalesce(max, value, case kind when 'set' then count end))".to_owned(),
             Statistic::Deviation => {

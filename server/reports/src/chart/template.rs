@@ -86,8 +86,8 @@ impl Keys {
     }
 }
 
-/// Expands the text of a search box to a full filter, for rows with the `known` fields. Each variable is swapped for a
-/// plain word during the expansion, which would otherwise put the variable in quotes.
+/// Expands the shorthand that a search box accepts to a full filter, for rows with the `known` fields. The expansion
+/// would put a variable in quotes, so each variable is swapped for a plain word first, and swapped back afterwards.
 pub fn write_out(table: Table, text: &str, known: &[String]) -> String {
     let mut hidden = Vec::new();
     let masked = WORD.replace_all(text, |word: &Captures<'_>| {
@@ -107,7 +107,7 @@ pub struct Template {
     pub keys: Keys,
     /// The names of the variables that the keys use.
     pub variables: Vec<String>,
-    /// The chart's query with placeholders for the variables, which shows the language and the parameters.
+    /// The chart's query as if all variables were empty. It is only good for finding the language and the parameters.
     pub outline: Statement,
 }
 
@@ -123,8 +123,8 @@ impl Template {
         Ok(Template { variables: keys.variables(is_declared), keys, outline: example.outline() })
     }
 
-    /// Fills in the variables, and returns the resulting description. A condition on an empty variable is dropped from
-    /// its search.
+    /// Fills in the variables, and returns the resulting description. `single` has the parameters with one value, and
+    /// `lists` those with several. A condition on an empty variable is dropped from its search.
     ///
     /// # Errors
     /// The first key that the values make invalid.

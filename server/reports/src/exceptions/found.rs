@@ -57,7 +57,7 @@ pub struct Exception {
     pub text: String,
     /// The number of occurrences in the time range.
     pub count: i64,
-    /// The number of occurrences in each bucket, by the start of the bucket.
+    /// The number of occurrences in each step of a chart's time axis, by the start of the step.
     pub trend: BTreeMap<Micros, i64>,
     /// The time of the earliest occurrence that was read.
     pub first: Micros,
@@ -65,9 +65,10 @@ pub struct Exception {
     pub version: String,
     /// The time of the last occurrence in the time range.
     pub last: Micros,
-    /// The earliest time at which any occurrence that was read reached a listener.
+    /// When metlog first received an occurrence, among those that were read. This is later than `first` if rows were
+    /// delayed.
     pub(super) first_arrival: Micros,
-    /// The latest time at which an occurrence in the time range reached a listener.
+    /// When metlog last received an occurrence that lies in the time range.
     pub(super) last_arrival: Micros,
     /// The latest decision of a user to resolve or ignore the exception, if there is one.
     pub mark: Option<Mark>,
@@ -106,7 +107,7 @@ impl Exception {
         }
     }
 
-    /// Adds other occurrences from the same source.
+    /// Adds other occurrences. Both must be counted from messages, or both from spans.
     fn add(&mut self, other: Exception) {
         self.occurred_earlier(&other);
         self.count += other.count;
@@ -130,7 +131,7 @@ struct Counted {
     is_error: bool,
 }
 
-/// The exceptions of one source, by their service and [`Group::parts`].
+/// The exceptions from either messages or spans, by their service and [`Group::parts`].
 #[derive(Default)]
 struct Groups(BTreeMap<(String, String), Exception>);
 
@@ -199,8 +200,8 @@ pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> R
     Ok(joined(Groups::by_source(failures)))
 }
 
-/// Returns the earliest time in `period` whose rows arrived only after the period, or a time a few minutes before that.
-/// Returns the period's end if no rows were late.
+/// Looks for late rows: those with a timestamp in `period` that arrived only after the period. Returns their earliest
+/// timestamp, possibly a few minutes too early, or the period's end if no rows were late.
 pub(super) async fn backlog_start(run: Run<'_>, period: std::ops::Range<Micros>) -> Result<Micros, Error> {
     let batches = run(rows::earliest_late(&period, period.end)).await?;
     let columns = batches.iter().filter_map(|batch| batch.column(0).as_primitive_opt::<TimestampMicrosecondType>());
@@ -244,8 +245,8 @@ fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
     all
 }
 
-/// Reads an earlier period, and moves each exception's first occurrence back if the exception occurred then. In that
-/// period any warning counts, even if its request succeeded.
+/// Reads an earlier period, and moves each exception's first occurrence back if the exception occurred then. Unlike in
+/// [`find`], any warning counts, even if its request succeeded.
 ///
 /// # Errors
 /// Any error that `run` returns.
@@ -280,8 +281,8 @@ pub async fn add_history<'r>(
 }
 
 /// Returns a query with a row for each group and name, and for each `bucket` if there is one. `text` is the aggregate
-/// for the exception's text. Rows without an exception are not filtered out here, since a filter would parse every
-/// stack trace a second time.
+/// for the exception's text. Rows without an exception form a group with an empty name, which `read` skips. Filtering
+/// them out in SQL would parse every stack trace a second time.
 fn sql(source: Source, condition: &str, bucket: Option<&str>, text: &str) -> String {
     let at = bucket.unwrap_or("min(timestamp)");
     let keys = if bucket.is_some() { "1, 2, 3, 4" } else { "1, 2, 3" };

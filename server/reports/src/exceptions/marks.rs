@@ -1,16 +1,16 @@
 //! Stores *marks*: the decisions of users to resolve or ignore an exception.
 //!
-//! A mark is a small file in the warehouse (a saved item, like a saved report), so all servers of a warehouse share the
-//! marks. The item is named after the exception, so a page reads only the marks of the exceptions that it shows. Of
-//! several marks for one exception, the latest counts.
+//! A mark is a small file, stored like a saved report in the *warehouse*, the object store that all servers share. The
+//! file is named after the exception, so a page reads only the marks of the exceptions that it shows. Of several marks
+//! for one exception, the latest counts.
 //!
 //! A mark belongs to an exception's ID, but a warehouse may also have marks in two older forms:
 //!
 //! - A mark under an exception's name applies to every exception that has had that name. When first read, such a mark
 //!   is copied to these exceptions' IDs. The original is then closed: it no longer applies to exceptions that begin
 //!   later, since another bug may move to the same line of code.
-//! - A mark under an ID from the rules by which earlier releases grouped exceptions is treated like a mark under a
-//!   name.
+//! - Earlier releases grouped exceptions by other rules, and so gave them other IDs. A mark under such a *former ID* is
+//!   treated like a mark under a name.
 use super::found::Exception;
 use crate::range::Micros;
 use crate::saved::{self, Kind, Library};
@@ -61,8 +61,8 @@ struct Saved {
     /// after this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     closed: Option<Micros>,
-    /// True if the decision was made under the current rules of grouping. The mark then does not apply to a group that
-    /// had the same ID under the earlier rules.
+    /// True if the decision was made under the current rules of grouping. The mark is then only for the exception that
+    /// has this ID now, and not for one that has it as a former ID.
     #[serde(default)]
     is_regrouped: bool,
 }
@@ -135,8 +135,8 @@ fn latest_mark<'f>(
     // that a user resolved group A, but made no decision about group B, which occurred later. If A's mark applied to
     // the merged exception, B's known occurrences would look like a regression, so A's mark is ignored.
     //
-    // The exception is a B that is so new that no alert may have reported it yet. A's mark then still applies, so that
-    // B counts as a regression and raises an alert.
+    // But if B is very new, an alert may not have reported it yet. A's mark then still applies, so that B counts as a
+    // regression and raises an alert.
     let announced = chrono::Utc::now().timestamp_micros() - ANNOUNCED_WITHIN;
     let undecided = exception.former_ids.iter().filter(|(id, [first, _])| file(id).is_none() && *first < announced);
     let open_until = undecided.map(|(_, [_, last])| *last).max();
@@ -145,8 +145,9 @@ fn latest_mark<'f>(
     };
     let former = || exception.former_ids.keys().filter_map(file).filter(|file| !file.as_ref().is_ok_and(is_void));
     let found = || exception.names.iter().filter_map(file).chain(former()).chain(own);
-    // A damaged mark is an error, which the user clears by deciding again. That new decision may be stored under a name
-    // instead of the ID, and is then recognised by not being closed yet.
+    // A damaged mark is an error, which the user clears by deciding again. If the new decision is stored under a name,
+    // it does not overwrite a damaged file under the ID. So that damage is ignored if a readable mark is not closed
+    // yet, which shows that the mark is new.
     let is_replaced = own.is_some_and(Result::is_err) && found().flatten().any(|saved| saved.closed.is_none());
     if !is_replaced && let Some(Err(why)) = own.or_else(|| found().find(|file| file.is_err())) {
         return Err(MarkError::Damaged(format!("`{}`", exception.name), why.to_string()));
@@ -156,8 +157,8 @@ fn latest_mark<'f>(
     Ok(found().flatten().filter(applies).max_by_key(|saved| saved.at))
 }
 
-/// If `mark` is stored under a name, plans two writes: a copy under `id`, and the original closed to exceptions that
-/// begin after `newest`.
+/// If `mark` is stored under a name or a former ID, adds two files to `copies`. One is the mark under `id`. The other
+/// is the original, closed so that it does not apply to exceptions that begin after `newest`.
 fn plan_copies(mark: &Saved, id: &str, newest: Option<Micros>, copies: &mut Vec<Saved>) {
     if mark.exception == id {
         return;

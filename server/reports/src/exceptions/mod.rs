@@ -2,7 +2,8 @@
 //! ignored it. Such a decision is called a *mark*, and needs the role of an editor.
 //!
 //! `rows` selects the messages and spans that report exceptions, `found` groups and counts these rows, and `marks`
-//! stores the decisions. The web UI and alerts both use this module, so they agree on what is new or regressed.
+//! stores the decisions. The web UI and alerts both use this module, so they agree on what is new, and on what has
+//! *regressed*, that is, occurred again after it was resolved.
 mod found;
 mod marks;
 mod rows;
@@ -25,8 +26,8 @@ pub const PAGE: &str = "/exceptions/one";
 
 /// How far before a time range an exception's first occurrence is searched for.
 const HISTORY: Micros = 7 * DAY;
-/// Rows that arrive up to this late are a backlog, and their exceptions can still be announced as new. Older rows are
-/// taken to be an import of history, and announce nothing.
+/// Rows that arrive up to this late are a *backlog*, and an alert can still report their exceptions as new. Rows that
+/// arrive even later are taken to be an import of old data, and raise no alert.
 const BACKLOG_MAX: Micros = DAY;
 
 /// The state of an exception, which tells whether the exception needs attention.
@@ -56,15 +57,14 @@ impl Status {
         }
     }
 
-    /// Returns true for the statuses that an alert announces: new and regressed.
+    /// Returns true for the statuses that raise an alert: new and regressed.
     pub const fn is_news(self) -> bool {
         matches!(self, Status::Regressed | Status::New)
     }
 }
 
 impl Exception {
-    /// Returns the status in the range in which the exception was found. The history and the mark must have been added
-    /// first.
+    /// Returns the status in the range in which the exception was found. Call [`add_history`] and [`add_marks`] first.
     pub fn status(&self, range: &Range) -> Status {
         match &self.mark {
             Some(Mark { decision: Decision::Ignored, .. }) => Status::Ignored,
@@ -94,7 +94,7 @@ impl Exception {
         }
     }
 
-    /// Returns true if `text` is the exception's ID, one of its names, or a former ID.
+    /// Returns true if `text` is the exception's ID, one of its names, or an ID that an earlier release gave it.
     pub fn is_called(&self, text: &str) -> bool {
         self.id == text || self.names.contains(text) || self.former_ids.contains_key(text)
     }

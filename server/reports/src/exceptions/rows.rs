@@ -63,8 +63,8 @@ pub(super) fn select(source: Source, condition: &str) -> String {
     }
 }
 
-/// Returns the query for the `earliest` time in `period` of the rows that may report an exception and arrived at
-/// `since` or later.
+/// Returns a query for the earliest timestamp of the late rows that may report an exception. A row is late if its
+/// timestamp is in `period`, but it arrived at `since` or later.
 ///
 /// The inner query groups the rows by five minutes and does not depend on `since`, so the engine can reuse its cached
 /// results. Only the outer query compares the time of arrival. The result is thus the first time in such a group, and

@@ -1,4 +1,5 @@
-//! Lists and reads the files in the reports folder: reports in TOML, and Prometheus's rule files.
+//! Lists and reads the files in the reports folder: reports in TOML, and *rule files*, which hold alert rules in
+//! Prometheus's YAML format. Each such rule is translated into a report.
 use super::prometheus::{RuleFile, TranslatedRule};
 use metlog_document::Problem;
 use regex::Regex;
@@ -23,7 +24,8 @@ static RULE_KEYS: LazyLock<Regex> = LazyLock::new(|| {
 pub struct ReportFile {
     /// The name of each report, with the TOML or the reason why a rule is refused.
     pub reports: Vec<(String, Result<String, Problem>)>,
-    /// The names of the recording rules in a rule file.
+    /// The names of the recording rules in a rule file. They compute new metrics instead of alerts, and metlog does not
+    /// run them.
     pub skipped: Vec<String>,
 }
 
@@ -55,7 +57,8 @@ pub fn is_from_rule_file(name: &str) -> bool {
     name.split(':').any(|file| is_rule_file(Path::new(file)))
 }
 
-/// Returns true if a file is named like a rule file, but has no rules, whatever its size and encoding.
+/// Returns true if a file is named like a rule file, but has no rules. This also works for a file that is too large or
+/// is not UTF-8, so that unrelated YAML causes no error.
 pub fn is_other_yaml(file: &Path) -> bool {
     let mut start = Vec::new();
     is_rule_file(file)
@@ -67,9 +70,10 @@ pub fn is_other_yaml(file: &Path) -> bool {
 impl ReportFile {
     /// Reads a file.
     ///
-    /// A Prometheus rule is named after its file, title and severity, as in `node.yml:Down:critical`. Only rules for
-    /// which all three are equal get a number too. Rules often differ only in their severity. If those were numbered,
-    /// removing one would rename the others, which would lose their alerts and silences.
+    /// A Prometheus rule is named after its file, title and severity, as in `node.yml:Down:critical`. If a name
+    /// repeats, the later rules also get a number. Numbers are a last resort, because removing one rule renumbers the
+    /// others, which then lose their alerts and silences. That is why the severity, often the only difference between
+    /// two rules, is part of the name.
     ///
     /// # Errors
     /// If the file cannot be read, is not a regular file, is too large, or is an invalid rule file.

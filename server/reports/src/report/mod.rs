@@ -41,10 +41,11 @@ pub struct Report {
     pub to: Option<String>,
     /// True if the report keeps its own time range on a dashboard, instead of following the dashboard's range.
     pub keeps_range: bool,
-    /// The SQL or PromQL. If the report has a `description`, this is only a sample of the generated query, which shows
-    /// its language and parameters.
+    /// The SQL or PromQL. If the report has a `description`, the query is generated for each time range, and this field
+    /// is only a sample from which to learn the language and the parameters.
     pub query: Statement,
-    /// The chart description from `[query]`, or `None` if the file has the query's text.
+    /// The chart's settings from the table `[query]`, from which metlog generates the query. `None` if the file has the
+    /// query's text instead.
     pub description: Option<Template>,
     /// The declared parameters, in the order of the file.
     pub parameters: Vec<Parameter>,
@@ -147,7 +148,8 @@ fn read_query(root: &mut Section<'_>, parameters: &[Parameter]) -> Option<(State
     }
     let is_table = root.take(TABLE).map(|value| value.get_ref().is_table());
     let table = root.section(TABLE);
-    // `query` is not a table. Stop here, since a section without keys would describe the default chart.
+    // `query` is not a table. Stop here, since it would be read as an empty table, which is valid and describes the
+    // default chart.
     if is_table == Some(false) {
         return None;
     }

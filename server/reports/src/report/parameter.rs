@@ -28,11 +28,13 @@ pub struct Parameter {
     pub kind: ParameterType,
     /// The default, as a reader would type it. Several values are on separate lines.
     pub default: String,
-    /// The values that an alert runs with. Empty if the default is invalid, or has to come from `query`.
+    /// The values that an alert on the report runs with, since no reader chooses any: the default, or all choices.
+    /// Empty if the default is invalid, or has to come from `query`.
     pub alert_values: Vec<Value>,
     /// The available choices, as a reader would type them. An empty list allows any value.
     pub choices: Vec<String>,
-    /// The query that lists the choices. Other values are then allowed too, since choices depend on the time range.
+    /// The query that lists the choices. Values outside its result are allowed too, since the result depends on the
+    /// time range, and a saved link may have a value from another time.
     pub query: Option<String>,
     /// The reason why `query` did not list all choices, if it did not.
     pub unlisted: Option<String>,

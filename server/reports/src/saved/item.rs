@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 
-/// The start of the first line. The line is a TOML comment, so the file also works in the folder `web.reports`.
+/// The start of the first line. The line is a TOML comment, so the file is still a valid report if it is copied to the
+/// reports folder (the setting `web.reports`).
 const HEADER: &str = "# saved by ";
 
 /// The kinds of item that can be saved.
@@ -30,7 +31,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Returns the name of the kind's directory in the warehouse, which is also the path in URLs.
+    /// Returns the name of the kind's directory in the store, which is also the path in URLs.
     pub fn plural(self) -> &'static str {
         match self {
             Kind::Report => "reports",
@@ -46,7 +47,8 @@ impl Kind {
 pub struct Origin {
     /// The user who saved the item last, or `None` on a server without users.
     pub author: Option<String>,
-    /// The loggers that the item's creator could read. `None` means all loggers.
+    /// The *loggers* that the item's creator could read. A logger is the name under which a program sends its data, and
+    /// access is granted by logger. `None` means all loggers.
     pub loggers: Option<BTreeSet<String>>,
 }
 
@@ -114,8 +116,8 @@ pub struct Item {
     pub version: u64,
     /// When this version was stored.
     pub saved_at: Micros,
-    /// The item's owner. A damaged item's origin covers all loggers, so only unrestricted users can change the item or
-    /// see its alert.
+    /// The item's owner. If the file is damaged, its loggers are unknown and are taken to be all loggers. Only users
+    /// who may read everything can then change the item or see its alert.
     pub origin: Origin,
     /// The TOML without the header, or the reason why the text cannot be used.
     pub text: Result<String, Damage>,

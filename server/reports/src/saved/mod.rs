@@ -1,17 +1,19 @@
-//! The reports, dashboards and other items that users save. They are kept in the warehouse, so all servers share them.
+//! The reports, dashboards and other items that users save. They are kept in the *warehouse*, the object store that all
+//! servers share.
 //!
 //! `item` defines the file format and who may change an item, and `versions` manages the objects in the store.
 //!
 //! Access is granted by *logger*, the name of a source of logs. Each item records the loggers that its creator could
-//! read, and only an *editor*, a user with the right to save, who may read all of them can change the item.
+//! read. To change the item, a user must be an *editor*, who has the right to save, and must be able to read all those
+//! loggers.
 //!
 //! # Invariants
 //!
 //! - No update is lost. A change creates the version after the one that the author saw, and the store lets only one
 //!   writer create that version.
 //! - An alert's history never reaches someone who may not read the data. The history is kept under the report's name,
-//!   and is shown to those who may read the report's loggers. So a name that was made from a title is never used twice,
-//!   and an item's set of loggers never shrinks.
+//!   and is shown to those who may read the report's loggers. So a new report never reuses a name, or it would inherit
+//!   another report's history. And an item's set of loggers never shrinks, or more users would see the history.
 mod item;
 #[cfg(test)]
 mod tests;
@@ -37,7 +39,8 @@ use versions::Versions;
 
 /// Maximum number of items of one kind, such as reports, that [`Library::create`] allows.
 pub const ITEMS_MAX: usize = 500;
-/// The most items of one kind that [`Library::set`] keeps. That function stores the decisions about exceptions.
+/// The most items of one kind that [`Library::set`] keeps. That function stores users' decisions to resolve or ignore
+/// exceptions.
 const NAMED_MAX: usize = 5_000;
 /// An item of [`Library::set`] is kept for at least this many days, even if the library is full.
 const NAMED_DAYS: i64 = 90;
@@ -79,7 +82,8 @@ pub enum Error {
 
 /// The saved items of a warehouse. Clones share a cache.
 ///
-/// Views find the library among a request's extensions. If there is none, they get an empty library that cannot save.
+/// The web UI's handlers find the library among a request's extensions. If there is none, they get an empty library
+/// that cannot save.
 #[derive(Debug, Clone, Default)]
 pub struct Library(Option<Arc<Versions>>);
 

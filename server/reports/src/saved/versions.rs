@@ -28,9 +28,9 @@ use std::time::Duration;
 const DELETED: &str = "# deleted\n";
 /// The number of versions that are kept of each item.
 ///
-/// An edit is refused if its version exists already, which no longer works once that version has been deleted. So a
-/// slow writer's edit could be lost unnoticed, but only if this many versions were written between its read and its
-/// write.
+/// A writer that has read version 4 creates version 5, and notices a concurrent edit because 5 exists already. If 5 has
+/// been pruned by then, the write succeeds, but a higher version hides it. An edit can thus be lost unnoticed, but only
+/// if this many versions were written between its read and its write.
 pub(super) const VERSIONS_KEPT: usize = 10;
 /// How long the versions of a deleted item stay.
 const DELETED_KEPT: TimeDelta = TimeDelta::days(1);
@@ -182,7 +182,8 @@ impl Versions {
         written.map_err(|error| Generic { store: "warehouse directory", source: error.into() })
     }
 
-    /// Deletes old versions, oldest first, so that a failure never makes an earlier one current.
+    /// Deletes old versions, oldest first. If a deleted item's last version went first, a failure halfway would bring
+    /// the item back.
     async fn prune(&self, kind: Kind) -> Result<(), Error> {
         let is_long_deleted = |latest: &ObjectMeta| {
             latest.size == DELETED.len() as u64 && Utc::now() - latest.last_modified > DELETED_KEPT

@@ -9,7 +9,8 @@
 //! | bob | 450, try later | yes |
 //! | eve | 550, no such user | no |
 //!
-//! A slow session keeps running in the background, and a retry collects its result instead of sending again.
+//! A *session* is one SMTP connection, in which one mail is sent. A slow session keeps running in the background, and a
+//! retry collects its result instead of sending again.
 use super::smtp::{Answers, Refusal, Server};
 use crate::alert::payload::{Mail, for_mail, news};
 use crate::alert::state::Group;
@@ -30,7 +31,8 @@ use tokio::time::timeout;
 /// The longest that an SMTP session delays the receiver's other notifications. The session continues in the background
 /// afterwards.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// The most characters that fit into one encoded word of a header, at four bytes each.
+/// The most characters in one *encoded word*, the form `=?utf-8?q?TEXT?=` in which a header carries any text. Such a
+/// word is limited to 75 bytes, and one character takes up to 12 of them.
 const WORD_CHARACTERS_MAX: usize = 4;
 
 /// Why a mail did not reach all of its recipients.
@@ -40,7 +42,7 @@ pub enum MailError {
     Address(String),
     #[error("the mail cannot be written: {0}")]
     Message(#[from] lettre::error::Error),
-    /// The connection, TLS, the login or the sender failed.
+    /// The connection, TLS or the login failed, or the server refused the sender's address.
     #[error("{0}")]
     Session(#[from] Refusal),
     #[error("the mail server has not answered within {PATIENCE:?}, but may still accept the mail")]
@@ -122,9 +124,11 @@ impl Mailer {
 
     /// Returns the progress of an earlier attempt at the same notification, or else starts a new mail.
     ///
-    /// Mail programs hide a second mail with the same `Message-ID`. The ID is a digest of the notification, so a repeat
-    /// has the same ID even after a restart. If the mail replaces an unfinished one, the ID also depends on that mail,
-    /// which some recipients may have seen.
+    /// Mail programs hide a second mail with the same `Message-ID`. The ID is a digest of the notification, so a retry
+    /// has the same ID even after a restart, and is hidden as a duplicate.
+    ///
+    /// If the mail replaces an unfinished one, which some recipients may have seen, that mail's ID goes into the digest
+    /// too. Otherwise a correction that repeats an even earlier mail could be hidden.
     fn resume(&self, group: &Group) -> Progress {
         let news = news(group);
         let replaced_id = match self.unfinished.lock().remove(&group.rule) {
@@ -185,8 +189,11 @@ fn local_failure(error: impl ToString) -> Refusal {
     Refusal { why: error.to_string(), is_permanent: false }
 }
 
-/// Builds the `Subject` header. Mail programs would decode a label value such as `=?utf-8?q?RESOLVED?=`, so a subject
-/// that contains `=?` is encoded in full.
+/// Builds the `Subject` header.
+///
+/// The subject includes the values of an alert's labels. If a value looks like an encoded word, such as
+/// `=?utf-8?q?RESOLVED?=`, mail programs would decode it. So a subject that contains `=?` is itself encoded, and
+/// decodes to exactly its own text.
 fn subject_header(subject: String) -> HeaderValue {
     let name = HeaderName::new_from_ascii_str("Subject");
     if !subject.contains("=?") {

@@ -9,7 +9,8 @@ use metlog_read::receiver::{MailConfig, MailTls};
 use metlog_store::secret::{redact, register};
 use std::time::Duration;
 
-/// The longest wait for a reply, from section 4.5.3.2 of RFC 5321. A client that gives up earlier sends duplicates.
+/// The longest wait for a reply, from section 4.5.3.2 of RFC 5321. If a client gives up earlier, the server may still
+/// deliver the mail, and the client's retry is then a duplicate.
 const REPLY_TIMEOUT: Duration = Duration::from_mins(10);
 /// The reply codes that concern the server or the login, and not a particular recipient.
 const SESSION_CODES: [u16; 6] = [421, 454, 530, 534, 535, 538];
@@ -85,7 +86,8 @@ impl Server {
 }
 
 fn transact(connection: &mut SmtpConnection, from: &Address, to: &[Address], message: &[u8]) -> Answers {
-    // Only addresses can be outside ASCII. The subject and the text are encoded.
+    // The subject and the text are encoded as ASCII, so any other byte is part of an address. Such an address needs the
+    // extension SMTPUTF8.
     let is_international = !message.is_ascii() && connection.server_info().supports_feature(Extension::SmtpUtfEight);
     let parameters = Vec::from_iter(is_international.then_some(MailParameter::SmtpUtfEight));
     connection.command(Mail::new(Some(from.clone()), parameters))?;

@@ -1,13 +1,16 @@
-//! Keeps a list of each server's unresolved alerts in the warehouse, so that a successor can resolve the alerts without
-//! the old server's disk.
+//! Keeps a list of each server's unresolved alerts in the shared object store, so that a successor can resolve the
+//! alerts without the old server's disk.
 //!
-//! A receiver such as PagerDuty keeps an alert open until it is told that the alert has resolved. If a server is
-//! replaced while an alert fires, as when a container restarts with an empty disk, nobody would tell the receiver.
+//! A receiver such as the on-call service PagerDuty keeps an alert open until it is told that the alert has resolved.
+//! If a server is replaced while an alert fires, as when a container restarts with an empty disk, nobody would tell the
+//! receiver.
 //!
-//! So a starting server *takes over* the listed alerts of the rules that it has, and resolves them when the rule no
-//! longer fires. The alerts of other rules may belong to a server that is still running, and each running server
-//! rewrites its list every minute. Such alerts are taken over, and thereby resolved, only from a list that nobody
-//! renews any more.
+//! So a starting server reads all lists, and *takes over* each alert whose rule it has too: it adds the alert to its
+//! own state, and resolves the alert when the rule no longer fires.
+//!
+//! An alert whose rule this server lacks would resolve at once if it were taken over. But it may belong to a server
+//! that is still running. Each running server therefore rewrites its list every minute, and such an alert is taken over
+//! only from a list that is no longer rewritten.
 use super::{DIRECTORY, MEMORY, NotificationLog, PAUSE, bounded, digest};
 use crate::alert::runner::Alerts;
 use crate::alert::state::{Inherited, OUTAGE};
@@ -26,6 +29,7 @@ const RENEWAL_INTERVAL: Micros = MINUTE;
 /// A list that has not been renewed for this long is abandoned. Servers look for such lists at the same interval.
 const ABANDONED_AFTER: Micros = 5 * MINUTE;
 
+/// One server's unresolved alerts, and when the server last wrote them.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct List {
@@ -76,8 +80,8 @@ impl NotificationLog {
 }
 
 impl Alerts {
-    /// Returns a digest of a receiver's address. An Alertmanager gets `None` and needs no handover, since it resolves
-    /// the alerts that nobody repeats.
+    /// Returns a digest of a receiver's address. Returns `None` for Prometheus's Alertmanager, which needs no handover,
+    /// since it resolves the alerts that nobody resends.
     fn destination(&self, receiver: &str) -> Option<String> {
         self.receiver(receiver).filter(|it| !it.is_alertmanager()).map(|it| digest(&it.identity))
     }
@@ -112,7 +116,8 @@ impl Alerts {
                     self.schedule.request(&alert.rule);
                 }
             }
-            // An abandoned list can be emptied once all its alerts were for this server's receivers, or it is very old.
+            // An alert for a receiver that this server lacks must stay listed for another server. So an abandoned list
+            // is emptied only if it has no such alert, or is very old.
             let is_done = list.alerts.iter().all(|it| is_for_us(&it)) || now.saturating_sub(list.written) > MEMORY;
             if *path == own_list && is_start {
                 progress.listed = list.alerts.iter().map(Inherited::id).collect();

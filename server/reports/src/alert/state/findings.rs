@@ -51,7 +51,8 @@ pub struct Finding {
     pub gap: Option<String>,
     /// What kind of value was compared, which decides the time range of the alert's link.
     pub measure: Measure,
-    /// The incidents in the `:incidents` table, if the rule read that table.
+    /// The *incidents*, periods in which a service's requests fail or are slow, if the rule's query read the table
+    /// `:incidents`.
     pub incidents: Vec<Incident>,
     /// The query engine's remarks on the result, such as that numbers were compared as text.
     pub notes: Vec<String>,
@@ -76,9 +77,9 @@ impl RuleState {
         let mut breaches = details.describe(evaluation.breaches, &mut self.notes);
         self.continue_shortened(&mut breaches);
         let copies = breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
-        // The rule for incidents has a row for each cause that the latest analysis names, but the cause of one fault
-        // can change between analyses. So that rule keeps one alert for each fault, instead of one for each row (see
-        // `incidents`).
+        // `pages` is true for the rule that alerts on incidents. Its rows are labelled with the suspected cause, and
+        // the next evaluation may blame another cause for the same fault. New labels would normally start a new alert,
+        // so for this rule `alert_for` looks for the fault's existing alert instead.
         let pages = is_paging_rule(&rule.sql);
         for ((labels, &Described { value, ref annotations }), receiver) in copies {
             let mut new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
@@ -136,8 +137,8 @@ impl RuleState {
         self.resolve_all_but(&kept, now);
     }
 
-    /// Adds the firing alerts to `kept` whose breach has been over for less than `length`. As in Prometheus, that time
-    /// counts from the first evaluation without the breach.
+    /// Keeps an alert firing, by adding its key to `kept`, until its breach has been over for `length`. As in
+    /// Prometheus, that time counts from the first evaluation without the breach.
     fn keep_firing(&mut self, kept: &mut BTreeSet<String>, length: Micros, end: Micros) {
         for (key, tracked) in &mut self.alerts {
             let would_resolve = tracked.alert.phase == Phase::Firing && !kept.contains(key);
@@ -148,8 +149,8 @@ impl RuleState {
         }
     }
 
-    /// Lets a breach continue an open alert that an earlier release stored with shortened labels. The alert would
-    /// otherwise be sent as resolved while the breach lasts.
+    /// Shortens a breach's labels if an open alert has them in the short form, as earlier releases stored them. The
+    /// breach would otherwise not match that alert, which would be sent as resolved while the breach lasts.
     fn continue_shortened(&self, breaches: &mut BTreeMap<Labels, Described>) {
         let open = self.alerts.values().filter(|tracked| tracked.alert.phase != Phase::Resolved);
         let open = BTreeSet::from_iter(open.map(|tracked| &tracked.alert.labels));
@@ -186,7 +187,7 @@ impl Tracked {
             _ if self.is_newer_than(end, now) => true,
             Certainty::Complete => awaits_receiver,
             // Rows are missing, so a firing alert must stay. But a pending alert is dropped. Otherwise two short
-            // breaches during an outage would count as one long breach.
+            // breaches, with only partial results between them, would count as one long breach.
             Certainty::Breaches => self.alert.phase != Phase::Pending,
             Certainty::Nothing => true,
         }

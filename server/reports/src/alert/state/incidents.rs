@@ -1,12 +1,13 @@
 //! Manages the alerts of the rule for incidents: one alert for each fault that *pages*, that is, justifies calling
 //! someone.
 //!
-//! An *incident* is what one analysis of the services finds, and its *harm* says how badly requests are failing or
-//! slow. A *fault* is the underlying problem, followed across analyses: it keeps its alert even if a later incident
-//! names another cause.
+//! Each evaluation of the rule analyses the services' recent requests. An *incident* is a problem that one such
+//! analysis finds, with a suspected cause. Its *harm* says how badly requests are failing or slow. A *fault* is the
+//! underlying problem, followed across analyses: it keeps its alert even if a later incident names another cause.
 //!
-//! A fault that gets clearly worse is notified again. A higher severity takes a new alert, since receivers tell alerts
-//! apart by their labels. The milder alert stays open too, because its resolution would look like good news.
+//! A fault that gets clearly worse is notified again. A higher severity needs a new alert, since the severity is a
+//! label, and receivers tell alerts apart by their labels. The milder alert stays open too, because its resolution
+//! would look like good news.
 //!
 //! | minute | fault | notification |
 //! |---|---|---|
@@ -46,7 +47,7 @@ pub(super) struct Course {
     told: Harm,
     /// When the fault was last about as bad as `told`.
     as_bad_until: Micros,
-    /// When the receiver accepted the last notification from before the fault got worse.
+    /// If the fault has got worse, when the receiver last accepted a notification of the milder state.
     ///
     /// Servers share a record of what they have sent, and skip an alert that another server has sent already. An entry
     /// up to this time describes the milder fault, and so must not suppress the new notification.
@@ -75,8 +76,9 @@ impl Course {
         }
     }
 
-    /// Records the current `harm`, and returns true if the receiver must be notified of it. If a fault has long been
-    /// milder than notified, the milder harm becomes the reference, so that a relapse is notified again.
+    /// Records the current `harm`, and returns true if the receiver must be notified of it. If the fault has been
+    /// clearly milder than `told` for [`CALM`], `told` is lowered to the current harm, so that a relapse is notified
+    /// again.
     fn weigh(&mut self, harm: Harm, now: Micros) -> bool {
         let is_news = harm.pages && harm.is_clearly_worse_than(&self.told);
         let is_milder = self.told.is_clearly_worse_than(&harm);
@@ -123,7 +125,7 @@ pub(super) fn named<'i>(incidents: &'i [Incident], labels: &Labels) -> Option<&'
 }
 
 impl Tracked {
-    /// Returns when the receiver accepted the last notification from before the fault got worse.
+    /// If the fault has got worse, returns when the receiver last accepted a notification of the milder state.
     pub(in crate::alert) fn outdated(&self) -> Option<Micros> {
         self.course.as_ref()?.outdated
     }
@@ -136,8 +138,9 @@ impl Tracked {
             && self.course.as_ref().is_none_or(|it| it.successor.is_none())
     }
 
-    /// Returns true if `incident` is this alert's fault, for which the analysis now names another cause. That is never
-    /// so while the alert's own labels still name a harmful incident in `incidents`.
+    /// Returns true if `incident` is this alert's fault, for which the analysis now names another cause. Returns false
+    /// if `incidents` still has a harmful incident with the alert's own cause, since the alert then belongs to that
+    /// one.
     fn has_become(&self, incident: &Incident, incidents: &[Incident]) -> bool {
         let is_orphan = named(incidents, &self.alert.labels).is_none_or(|own| own.harm.is_none());
         // An alert that an earlier release raised may name no environment or several, and may have no course.
@@ -218,8 +221,8 @@ impl RuleState {
         Some(open.clone())
     }
 
-    /// Adds to `kept`, the keys of the alerts that stay open, the alerts whose fault has done harm less than [`CALM`]
-    /// before the time `end`. Also rewrites the summary of an ended fault in the past tense.
+    /// Keeps an alert open, by adding its key to `kept`, if its fault last did harm less than [`CALM`] before the time
+    /// `end`. Also rewrites the summary of an ended fault in the past tense.
     pub(super) fn await_calm(&mut self, kept: &mut BTreeSet<String>, incidents: &[Incident], end: Micros) {
         let receivers = Vec::from_iter(self.route.receivers().cloned());
         for (key, tracked) in &mut self.alerts {

@@ -52,8 +52,9 @@ impl State {
         match known.alerts.get_mut(&key).filter(|own| own.alert.phase != Phase::Pending) {
             Some(own) => own.was_posted = true,
             None => {
-                // The alert may come from a rule file, which reads all loggers. Users who may read only some loggers
-                // must then no longer see this state, even if this server has a saved rule of the same name.
+                // Users who may read only some of the data see a rule's state only while `is_of_saved_rule` is set. If
+                // the alert comes from a rule in a file, which reads all data, clear the flag, even if this server's
+                // rule of that name was saved by a user.
                 known.is_of_saved_rule &= is_of_saved_rule;
                 known.alerts.insert(key, tracked);
             }

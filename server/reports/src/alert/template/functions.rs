@@ -1,5 +1,8 @@
-//! The functions that Prometheus adds to Go's templates, such as `humanize`, and those of Go that `gotmpl` runs
-//! differently.
+//! The functions that the templates in an alert's labels and annotations can call.
+//!
+//! As in Prometheus, these are Go templates, which the crate `gotmpl` runs. This module adds Prometheus's own
+//! functions, such as `humanize`, and replaces those that behave differently in `gotmpl` than in Go, such as `print`
+//! and `lt`.
 use super::format::{self, four_digits};
 use super::{WORK_BYTES_MAX, too_much_work};
 use gotmpl::{Result, Template, TemplateError, Value};
@@ -56,7 +59,7 @@ fn texts<const N: usize>(arguments: &[Value]) -> Result<[&str; N]> {
     texts.ok_or_else(|| TemplateError::Exec(format!("expected {}", crate::number::counted(N as u64, "string"))))
 }
 
-/// Reads the only argument as a number. A label's text may be one too.
+/// Reads the only argument as a number. A text, such as a label's value, is parsed.
 fn number(arguments: &[Value]) -> Result<f64> {
     let number = match arguments {
         [Value::String(text)] => text.parse().ok(),
@@ -83,7 +86,8 @@ fn scaled_down(number: f64, base: f64, prefixes: &str) -> Result<String> {
     scaled(number, prefixes, |number| (number.abs() >= base).then_some(number / base))
 }
 
-/// Moves on to the next prefix for as long as `step` returns a number, and writes four digits and that prefix.
+/// Writes a number with four digits and a unit prefix, such as `1.235M`. `step` rescales the number for the next of the
+/// `prefixes`, or returns `None` if the current one fits.
 fn scaled(number: f64, prefixes: &str, step: impl Fn(f64) -> Option<f64>) -> Result<String> {
     let steps = std::iter::successors(step(number), |number| step(*number));
     let (number, prefix) = steps.zip(prefixes.split(' ')).last().unwrap_or((number, ""));
@@ -135,7 +139,7 @@ fn regex(pattern: &str) -> Result<Regex> {
 
 fn replace_all(arguments: &[Value]) -> Result<Value> {
     let [pattern, replacement, text] = texts(arguments)?;
-    // A pattern can match at every byte of the text.
+    // A pattern can match at every byte of the text, so the result can be as long as this product.
     if text.len() * replacement.len() > WORK_BYTES_MAX {
         return Err(too_much_work());
     }
