@@ -1,5 +1,8 @@
-//! Reads and writes `listeners/<name>.json`, the object in the warehouse through which a listener tells the others its
-//! address and state. Later releases may add fields, which readers must ignore.
+//! Reads and writes `listeners/<name>.json`, a listener's *announcement*. A *listener* is a process that receives
+//! messages and stores them in the warehouse. Through this object in the warehouse, it tells the other listeners its
+//! address and state.
+//!
+//! Later releases may add fields, which readers must ignore.
 use crate::profile::Profile;
 use metlog_model::fleet::{Report, announcement_key};
 use metlog_model::object_path::is_listener_name;
@@ -24,19 +27,20 @@ pub(crate) struct Announcement {
     /// The ID of the listener's host; see [`crate::trust::HOST`].
     pub(crate) host: String,
     /// A lower bound on the times of the rows that the listener has not stored yet, in µs. A query for earlier times
-    /// need not call the listener. The listener announces itself again when an older row arrives.
+    /// need not call the listener. The listener rewrites its announcement when an older row arrives.
     pub(crate) oldest: i64,
     pub(crate) stopped: bool,
-    /// Whether the listener accepts signed calls. Earlier releases accept only the token itself.
+    /// Whether the listener accepts signed calls. Earlier releases must be sent the shared secret itself,
+    /// `fleet.token`.
     #[serde(default)]
     pub(crate) verifies_signatures: bool,
-    /// Set only for a *forwarding host*: a listener that does not write to the store itself, but sends its journal to
-    /// *gateways*, other listeners that store the rows and write this announcement. The host counts as down if the
-    /// announcement's age plus the lag in `report` exceeds this time.
+    /// Set only for a *forwarding host*: a listener that does not write to the store itself, but sends its rows to
+    /// other listeners, its *gateways*. A gateway stores the rows and writes this announcement. The host counts as down
+    /// if the announcement's age plus the lag in `report` exceeds this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) overdue_seconds: Option<u32>,
     /// Where the listener's metrics go. Profiles are compared to find listeners that overwrite each other's points in
-    /// Graphite.
+    /// Graphite, an external metrics database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) profile: Option<Profile>,
     /// How many messages the listener has received and stored, and how far behind it is with storing.

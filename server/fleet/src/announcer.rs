@@ -1,10 +1,12 @@
-//! Keeps a listener's announcement up to date, with few writes to the store. The *announcement* is the object that
-//! tells other listeners the listener's address, its *profile* (where its metrics go), and its *report* (how many rows
-//! it has received and stored).
+//! Keeps a listener's announcement up to date, with few writes to the store.
+//!
+//! A *listener* is a process that receives rows, and writes them to the store some time later. Its *announcement* is an
+//! object in the store, for other processes to read. It has the listener's address, the time of its oldest unstored
+//! row, its *profile* (where its metrics go), and its *report* (how many rows it has received and stored).
 //!
 //! The announcement is rewritten:
 //!
-//! - within a second if the listener's name or profile changes, or a row arrives that is older than announced;
+//! - within a second if the listener's name or profile changes, or a row arrives that is older than the announced time;
 //! - after the announce interval if the listener's report has changed;
 //! - otherwise after a third of `gone_after`, as a heartbeat. `gone_after` is the silence after which the others
 //!   consider a listener gone.
@@ -96,9 +98,9 @@ struct Writer {
     interval: Duration,
     heartbeat: Duration,
     last: Option<(Instant, Announcement)>,
-    /// The time of the oldest row seen since the last announcement. Queries for earlier times skip this listener. A row
-    /// counts even if it is stored by now: late rows tend to keep coming, and each would otherwise force a new
-    /// announcement.
+    /// The time of the oldest unstored row seen since the last announcement. The next announcement includes it, so that
+    /// queries for earlier times can skip this listener. The time is kept even if that row is stored by now: late rows
+    /// tend to keep coming, and each would otherwise be older than the announced time and force another write.
     oldest: i64,
     is_failing: bool,
 }
@@ -181,8 +183,8 @@ impl Writer {
 
 /// Returns a lower bound on the times of the rows, or `i64::MAX` if there are no rows.
 fn oldest(rows: &HotRows) -> i64 {
-    // `cold` lists the journal's files whose rows are no longer in memory. The times of these rows are unknown without
-    // decoding the files, so assume the earliest.
+    // `cold` lists the local files of unstored rows that are no longer in memory. The times of these rows are unknown
+    // without decoding the files, so assume the earliest.
     if !rows.cold.is_empty() {
         return TIMESTAMP_MIN;
     }

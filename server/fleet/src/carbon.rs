@@ -1,5 +1,8 @@
-//! Describes where a listener's Graphite sink writes, and decides whether two sinks write to the same paths of one
-//! *carbon*, Graphite's receiving daemon.
+//! Describes where a Graphite sink writes, and decides whether two sinks overwrite each other's points.
+//!
+//! Graphite is an external metrics database, and *carbon* is its receiving daemon. Each *listener* (a metlog process
+//! that receives metrics) can have a *sink* that sends them to carbon. Carbon names each series by a dotted *path*, and
+//! keeps one point per path and time, so two sinks conflict if they use the same paths in one carbon.
 //!
 //! One carbon can be reached under several addresses. For sinks on the hosts 10.0.0.1 and 10.0.0.2:
 //!
@@ -14,7 +17,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-/// The most addresses in one list of an announcement.
+/// The most addresses in each list of a [`CarbonTarget`]. The target is part of the state that a listener publishes for
+/// the others, whose size is limited.
 const ADDRESSES_MAX: usize = 32;
 /// Carbon's default port for the plaintext protocol.
 const PLAINTEXT_PORT: u16 = 2003;
@@ -124,7 +128,7 @@ impl CarbonTarget {
         self.local.as_ref().is_some_and(|host| host.addresses.contains(&ip))
     }
 
-    /// Describes the conflict and its cure, as the rest of a sentence that begins with this sink's listener. `others`
+    /// Describes the conflict and its cure. The text is meant to follow the name of this sink's listener. `others`
     /// names the conflicting listeners.
     pub(crate) fn describe_overwriting(&self, others: &str) -> String {
         let cure = match self.names_host {

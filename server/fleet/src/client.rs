@@ -1,11 +1,15 @@
 //! Connections to peers, and the calling side of the [protocol](crate::protocol).
 //!
-//! Calls are signed, so that the fleet's token is never sent. A listener of an earlier release accepts only the token
-//! itself, and cannot prove its identity. The token is sent to such a listener only if both of these hold:
+//! A *peer* is another *listener*, a process that receives rows and stores them in the warehouse. Its address comes
+//! from its *announcement*, an object that it rewrites regularly in the warehouse.
+//!
+//! Calls are signed, so that the *token*, the secret that all listeners share, need not be sent. A listener of an
+//! earlier release accepts only the token itself, and cannot prove its identity. The token is sent to such a listener
+//! only if both of these hold:
 //!
 //! - On the same connection, the listener has refused a signature in the way that earlier releases do.
-//! - The listener is not *in doubt*: nothing since its last announcement suggests that the process has ended, in which
-//!   case another program could have taken its port.
+//! - The listener is not *in doubt*. It is in doubt if, since its last announcement, a connection has failed or it has
+//!   been silent for long. Its process may then have ended, and another program could have taken its port.
 use crate::announcement::Announcement;
 use crate::config::{Config, Error, TlsConfig};
 use crate::protocol::{CONTROL_BYTES_MAX, Call, MESSAGE_BYTES_MAX, Request};
@@ -38,8 +42,8 @@ use tonic::{Status, Streaming};
 
 /// The HTTP/2 flow-control window of one response: how much a peer may send ahead of the reader.
 const WINDOW_BYTES: u32 = 512 << 10;
-/// The flow-control window of a connection. A peer allows 64 responses per connection, and unread responses must not
-/// hold up the others, so there is room for 65.
+/// The flow-control window of a connection. A peer allows 64 responses per connection. Responses that nobody reads must
+/// not use up this window and hold up the others, so it is larger than all their windows together.
 const CONNECTION_WINDOW_BYTES: u32 = 65 * WINDOW_BYTES;
 /// The interval and the timeout of HTTP/2 pings on a connection that has an open response.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -127,6 +131,7 @@ pub(crate) struct Client {
     is_in_doubt: Arc<AtomicBool>,
     tls: Option<Tls>,
     timeout: Duration,
+    /// The connection for all calls except live tails.
     queries: Slot,
     /// A separate connection for live tails, the streams of newly received messages. These stay open, and would use up
     /// the calls that one connection allows.
@@ -216,6 +221,7 @@ impl Client {
     }
 }
 
+/// Holds a connection, which is created on first use and replaced once it is [spent](Connection::is_spent).
 type Slot = Mutex<Option<Arc<Connection>>>;
 
 /// A gRPC channel to a peer. A channel normally reconnects by itself, possibly to another process. A channel that may

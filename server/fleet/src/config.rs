@@ -1,4 +1,8 @@
 //! The settings of `[fleet]`, and the errors about unusable settings.
+//!
+//! The *fleet* is all *listeners* of one warehouse, the processes that receive rows and store them there. Each listener
+//! *announces* its address and state in an object in the warehouse. A *server* answers queries, and calls these
+//! listeners, its *peers*, for the rows that they have not stored yet.
 use crate::token::Token;
 use ipnet::IpNet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,7 +27,8 @@ pub struct Config {
     /// How often a listener announces changes in its counts of received and stored rows. With `None`, the interval
     /// depends on the kind of store.
     pub announce_interval: Option<Duration>,
-    /// A listener that has been silent for this long no longer makes results partial.
+    /// A query's result is marked as partial if a listener does not respond. Once the listener has been silent for this
+    /// long, it counts as gone, and results are no longer marked.
     pub gone_after: Duration,
 }
 

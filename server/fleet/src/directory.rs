@@ -1,12 +1,14 @@
-//! A server's cache of the listeners' *announcements*, the objects with their addresses and states. The store is listed
-//! on demand, and an announcement that the listing shows to be unchanged is not read again.
+//! Finds this process's *peers*: the other *listeners*, which receive rows and write them to the same store.
+//!
+//! Each listener keeps an *announcement* in the store, an object with its address and state. These are listed on demand
+//! and cached. An announcement is read again only if the listing shows that it has changed.
 //!
 //! How long a listing is reused depends on what a new one costs. The first matching row applies:
 //!
 //! | situation | a listing is reused for |
 //! |---|---|
 //! | local directory with up to 100 peers | no time at all |
-//! | listener without peers | 5 s |
+//! | this process is a listener, and has no peers | 5 s |
 //! | the last listing failed | no time at all |
 //! | more than 100 peers | 10 s, with a background refresh after 5 s |
 //! | otherwise | 1 s |
@@ -28,7 +30,7 @@ use tokio::time::{Instant, timeout};
 
 /// How long a listing of a remote store is reused, unless one of the special cases in the module's table applies.
 pub(crate) const USABLE_TIME: Duration = Duration::from_secs(1);
-/// How long a listener without peers reuses a listing. Queries reuse their listings of data for the same time.
+/// How long a listener without peers reuses a listing. Queries reuse their listings of data files for the same time.
 pub(crate) const USABLE_TIME_ALONE: Duration = Duration::from_secs(5);
 /// How long a large fleet, which is slow to list, reuses a listing. At half this age, a background refresh starts.
 const USABLE_TIME_LARGE: Duration = Duration::from_secs(10);
@@ -149,14 +151,15 @@ impl Directory {
         });
         let mut listed: BTreeMap<String, Option<ObjectMeta>> = listed.try_collect().await?;
         for (name, peer) in &self.known.lock().peers {
-            // Some file systems omit a file that is replaced during the listing, so a known peer that is missing from
-            // the listing is read to be sure.
+            // Some file systems omit a file that is replaced during the listing, so if a known peer is missing from the
+            // listing, try to read its announcement anyway.
             let object = listed.entry(name.clone()).or_default();
             if object.is_some() && *object == peer.object {
                 listed.remove(name);
             }
         }
-        // Read the newest announcements first, in case a query cannot wait for all. Those belong to running listeners.
+        // A query may be unable to wait for all reads. Read the newest announcements first, because they are the most
+        // likely to belong to running listeners.
         let mut changed = Vec::from_iter(listed);
         changed.sort_by_key(|(_, object)| Reverse(object.as_ref().map_or(i64::MAX, announcement::written_at)));
         for some in changed.chunks(READS_BETWEEN_CHECKS) {
@@ -192,9 +195,9 @@ impl Directory {
                 Some(peer)
             }
             (Err(ReadError::Store(object_store::Error::NotFound { .. })), _) => None,
-            // The store failed. Keep what is known if no change was listed, or if the peer's last call did not fail,
-            // which shows that its address is still right. Otherwise the peer may have restarted at another address, so
-            // the next arm marks it as unreadable.
+            // The store failed. Keep the known peer in two cases: no listing has shown a change (`listed` is `None`),
+            // or the last call to the peer did not fail (`is_expected`), so its address is still right. Otherwise the
+            // peer may have restarted at another address, so the next arm marks it as unreadable.
             (Err(ReadError::Store(_)), listed) if previous.is_some_and(|it| listed.is_none() || it.is_expected()) => {
                 return;
             }

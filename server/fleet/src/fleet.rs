@@ -1,5 +1,8 @@
-//! Calls all peers together, to collect their snapshots and rows for a query, or their status. A *peer* is another
-//! listener of the warehouse, and its *snapshot* pins the rows that it has not stored yet.
+//! Calls all peers together, to collect their snapshots and rows for a query, or their status.
+//!
+//! A *peer* is another *listener*, a process that receives rows and later stores them in the warehouse. It is known
+//! from its *announcement*, an object in the warehouse with its address and state. A peer's *snapshot* keeps the rows
+//! that are unstored at one moment available to a query.
 use crate::announcement::now;
 use crate::carbon::CarbonTarget;
 use crate::client::Dialer;
@@ -27,9 +30,9 @@ use tonic::{Status, Streaming};
 /// A scan waits at most this many times `fleet.timeout` for all peers together. With the defaults that is 16 s, well
 /// within the 30 s of `query.time_max`.
 const SCAN_TIMEOUTS: u32 = 8;
-/// A peer has `fleet.timeout` to send each message, and as long again for each *cold segment*: a file of its journal
-/// whose rows are no longer in memory, and must be decoded first. At most this many segments count: with 2 segments the
-/// wait is 3 timeouts, and with 9 it is 5.
+/// A peer has `fleet.timeout` to send each message, and as long again for each *cold segment*: a local file of unstored
+/// rows that are no longer in memory, and must be decoded first. At most this many segments count. For example, with 2
+/// segments the wait is 3 timeouts, and with 9 it is 5.
 const COLD_TIMEOUTS_MAX: u32 = 4;
 
 /// A server's view of the other listeners of its warehouse. Clones share state.
@@ -82,8 +85,8 @@ impl Fleet {
         Some((peer, reply))
     }
 
-    /// Explains why a peer that has not responded makes a result partial. Returns `None` if the result is complete
-    /// anyway.
+    /// For a peer that has not responded, returns the reason to give when a result is marked as partial. Returns `None`
+    /// if the result is not marked, for example because the peer has stopped after storing everything.
     pub(crate) fn problem(&self, peer: &Peer) -> Option<String> {
         peer.row(false, self.config()).problem
     }
@@ -107,8 +110,9 @@ impl Fleet {
             of_peers.push(Snapshot::new(peer, summary, permissions.clone(), self.config().timeout));
             open.push(rest);
         }
-        // The rows of the peers without a snapshot are visible only once stored. Hash how far each has stored, so that
-        // a query can tell when an earlier listing of the warehouse's files is out of date.
+        // The rows of the peers without a snapshot are visible only once stored. Hash how far each has stored. When the
+        // hash changes, a query knows that there are new files, and that its cached listing of the warehouse is out of
+        // date.
         let mut hasher = DefaultHasher::new();
         others.iter().for_each(|peer| (&peer.name, peer.stored_segment()).hash(&mut hasher));
         coverage.others = hasher.finish();
@@ -133,9 +137,11 @@ impl Fleet {
         Box::pin(async { Ok(self.shared_paths(false).await?.problems) })
     }
 
-    /// Finds listeners that write to the same paths in carbon (Graphite's receiver), and so overwrite each other's
-    /// points. Only the problem of this process's listener is reported, unless `is_for_all` is set or the process has
-    /// no listener. Only the listeners concerned are called.
+    /// Finds listeners that send metrics under the same names to one *carbon*, the receiver of the Graphite metrics
+    /// database, and so overwrite each other's points.
+    ///
+    /// With `is_for_all`, or if this process has no listener, reports the problems of all listeners. Otherwise reports
+    /// only that of this process's listener, and calls only the peers that conflict with it.
     ///
     /// # Errors
     /// If the listener of this process cannot report.
@@ -230,6 +236,7 @@ impl Peers for Fleet {
     }
 }
 
+/// The snapshots of all peers for one query.
 struct Snapshots {
     of_peers: Vec<Snapshot>,
     /// The longest that one scan waits for all peers together.
@@ -241,7 +248,8 @@ struct Snapshots {
 /// One peer's snapshot.
 struct Snapshot {
     tables: Vec<String>,
-    /// Whether the peer can send its newest rows apart from the rest. If not, it sends all rows as the newest.
+    /// Whether the peer honours a [`Portion`], which asks for only the newest rows or only the rest. If not, it sends
+    /// all rows when asked for the newest, and so must not be asked for the rest.
     knows_portions: bool,
     source: Arc<Source>,
 }

@@ -1,16 +1,21 @@
 //! The *fleet* consists of all listeners of one warehouse. This crate lets them find each other, and lets a server
 //! fetch the rows that other listeners have not stored yet.
 //!
-//! A listener is a [`Member`]. Its [`Announcer`] keeps `listeners/<name>.json` up to date, and [`router`] serves its
-//! unstored rows over Arrow Flight. A server's [`Fleet`] reads the announcements, and contacts those listeners for
-//! queries, the live tail and the status. The [`servers`] that share queries find and call each other in the same way.
-//! `docs/reference/fleet.md` is the manual.
+//! A *listener* is a process that receives messages, and stores them as rows in the *warehouse*, a shared directory or
+//! bucket. A *server* is a process that answers queries. To either, the other listeners are *peers*.
+//!
+//! This process's own listener is a [`Member`]. Its [`Announcer`] writes its *announcement*, the object
+//! `listeners/<name>.json` with its address and state. [`router`] serves its unstored rows over Arrow Flight, a gRPC
+//! protocol for Arrow data. A server's [`Fleet`] reads the announcements, and contacts those listeners for queries, for
+//! the live tail (messages as they arrive) and for the status. The [`servers`] that share queries find and call each
+//! other in the same way. `docs/reference/fleet.md` is the manual.
 //!
 //! # Invariants
 //!
 //! - An announcement is untrusted input. `trust` alone decides which addresses are contacted, and which get signed
 //!   calls.
-//! - The token itself is sent only to a listener that cannot verify signatures: see `client`.
+//! - Calls are signed with the fleet's shared secret, the *token*. The token itself is sent only to a listener that
+//!   cannot verify signatures: see `client`.
 //! - Every wait for a peer or the store is bounded.
 //! - If a query's result may lack a peer's rows, the result names that peer.
 #![cfg_attr(test, allow(clippy::unwrap_used))]

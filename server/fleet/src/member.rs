@@ -1,5 +1,9 @@
 //! Represents this process's own listener in the fleet: its name, its address, its [`Profile`] (where its metrics go),
-//! and access to its rows. The *fleet* is all listeners of one warehouse, which read each other's unstored rows.
+//! and access to its rows.
+//!
+//! A *listener* receives rows, and stores them in the warehouse some time later. The *fleet* is all listeners of one
+//! warehouse. Each *announces* itself in an object there, so that the others, its *peers*, can call it and read its
+//! unstored rows.
 use crate::profile::Profile;
 use arrow::error::ArrowError;
 use bytes::Bytes;
@@ -15,7 +19,8 @@ use tokio::sync::watch;
 pub trait Local: Hot {
     /// The listener's counts of received and stored rows, and its lag. This call can block for a few ms.
     fn report(&self) -> Report;
-    /// The lines of the listener's live tail from now on; `None` if the parameters are invalid.
+    /// The messages that the listener receives from now on, as the lines of `/api/tail`; `None` if the parameters are
+    /// invalid.
     fn tail(&self, parameters: Value, permissions: Permissions) -> Option<BoxStream<'static, Bytes>>;
 }
 
@@ -64,9 +69,9 @@ impl Member {
         self.name.send_replace(rows.listener.to_string());
         let local = Arc::clone(&self.local);
         let mut report = blocking(move || Ok(local.report())).await?;
-        // The journal's files, or segments, are numbered, and those before `first_segment` are stored. In a new journal
-        // the numbers do not start at zero, so the segment before the first never existed. Therefore report a stored
-        // segment only once some message has been stored.
+        // Rows wait to be stored in numbered local files, or *segments*. Those before `first_segment` are stored, so
+        // the last stored one is `first_segment - 1`. But a new listener's numbers do not start at zero, so that could
+        // name a segment that never existed. Therefore report it only once some message has been stored.
         report.stored_segment = rows.first_segment.checked_sub(1).filter(|_| report.ledger.stored > 0);
         Ok((rows, report))
     }

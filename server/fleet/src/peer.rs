@@ -1,5 +1,8 @@
-//! Tracks one *peer*, another listener of the warehouse. The peer's state follows from the outcome of the last call,
-//! and from its last *announcement*, the object in the warehouse with its address and its counts of messages.
+//! Tracks one *peer*: another *listener*, a process that receives rows and later stores them in the warehouse.
+//!
+//! Queries call a peer for its unstored rows, and mark their result as *partial* if those may be missing. The peer's
+//! state follows from the outcome of the last call, and from its last *announcement*, the object in the warehouse with
+//! its address and its counts of messages.
 //!
 //! | state | meaning | makes results partial |
 //! |---|---|---|
@@ -7,7 +10,7 @@
 //! | `Stopped` | stopped after storing everything | no |
 //! | `Isolated` | runs, but cannot be called from here, so only its stored rows are visible | no |
 //! | `Down` | may hold rows, but does not respond or has an unusable announcement | yes |
-//! | `Gone` | has been silent for longer than `gone_after` | no |
+//! | `Gone` | is *silent*: has not been heard from for longer than the setting `gone_after` | no |
 use crate::announcement::{Announcement, ReadError, now};
 use crate::client::{Client, Dialer, describe};
 use crate::config::Config;
@@ -25,9 +28,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
-/// The wait for a peer that is unlikely to respond is the timeout divided by this number. That is a peer whose last
-/// call timed out, or a *silent* peer, which has not been heard from for `gone_after`. After the shorter wait, the call
-/// continues in the background.
+/// If a peer is silent, or its last call timed out, it is unlikely to respond. The wait for it is then the timeout
+/// divided by this number. After the shorter wait, the call continues in the background.
 const IMPATIENCE: u32 = 8;
 /// How often a peer that is gone is called again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
@@ -50,7 +52,9 @@ pub(crate) struct Peer {
 #[derive(Clone)]
 enum Route {
     Call(Arc<Link>),
+    /// The peer's address is the loopback address of another host.
     Isolated,
+    /// The peer stopped after storing everything.
     Stopped,
     /// The peer may hold rows, but cannot be called, for this reason.
     Blocked(String),
@@ -74,7 +78,7 @@ struct Failure {
     at: Instant,
     why: String,
     is_timeout: bool,
-    /// Whether the listener refuses all peers, because it has no fleet token.
+    /// Whether the listener refuses all peers, because it lacks `fleet.token`, the secret that authenticates calls.
     is_closed: bool,
 }
 
@@ -108,8 +112,8 @@ impl Peer {
         };
         let name = announcement.name.clone();
         let announced_at = crate::announcement::written_at(&object);
-        // A new announcement shows that the process still runs, so no other program can have taken its port. The client
-        // may then send the token to that port again.
+        // A new announcement shows that the process still runs, so no other program can have taken its port. It is then
+        // safe again for the client to send the secret `fleet.token` to that port.
         let is_news = |old: &Peer| old.announced_at < announced_at || old.announcement.as_ref() != Some(&announcement);
         if let Route::Call(link) = &route
             && previous.is_some_and(is_news)
@@ -156,8 +160,9 @@ impl Peer {
         let report = &self.announcement.as_ref()?.report;
         match self.behind() {
             Some((seconds, allowed)) => self.progress.stored_until.filter(|_| seconds <= allowed),
-            // A peer that writes to the store itself announces again mostly when its report changes, so an old report
-            // is probably still true. Therefore estimate from the present time rather than from the announcement's.
+            // This peer is not a forwarding host. It rewrites its announcement soon after its report changes, so even
+            // an old report is probably still true. Therefore estimate from the present time rather than from the
+            // announcement's.
             None => (report.ledger.held > 0).then(|| progress::estimate(now(), report)),
         }
     }
@@ -178,7 +183,7 @@ impl Peer {
         if let Route::Call(link) = &self.route { Some(link) } else { None }
     }
 
-    /// True unless the last call failed, or the peer cannot be called.
+    /// True if a response can be expected: the peer can be called, and the last call did not fail.
     pub(crate) fn is_expected(&self) -> bool {
         self.link().is_some_and(|link| link.history.lock().failure.is_none())
     }

@@ -1,5 +1,8 @@
-//! A listener's *profile*, which announces where its metrics go, and the search for listeners that overwrite each
-//! other's points in *carbon*, Graphite's receiving daemon.
+//! A listener's *profile*, which says where its metrics go, and the search for listeners that overwrite each other's
+//! points in Graphite, an external metrics database.
+//!
+//! A *listener* is a process that receives metrics. Its Graphite *sink* sends them on to *carbon*, Graphite's receiving
+//! daemon. Each listener *announces* its profile in an object in the warehouse, where the others read it.
 use crate::carbon::CarbonTarget;
 use futures::future::BoxFuture;
 use metlog_model::fleet::{ListenerRow, State};
@@ -85,7 +88,7 @@ pub struct KnownListener {
     pub profile: Option<Profile>,
 }
 
-/// Which listeners have the same paths in carbon.
+/// Which listeners overwrite each other's points, because they use the same paths (series names) in one carbon.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

@@ -1,12 +1,13 @@
 //! Works out up to what time a forwarding host's rows are stored, from the ledgers in its successive announcements.
 //!
-//! A *forwarding host* is a listener that stores its rows through another listener, its gateway. The gateway also
-//! writes the host's *announcement*, the object in the warehouse with the host's state. The *ledger* in that
-//! announcement counts the messages that the host has `received`, and those that are still `held` in its journal,
-//! waiting to be stored.
+//! A *forwarding host* receives messages, but does not write to the warehouse itself. It sends them to a *gateway*,
+//! another metlog process, which stores them. The gateway also writes the host's *announcement*, the object in the
+//! warehouse with the host's state. The *ledger* in that announcement counts the messages that the host has `received`,
+//! and those that are still `held` on its disk, waiting to be stored.
 //!
 //! Messages are stored in the order of arrival. Once `received - held` reaches the `received` of an earlier
-//! announcement, everything from before that announcement is stored:
+//! announcement, everything from before that announcement is stored. For example, allowing 1 s between counting and
+//! announcing:
 //!
 //! | announced at | received | held | stored until |
 //! |---|---|---|---|
@@ -35,8 +36,8 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Updates the progress with a new announcement. Segments are stored in order, so the number of messages that have
-    /// left the journal tells which earlier announcements are wholly stored.
+    /// Updates the progress with a new announcement. Messages are stored in order, so the number that are no longer
+    /// held tells which earlier announcements are wholly stored.
     pub(crate) fn advance(&mut self, announced_at: i64, report: &Report) {
         let received = report.ledger.received;
         // A host with a new disk counts from zero again, so forget counts that are higher than the current one.

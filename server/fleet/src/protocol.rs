@@ -1,5 +1,7 @@
-//! The protocol between peers: Arrow Flight's `DoGet`, with a [`Request`] in JSON as the ticket. Later releases may add
-//! fields, which readers must ignore.
+//! The protocol by which a server calls a *listener*, a process that receives rows and later stores them.
+//!
+//! It uses `DoGet` of Arrow Flight, a gRPC protocol for Arrow data. The *ticket*, which is the body of that call, is a
+//! [`Request`] in JSON. Later releases may add fields, which readers must ignore.
 //!
 //! A query first makes a `Snapshot` call, which pins the rows that the listener has not stored yet, and then a `Rows`
 //! call for each scan. The listener keeps such rows in its journal, a series of numbered files called *segments*.
@@ -18,9 +20,9 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Request {
-    /// The name of the listener that the request is meant for, as announced.
+    /// The name of the listener that the request is meant for.
     pub(crate) listener: String,
-    /// The announced ID of that listener's process.
+    /// The random ID of that listener's process. The listener publishes it in the warehouse, with its name and address.
     pub(crate) instance: String,
     /// The loggers that the reader may see; `None` for all loggers.
     pub(crate) loggers: Option<Vec<String>>,
@@ -48,7 +50,8 @@ pub(crate) enum Call {
         #[serde(default)]
         portion: Portion,
     },
-    /// Asks for the live tail, whose lines follow in `app_metadata`. The value has the parameters of `/api/tail`.
+    /// Asks for the live tail, the messages that the listener receives from now on. They follow as lines in
+    /// `app_metadata`. The value has the parameters of `/api/tail`.
     Tail(Value),
 }
 

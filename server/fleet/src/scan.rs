@@ -1,5 +1,5 @@
 //! Reads the rows of one table scan from many *peers*, within bounded memory and a bounded wait. Peers are the other
-//! listeners of the warehouse, and each sends the rows that it has not stored yet.
+//! *listeners*, the processes that receive rows for the warehouse. Each sends the rows that it has not stored yet.
 //!
 //! Two limits bound the wait. Each peer must send every message within its own `limit`, and all peers together must
 //! finish within the scan's `patience`. A peer that misses a limit is reported as failed, and the scan continues.
@@ -57,7 +57,8 @@ enum SourceError {
 }
 
 /// Returns the messages of all sources, interleaved. After a total wait of `patience`, the sources that have not ended
-/// are reported as failed. A limit per message alone would not bound many stalled peers, or one that trickles.
+/// are reported as failed. A limit per message alone would not bound the wait if many peers stall one after another, or
+/// if one keeps sending slowly.
 pub(crate) fn read(sources: Vec<Arc<Source>>, wanted: Wanted, patience: Duration) -> BoxStream<'static, Piece> {
     let (pieces, mut received) = mpsc::channel(PIECES_MAX);
     // Read in a separate task, so that a query that pauses does not make peers seem slow.

@@ -1,8 +1,9 @@
-//! A listener's side of the [protocol](crate::protocol): authenticates peers, keeps their snapshots, and sends rows.
+//! The receiving side of the [protocol](crate::protocol): authenticates peers, keeps their snapshots, and sends rows.
 //!
-//! The *peers* here are the other servers of the warehouse, whose queries need the rows that this listener has not
-//! stored yet. A query first opens a *snapshot*, which pins the rows that are unstored at that moment. Each scan of the
-//! query then requests rows from that snapshot. Closing the snapshot's response releases the rows.
+//! It runs in a *listener*, a process that receives rows and later stores them in the warehouse. The *peers* here are
+//! the other servers of the warehouse, whose queries need the rows that this listener has not stored yet. A query first
+//! opens a *snapshot*, which pins the rows that are unstored at that moment. Each scan of the query then requests rows
+//! from that snapshot. Closing the snapshot's response releases the rows.
 //!
 //! Unstored rows are kept in the listener's journal, a series of files called *segments*. Most are in memory too. A
 //! segment whose rows are not is *cold*, and is decoded for each request.
@@ -67,7 +68,7 @@ pub fn router(member: Arc<Member>, config: &Config, is_protected: bool, decoder:
 struct Service {
     member: Arc<Member>,
     token: Option<Token>,
-    /// Whether callers are served without authentication if there is no token.
+    /// Whether callers are served without authentication if there is no `token`, the secret shared with the peers.
     is_open: bool,
     /// The open snapshots by number. Each snapshot is owned by the response that opened it.
     snapshots: Mutex<HashMap<u64, Weak<HotRows>>>,
@@ -149,9 +150,9 @@ impl Service {
             Call::Status => (stream::empty().boxed(), false),
         };
         let (rows, report) = self.member.observe().await.map_err(internal)?;
-        // Refuse if the listener has just renamed itself, because another listener stores under its old name. To avoid
-        // counting a row twice, the caller skips the newest stored objects under the name that it called. It would skip
-        // the other listener's objects instead of this one's.
+        // A listener renames itself when it finds that another one stores under the same name. Refuse if that has just
+        // happened. The caller skips the newest stored objects under the name that it called, since the snapshot has
+        // their rows too. With the old name, it would skip the other listener's objects instead of this one's.
         if *rows.listener != request.listener {
             return Err(Status::not_found("it has another name now"));
         }
@@ -170,6 +171,7 @@ impl Service {
         Ok(holding(stream::once(ready(Ok(first))).chain(rest), kept).boxed())
     }
 
+    /// Registers `rows` as the snapshot `number`, which stays open for as long as the returned value exists.
     fn keep(&self, number: u64, rows: HotRows) -> Result<Arc<HotRows>, Status> {
         let mut snapshots = self.snapshots.lock();
         let rows = Arc::new(rows);
@@ -244,8 +246,8 @@ impl Chosen {
 /// Returns the rows of these batches that `selector` selects. `portion` says whether to send all of them, only the
 /// newest, or only the rest. The rows are computed as the stream is read.
 fn select(selector: Arc<Selector>, portion: Portion, batches: Vec<RecordBatch>) -> Batches {
-    // A batch holds the fields that its rows share only once, but selecting gives each row its own copy, which can be
-    // far larger than the batch. So first cut the batches into pieces whose copies are of bounded size.
+    // Fields that many rows share are held only once in a batch. Selecting gives each row its own copy, so the result
+    // can be far larger than the batch. So first cut the batches into pieces whose copies are of bounded size.
     let batches = match batches.iter().map(pieces).collect::<Result<Vec<_>, _>>() {
         Ok(pieces) => pieces.concat(),
         Err(error) => return stream::once(ready(Err(error))).boxed(),

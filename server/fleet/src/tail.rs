@@ -1,5 +1,5 @@
-//! Follows the live tails of all peers, including peers that start or come back later. A *peer* is another listener of
-//! the warehouse, and its *live tail* is the stream of messages as it receives them.
+//! Follows the live tails of all peers, including peers that start or come back later. A *peer* is another *listener*,
+//! a process that receives messages for the warehouse. Its *live tail* is the stream of those messages.
 use crate::fleet::Fleet;
 use crate::protocol::Call;
 use arrow_flight::FlightData;
@@ -14,8 +14,8 @@ use tonic::Streaming;
 
 /// How often peers that are not being followed yet are called again.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
-/// How many events can wait for the reader. Once the channel is full, the peers count the messages that the reader
-/// misses.
+/// How many events can wait for the reader. If the reader falls further behind, each peer skips messages, and reports
+/// how many.
 const EVENTS_MAX: usize = 4;
 
 /// An event in the combined live tail of all peers.

@@ -1,4 +1,7 @@
-//! The fleet's secret, and the signatures with which a call proves knowledge of the secret without revealing it.
+//! The secret that the hosts of one warehouse (the *fleet*) share, and the signatures that are made with it.
+//!
+//! Servers call *listeners*, the processes that receive rows. A signature proves that the caller knows the secret,
+//! without revealing it. It covers the address that is called, and the *ticket*, which is the request's body:
 //!
 //! ```text
 //! authorization: Metlog-HMAC-SHA256 <hex of HMAC(key = "Bearer <secret>", "<address>\n<ticket>")>
@@ -36,17 +39,18 @@ impl Token {
         Token { may_be_sent: false, ..self }
     }
 
-    /// Returns the `authorization` header with the token itself, for a listener that cannot verify signatures. Returns
-    /// `None` if the token must never be sent.
+    /// Returns the `authorization` header with the token itself, for a listener of an earlier release, which cannot
+    /// verify signatures. Returns `None` if the token must never be sent.
     pub(crate) fn bearer(&self) -> Option<AsciiMetadataValue> {
         self.may_be_sent.then(|| self.bearer.clone())
     }
 
-    /// Returns the `authorization` header of one call. The *ticket* is the request, which names the receiving process
-    /// and what the caller may read.
+    /// Returns the `authorization` header of one call. The ticket names the receiving process and what the caller may
+    /// read.
     ///
-    /// The address is signed too. Otherwise an attacker could announce a real listener's name and ID with the
-    /// attacker's own address, and replay the signed calls that arrive there to the real listener.
+    /// The address is signed too, because callers learn it from an object in the warehouse. An attacker who can write
+    /// there could otherwise publish their own address under a real listener's name and ID, and replay the signed calls
+    /// that arrive there to the real listener.
     pub(crate) fn sign(&self, address: SocketAddr, ticket: &[u8]) -> Option<AsciiMetadataValue> {
         let mut mac = Hmac::<Sha256>::new_from_slice(self.bearer.as_encoded_bytes()).ok()?;
         mac.update(format!("{address}\n").as_bytes());

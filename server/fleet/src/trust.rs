@@ -1,7 +1,8 @@
 //! Decides which announced addresses are contacted, and which of them get signed calls.
 //!
-//! Anyone who can write to the warehouse can announce any address, so the decision rests on the local configuration.
-//! With a token, and `fleet.networks = ["10.0.0.0/8"]`:
+//! A process *announces* its address to the others by writing it to an object in the warehouse. Anyone who can write
+//! there can announce any address, so the decision rests on the local configuration. For example, with a token (the
+//! shared secret that signs calls) and `fleet.networks = ["10.0.0.0/8"]`:
 //!
 //! | announced address | decision |
 //! |---|---|
@@ -31,7 +32,8 @@ pub(crate) enum Trust {
 pub(crate) fn judge(config: &Config, address: SocketAddr, is_same_host: bool) -> Trust {
     let ip = address.ip().to_canonical();
     match ip.is_loopback() {
-        // Connecting to an unspecified address reaches this host.
+        // Connecting to an unspecified address, such as `0.0.0.0`, would reach this host although the address is not a
+        // loopback address.
         _ if ip.is_unspecified() || ip.is_multicast() => Trust::Refused,
         true if !is_same_host => Trust::Elsewhere,
         _ if config.token.is_some() && is_in_networks(config, ip) => Trust::WithToken,

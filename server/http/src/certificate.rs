@@ -51,7 +51,8 @@ pub(crate) fn metrics_text(certificates: &[Validity]) -> Option<String> {
 /// A certificate's `notBefore` and `notAfter` (RFC 5280, section 4.1).
 fn dates(certificate: &[u8]) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
     let signed = members(members(certificate)?.first()?)?;
-    // The position of the validity depends on the certificate's version, but no other member is a pair of times.
+    // The position of the validity depends on the certificate's version. So search for it: it is the only member that
+    // is a pair of times.
     signed.iter().find_map(|member| match &members(member)?[..] {
         [from, until] => time(from).zip(time(until)),
         _ => None,

@@ -1,5 +1,8 @@
-//! Makes this process's listener a member of the *fleet*, and serves the routes under `/api/fleet`. The fleet is the
-//! listeners and servers of one warehouse. These *peers* read each other's rows that are not stored yet.
+//! Makes this process's listener a member of the *fleet*, and serves the routes under `/api/fleet`.
+//!
+//! A *listener* receives rows, and stores them in the warehouse some time later. The fleet is all listeners and servers
+//! of one warehouse. These *peers* call each listener for the rows that it has not stored yet. To be found, a listener
+//! *announces* its address in an object in the warehouse.
 use crate::access::{TlsFiles, cut_off};
 use crate::bind_error::BindError;
 use crate::error::{self, reject_restricted};
@@ -87,9 +90,8 @@ impl PeerPort {
         tokio::spawn(metlog_listener::serve_grpc(self.socket, routes, KEY, Limits::default(), budget, self.tls));
     }
 
-    /// Serves a listener's unstored rows for as long as the runtime lives, and announces the listener as `name`: an
-    /// object in the warehouse then tells the peers its address. `is_protected` is true if the listener's readers must
-    /// authenticate.
+    /// Serves a listener's unstored rows for as long as the runtime lives, and announces the listener as `name`.
+    /// `is_protected` is true if the listener's readers must authenticate.
     pub async fn join(
         self,
         listener: &Listener,
@@ -118,7 +120,7 @@ impl PeerPort {
             let decoder = Arc::new(metlog_listener::decode_compact_segment);
             metlog_fleet::router(Arc::clone(&member), &self.config, is_protected, decoder, budget.clone())
         };
-        // With a token, peers always authenticate.
+        // If the shared secret `fleet.token` is set, peers must authenticate whatever `is_protected` says.
         let routes = match self.config.token {
             Some(_) => routes(true),
             None => open_until(is_protected, routes(false), routes(true)),
@@ -129,8 +131,8 @@ impl PeerPort {
     }
 }
 
-/// Serves the `open` routes while `is_protected` is false, and the `protected` routes otherwise. Open responses that
-/// are in progress are cut off at the change.
+/// Serves the `open` routes while `is_protected` is false, and the `protected` routes otherwise. When it turns true,
+/// any response of the `open` routes that is still in progress is cut off.
 fn open_until(is_protected: watch::Receiver<bool>, open: Router, protected: Router) -> Router {
     Router::new().fallback(move |request: Request| async move {
         let mut is_protected = is_protected;

@@ -1,7 +1,7 @@
 //! Lets a server stop without breaking the requests that are under way.
 //!
-//! The gate counts requests and not queries, because one page makes several queries in turn, and because a result is
-//! still being sent after its query has ended.
+//! The gate counts requests and not queries, because one page of the web UI makes several queries in turn, and because
+//! a result is still being sent after its query has ended.
 //!
 //! Each admitted request holds a *pass* until its response has been sent. A stop closes the gate to new requests, and
 //! waits until all passes are gone.

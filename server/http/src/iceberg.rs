@@ -1,5 +1,9 @@
-//! Serves the Apache Iceberg tables that the compactor exports, as a read-only REST catalog. The catalog only provides
-//! each table's newest metadata. Engines then read the objects from the store, with their own credentials.
+//! Serves a read-only REST catalog for Apache Iceberg, a table format that outside query engines such as Spark and
+//! DuckDB can read.
+//!
+//! The *compactor*, which merges the warehouse's files, also *exports* Iceberg metadata that lists each table's files.
+//! The catalog only provides each table's newest metadata. Engines then read the files from the store, with their own
+//! credentials.
 use crate::error;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, Request, State};
@@ -111,7 +115,8 @@ async fn config(State(store): State<Store>) -> Json<Value> {
     Json(json!({"defaults": defaults, "overrides": overrides, "endpoints": ENDPOINTS}))
 }
 
-/// Converts a store's address to Iceberg's properties. The Java client and PyIceberg name some properties differently.
+/// Converts a store's address to Iceberg's properties. Iceberg's Java and Python clients name some properties
+/// differently.
 fn store_properties(address: Address) -> BTreeMap<&'static str, String> {
     let properties = match address {
         Address::S3 { endpoint, region, is_virtual_hosted } => vec![
@@ -168,8 +173,9 @@ async fn load_table(
     names: Result<Path<(String, String)>, PathRejection>,
 ) -> Result<Json<Value>, Error> {
     let Path((namespace, name)) = names?;
-    // An unknown namespace must give `NoTable` too. Spark first asks for `messages.files` as an ordinary table, and
-    // treats it as a metadata table only after that error.
+    // An unknown namespace must give `NoTable` too. For example, `messages.files` is Iceberg's built-in table of the
+    // files of `messages`. Spark first asks for it as an ordinary table `files` in a namespace that ends in `messages`,
+    // and tries the built-in meaning only after `NoTable`.
     let table = Table::ALL.into_iter().find(|table| namespace == NAMESPACE && table.name() == name);
     let table = table.ok_or_else(|| Error::NoTable(format!("{namespace}.{name}")))?;
     let Some(stored) = read_metadata(&store, table).await? else { return Err(Error::NotExported(name)) };

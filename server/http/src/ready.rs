@@ -39,8 +39,8 @@ pub fn routes(store: Store, gate: Gate) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/health/ready", get(ready))]).with_state(readiness)
 }
 
-/// Responds with 503 if the server is stopping or cannot read its warehouse. As with `/health`, only users with access
-/// to all loggers get the reason.
+/// Responds with 503 if the server is stopping or cannot read its warehouse. As with `/health`, only users who may read
+/// all data get the reason.
 async fn ready(permissions: Option<Extension<Permissions>>, State(readiness): State<Arc<Readiness>>) -> Response {
     let problem = readiness.problem().await;
     let status = if problem.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
@@ -61,8 +61,8 @@ impl Readiness {
             return check.problem.clone();
         }
         // Check the store with a listing, since only a listing tells a missing bucket from a missing object. List the
-        // directory `MISSING_KEY` for two reasons: queries list it too, so the server has the permission, and it is
-        // usually empty, so the listing is cheap.
+        // directory `MISSING_KEY`, which holds the records of lost files, for two reasons: queries list it too, so the
+        // server has the permission, and it is usually empty, so the listing is cheap.
         let mut listing = self.store.objects.list(Some(&self.store.path(MISSING_KEY)));
         let problem = match metlog_store::timeout(STORE_WAIT, listing.try_next()).await {
             Ok(outcome) => outcome.err().map(|error| format!("the warehouse cannot be read: {error}")),

@@ -1,5 +1,7 @@
-//! The routes that report on a running listener: its ledger (the counts of what became of the messages), senders,
-//! rejected input, addresses, sinks and followed files.
+//! The routes that report on a running *listener*, the part of the server that receives messages.
+//!
+//! They show its ledger (the counts of what became of the messages), senders (the programs that send them), rejected
+//! input, addresses, sinks (outputs), and the log files that it follows.
 use crate::error::{self, bad_request, forbidden, reject_restricted};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -31,7 +33,8 @@ pub fn routes(listener: Listener) -> Router {
 
 /// Returns a bounded sample of rejected input, newest first.
 async fn rejected(permissions: Permissions, State(listener): State<Listener>) -> Response {
-    // Only admins may see rejected input, because it cannot be attributed to any logger.
+    // A reader's access is granted by the messages' logger names. Rejected input has no known logger, so only admins
+    // may see it.
     if let Err(error) = permissions.require_admin() {
         return forbidden(&error);
     }
@@ -82,7 +85,8 @@ async fn senders(
     Json(rows).into_response()
 }
 
-/// Lists this listener's bound addresses, so that a sender can check that it is asking the right server for counts.
+/// Lists this listener's bound addresses, so that a sender that asks this server how many of its messages arrived can
+/// check that it sends to the same one.
 async fn addresses(_: Permissions, State(listener): State<Listener>) -> Response {
     let bound = listener.addresses().into_iter();
     let bound: Vec<_> = bound.map(|(name, address)| json!({"name": name, "address": address})).collect();
@@ -94,7 +98,7 @@ async fn files(permissions: Permissions, State(listener): State<Listener>) -> Re
     reject_restricted(&permissions).unwrap_or_else(|| Json(listener.files()).into_response())
 }
 
-/// The progress of each sink and of the journal.
+/// The progress of each sink, and of the *journal*, the local files from which the sinks read the received messages.
 async fn sinks(permissions: Permissions, State(listener): State<Listener>) -> Response {
     if let Some(response) = reject_restricted(&permissions) {
         return response;

@@ -1,5 +1,7 @@
-//! `GET /api/tail`: streams messages as JSON lines, as they arrive at this process's listener or at its *peers*, the
-//! other listeners of the warehouse. Each listener applies the filter.
+//! `GET /api/tail`: streams messages as JSON lines, as they arrive.
+//!
+//! Messages arrive at *listeners*, the processes that receive them for the warehouse. A tail covers this process's
+//! listener and its *peers*, the other listeners. Each listener applies the request's filter itself.
 //!
 //! A line is a message unless it has the key `missed_batches` or `live`:
 //!
@@ -42,13 +44,14 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 /// The OpenAPI description of this file's route.
 pub(crate) const OPENAPI: Description = Description::new(include_str!("tail.json"));
 
-/// The key of a line that reports missed rows: the number of batches, from any table, that came too fast for the
-/// reader.
+/// The key of a line that reports missed rows: the number of batches that came too fast for the reader. Batches of
+/// other tables than `messages` count too.
 pub const MISSED: &str = "missed_batches";
 /// A further key of a `missed_batches` line: how many messages the batches contained, before filtering. The key is
 /// omitted for readers who are restricted to some loggers.
 pub const MISSED_MESSAGES: &str = "missed_messages";
-/// A further key of a `missed_batches` line whose count is 0: which listener's messages are not shown, and why.
+/// A further key of a `missed_batches` line: which listener's messages are not shown, and why. Such a line has 0 for
+/// `missed_batches`.
 pub const GAP: &str = "gap";
 /// The key of a line that counts messages received, matched, shown and missed.
 pub const COUNTS: &str = "live";
@@ -268,7 +271,7 @@ impl Tail {
         shown
     }
 
-    /// Returns how many of this number of matching messages may be shown now, and counts those as shown.
+    /// Given a number of matching `messages`, returns how many the rate allows now, and counts those as shown.
     fn allow(&mut self, mut messages: usize) -> usize {
         if let Some(budget) = &mut self.budget {
             messages = messages.min(budget.left);
@@ -278,8 +281,8 @@ impl Tail {
         messages
     }
 
-    /// Returns the line that reports missed rows. A restricted reader gets no message count, which would reveal how
-    /// much other loggers send.
+    /// Returns the line that reports missed rows. A reader who may see only some loggers gets no message count, which
+    /// would reveal how much the other loggers send.
     fn missed(&mut self, batches: u64, messages: u64) -> Vec<u8> {
         if self.permissions.is_restricted() {
             return line(&json!({ MISSED: batches }));

@@ -1,5 +1,8 @@
-//! Runs one judgement of all services: reads their figures by minute, finds what is wrong, and traces each fault to its
-//! cause.
+//! Runs one *judgement*, a search for incidents in all services. It reads their *figures* (counts and durations by
+//! minute), finds what is wrong, and looks for each fault's cause in traces.
+//!
+//! A page of the web UI runs a judgement when it is viewed, and an alert rule runs one periodically. A [`Memory`]
+//! carries long incidents from one judgement to the next.
 use crate::describe::incident::Incident;
 use crate::judge::blame::{Comparison, Verdict};
 use crate::judge::deploys::Deploy;
@@ -20,7 +23,7 @@ use futures::future::{BoxFuture, join_all};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The most incidents that get details, since the details take extra queries.
+/// The most incidents that get details, such as the affected host or a new exception. The details take extra queries.
 const DETAILED_MAX: usize = 8;
 
 /// The incidents that are open at the end of a time range, or that ended during the range.
@@ -41,7 +44,8 @@ pub struct Report {
     pub may_lack_known_incident: bool,
     /// The memory to pass to the next judgement. `None` unless this judgement is complete and about the present.
     pub memory: Option<Memory>,
-    /// The deploys in the requested range. `None` if the equally long period before that range was not read in full.
+    /// The deploys in the requested range. They are found by comparing versions with those of the equally long period
+    /// before that range, so this is `None` if that period was not read in full.
     pub deploys: Option<Vec<Deploy>>,
 }
 
@@ -116,8 +120,8 @@ impl Report {
     }
 }
 
-/// A judgement in progress. The [`Finding`]s say what is wrong, and traces then give each a [`Verdict`] about its
-/// cause.
+/// A judgement in progress. Each [`Finding`] is a period in which a service had one symptom, and traces then give each
+/// a [`Verdict`] about its cause.
 struct Search {
     /// The findings in the requested range. `verdicts` has the verdict for each finding at the same index.
     findings: Vec<Finding>,

@@ -1,17 +1,19 @@
-//! Which rows are a service's requests or calls, and which are errors.
+//! Which rows are a service's *requests* (work that it serves) or *calls* (what it asks of others), and which are
+//! errors. A *filter* here is text in metlog's filter language, not SQL.
 use std::sync::LazyLock;
 
 /// The filter for messages that are errors.
 pub const ERRORS: &str = "severity<=error";
-/// The filter for spans that are requests: server and consumer spans, and root spans of a service's own work. The named
-/// exceptions are the root spans that Node's instrumentation creates for connections opened outside a request.
+/// The filter for spans that are requests: server and consumer spans, and root spans that are not calls. The three
+/// excluded names are root spans that the instrumentation of Node.js creates for connections opened outside a request.
 pub const REQUESTS: &str = "(kind=server or kind=consumer or (parent_span_id=\"\" and kind!=client \
      and kind!=producer and name!=tcp.connect and name!=tls.connect and name!=dns.lookup))";
-/// The SQL condition for spans that are calls. Node reports a client that cannot connect only with a `tcp.connect` root
-/// span.
+/// The SQL condition for spans that are calls. In Node.js, a failed `tcp.connect` root span is the only sign of a
+/// client that cannot connect, so it counts too.
 pub(crate) const CALLS: &str =
     "(kind in ('client', 'producer') or (name = 'tcp.connect' and parent_span_id = '' and status = 'error'))";
-/// The filter for the lines of access logs. A status alone is not enough: many programs log one only if it is bad.
+/// The filter for the lines of access logs. A status alone does not make such a line: many programs log a status only
+/// if it is bad, so all their requests would seem to fail.
 pub const ACCESSES: &str = "fields.status>=100 fields.status<600 (fields.method~\"\" or fields.client~\"\" \
      or fields.duration_ms~\"\" or fields.request_method~\"\" or fields.remote_addr~\"\")";
 /// The filter for the access log lines whose request failed.
@@ -26,7 +28,7 @@ pub fn access_nanos() -> String {
     format!("cast(round(1e6 * {ACCESS_MS}) as bigint)")
 }
 
-/// The last segments of the routes of health checks and scrapes, separated by `|`.
+/// The last segments of the routes of health checks and of scrapes for metrics, separated by `|`.
 pub(crate) const PROBES: &str = "health|healthy|healthz|_health|health.php|healthcheck|health-check|health_check|\
      health/check|health/db|health/live|health/started|health/startup|health/**|health/{*path}|healthz/live|livez|\
      liveness|ready|readyz|readiness|ping|_ping|metrics|prometheus";

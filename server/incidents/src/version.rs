@@ -1,7 +1,8 @@
 //! Where spans and messages name the version of their service, and the environment that it runs in.
 
-/// The fields in which a message may name its version, with the likeliest first. The fields come from metlog's clients
-/// and ECS, OpenTelemetry, a pod's labels, Loki's labels, and Fluent Bit's labels.
+/// The fields in which a message may name its version, with the likeliest first. In order, they are used by: metlog's
+/// clients and the Elastic Common Schema; OpenTelemetry; a Kubernetes pod's labels (two fields); clients of the log
+/// database Loki; and the log shipper Fluent Bit.
 pub const FIELDS: [&str; 6] = [
     "service.version",
     "resource.service.version",
@@ -13,7 +14,8 @@ pub const FIELDS: [&str; 6] = [
 const ENVIRONMENT_FIELDS: [&str; 4] =
     ["resource.deployment.environment.name", "resource.deployment.environment", "service.environment", "namespace"];
 
-/// The SQL for a span's version. Zipkin spans have no resource, so the span's own attributes are the fallback.
+/// The SQL for a span's version. Spans in the format of the Zipkin tracer have no resource attributes, so the span's
+/// own attributes are the fallback.
 pub const OF_SPAN: &str = "coalesce(resource_attributes['service.version'], attributes['service.version'], '')";
 /// The SQL for a span's environment.
 pub const ENVIRONMENT_OF_SPAN: &str = "coalesce(resource_attributes['deployment.environment.name'], \
@@ -33,8 +35,8 @@ fn first_of(fields: &[&str]) -> String {
     format!("coalesce({}'')", fields.iter().map(|key| format!("fields['{key}'], ")).collect::<String>())
 }
 
-/// Returns SQL for a version without the `v` of `v1.2`. An image's tag often has that prefix while the program in the
-/// image does not.
+/// Returns SQL for a version without the `v` of `v1.2`. A container image's tag often has that prefix while the program
+/// in the image does not.
 pub fn normalised(version: &str) -> String {
     format!("regexp_replace({version}, '^[vV]([0-9])', '\\1')")
 }

@@ -37,8 +37,8 @@ use tokio::runtime::Handle;
 
 pub(crate) type Rows = BoxStream<'static, datafusion::error::Result<RecordBatch>>;
 
-/// The stack size of the thread that serves the link. Each reply says how much this worker has read. The thread sums
-/// that up by walking the tasks' plans recursively, and plans can be deep.
+/// The stack size of the thread that serves the link. Each reply to another worker says how much data this worker has
+/// scanned. The thread adds that up by walking the tasks' plans recursively, and plans can be deep.
 const STACK_BYTES: usize = 8 << 20;
 
 /// The state that a worker keeps from one query to the next.

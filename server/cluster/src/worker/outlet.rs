@@ -1,4 +1,5 @@
-//! Buffers rows that this worker computes for another server's worker in a distributed query.
+//! Buffers rows that this *worker*, a process that executes SQL, computes for another server's worker in a distributed
+//! query.
 //!
 //! An [`Outlet`] holds one partition of the output of a *task*, this server's piece of the query's plan. Batches are
 //! packed into chunks, and each call from the other worker takes one chunk.
@@ -21,8 +22,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// A call is answered after this long even without rows, so that the caller can tell a busy worker from a frozen one.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
-/// Encoded batches. Each batch is a separate Arrow stream, because the batches of a union may differ in which columns
-/// are nullable.
+/// Encoded batches. Each batch is a separate Arrow stream, because a stream has only one schema, and the batches of a
+/// SQL `UNION` may differ in which columns are nullable.
 #[derive(Default)]
 pub(super) struct Chunk {
     pub(super) bytes: Vec<u8>,

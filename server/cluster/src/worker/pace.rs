@@ -1,8 +1,9 @@
-//! Finds a server that slows a distributed query down, by comparing it with the *coordinator*, the worker that received
-//! the query.
+//! Finds a server that slows a distributed query down, by comparing it with the *coordinator*, the worker process that
+//! received the query.
 //!
 //! Suppose that three servers share a scan, and the coordinator finishes its share in 2 s. Alone, the coordinator would
-//! have needed about 6 s. A server for whose rows the coordinator still waits after 9 s thus *lags* by 3 s.
+//! have needed about 6 s. If the coordinator is still waiting for another server's rows after 9 s, that server *lags*
+//! by the difference, 3 s.
 //!
 //! Each server runs the same *stage* (a part of the query's plan) as its own *task*. A task's output has several
 //! partitions, and each is compared with the same partition of the coordinator's task.
@@ -13,10 +14,11 @@ use std::time::{Duration, Instant};
 
 #[derive(Default)]
 pub(super) struct Pace {
-    /// When this worker began each output that is now finished, and the time taken, by stage and partition.
+    /// For each partition that this worker has finished itself: when it began, and how long it took. The key is the
+    /// stage and the partition.
     finished: HashMap<(usize, usize), (Instant, Duration)>,
-    /// The latest call for each output of another server, by task and partition. The reference is alive for as long as
-    /// the call waits for its reply.
+    /// This worker's latest request for rows from each task and partition of the other servers. The reference is alive
+    /// for as long as the request waits for its reply.
     calls: HashMap<(Task, usize), Weak<()>>,
 }
 

@@ -1,4 +1,4 @@
-//! The messages between the workers of one attempt (one run of a query).
+//! The messages between the *workers*, the processes on several servers that share one *attempt* (one run of a query).
 use metlog_engine::Scanned;
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +25,6 @@ pub(super) enum Call {
 pub(super) struct Answer {
     /// True if the partition has no further rows.
     pub(super) is_last: bool,
-    /// What the worker has read in this attempt.
+    /// How much data the replying worker has scanned in this attempt.
     pub(super) scanned: Scanned,
 }

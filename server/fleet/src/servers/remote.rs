@@ -63,7 +63,8 @@ pub struct Borrowed {
 }
 
 impl Server {
-    /// Creates a client for an announced server. `own` is this process's announcement, if this process is a server too.
+    /// Creates a client from a server's *announcement*, the object in the warehouse with its address and build. `own`
+    /// is this process's announcement, if this process is a server too.
     pub(super) fn new(announcement: Announcement, dialer: &Dialer, own: Option<&Announcement>) -> Server {
         let address = announcement.address;
         let trust = trust::judge(&dialer.config, address, announcement.host == *trust::HOST);
@@ -89,8 +90,9 @@ impl Server {
         &self.announcement.name
     }
 
-    /// Borrows a worker under the ID `loan`. `terms` are passed on to the other server's lender. Returns `None` if the
-    /// server has no worker to spare, fails, or takes longer than `wait` or `fleet.timeout`.
+    /// Borrows a worker under the ID `loan`. `terms` are opaque here: only the other server's [`Lender`](super::Lender)
+    /// interprets them. Returns `None` if the server has no worker to spare, fails, or takes longer than `wait` or
+    /// `fleet.timeout`.
     #[boxed]
     pub async fn borrow(&self, loan: &str, terms: Bytes, wait: Duration) -> Option<Borrowed> {
         let response = within(wait.min(self.timeout), self.post(&format!("{BORROW}{loan}"), terms)).await;

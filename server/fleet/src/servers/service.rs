@@ -1,7 +1,7 @@
 //! The receiving side of the calls between servers: verifies each signature, and passes the call to the [`Lender`].
 //!
-//! A *loan* lends one of this server's workers to another server's query. The borrower chooses the loan's ID, and sends
-//! its *terms*, which only the `Lender` interprets.
+//! A *loan* lends one of this server's *workers*, the processes that execute SQL, to another server's query. The
+//! borrower chooses the loan's ID, and sends its *terms*, which only the `Lender` interprets.
 //!
 //! | `POST` to | the body is | the response has |
 //! |---|---|---|
@@ -43,7 +43,8 @@ pub trait Lender: Send + Sync {
     fn work(&self) -> ServerWork;
 }
 
-/// A server's reply to a probe. Later releases may add fields, which readers must ignore.
+/// A server's reply when another server checks whether it can take work. Later releases may add fields, which readers
+/// must ignore.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Status {
@@ -96,6 +97,7 @@ async fn answer(servers: &Servers, path: &str, body: Bytes) -> io::Result<Body> 
         return Ok(lender.call(loan, body).await?.into());
     }
     if let Some(loan) = path.strip_prefix(BORROW) {
+        // Hold this receiver until the loan ends: a stopping server waits until all receivers are dropped.
         let is_stopping = servers.is_stopping.subscribe();
         if *is_stopping.borrow() {
             return Err(io::ErrorKind::ResourceBusy.into());

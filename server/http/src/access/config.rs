@@ -11,7 +11,8 @@ pub struct AccessConfig {
     pub users: Vec<User>,
     /// The API tokens, which programs send as bearer tokens.
     pub tokens: Vec<Token>,
-    /// Allows addresses beyond loopback without authentication, where anyone who can connect reads everything.
+    /// Allows serving an address other than loopback without authentication. Anyone who can connect to it can then read
+    /// everything.
     pub insecure: bool,
     /// Proxies trusted to identify the user.
     pub trusted_proxies: Vec<IpNet>,
@@ -82,8 +83,9 @@ impl AccessConfig {
         !self.users.is_empty() || !self.tokens.is_empty()
     }
 
-    /// Returns the permissions of the user or unexpired token with this name. If both exist, the result has only the
-    /// loggers that both may see. Without authentication, everyone sees everything.
+    /// Returns the permissions of the user or unexpired token with this name. If both exist, the result allows only the
+    /// *loggers* (the names that senders log under) that both may see. Without authentication, everyone sees
+    /// everything.
     pub fn permissions_of(&self, name: &str) -> Option<Permissions> {
         if !self.is_required() {
             return Some(Permissions::everything());

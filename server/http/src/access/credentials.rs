@@ -14,7 +14,8 @@ pub const COOKIE: &str = "metlog_session";
 pub enum Authorization {
     /// A user name and a password.
     Basic(String, String),
-    /// An API token, or the ID of a Flight SQL session.
+    /// An API token, or a session's ID. Clients of Flight SQL, Arrow's protocol for database drivers, send that ID here
+    /// and not in a cookie.
     Bearer(String),
     /// An unknown scheme or a malformed value.
     Unreadable,

@@ -2,7 +2,7 @@
 //!
 //! 1. checks the `Host` and the origin, to keep other sites' pages out;
 //! 2. authenticates the sender, and attaches the sender's permissions;
-//! 3. ends the response early if a reload changes those permissions.
+//! 3. ends the response early if a reload of the configuration changes those permissions.
 use super::{Access, AuthError, Caller, credentials, cut_off, login, origin};
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
@@ -116,7 +116,7 @@ async fn admit(
     };
     let permissions = match authenticated {
         Ok(permissions) if policy.is_required() || is_local => Some(permissions),
-        // On a server without authentication, only local clients may save anything.
+        // The server has no authentication, and the client is not local. Such a client may read, but not save.
         Ok(permissions) => Some(permissions.read_only()),
         Err(_) if is_open => None,
         Err(error) => return Err(unauthenticated(&request, error)),
@@ -143,7 +143,8 @@ fn in_grpc(rejected: &Response) -> Response {
     headers.into_response()
 }
 
-/// Converts a rejection to the JSON form that Iceberg's clients can show.
+/// Converts a rejection to the JSON form that clients of an Apache Iceberg table catalog, served under `/iceberg/`, can
+/// show.
 async fn in_iceberg(rejected: Response) -> Response {
     let (parts, body) = rejected.into_parts();
     let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();

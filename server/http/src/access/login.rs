@@ -60,7 +60,8 @@ async fn form(
     if permissions.is_some() {
         return Redirect::to(path_of(&next)).into_response();
     }
-    // The cookie has outlived its session: the session expired or was ended, or its user changed.
+    // The visitor is not logged in, so any cookie is from a session that is over: it expired or was ended, or the
+    // user's credentials changed.
     let is_over = credentials::session(&headers, is_tls).is_some();
     page(&access, &next, "", None, is_over)
 }
@@ -97,7 +98,7 @@ async fn log_out(
     with_cookie(Redirect::to("/login"), &credentials::set_cookie("", is_tls, 0))
 }
 
-/// Serves `/api/user`: the name, role and loggers of the caller.
+/// Serves `/api/user`: the caller's name and role, and the loggers whose messages the caller may see.
 async fn user(permissions: Permissions) -> Response {
     let role = match (permissions.is_admin(), permissions.can_edit()) {
         (true, _) => "admin",

@@ -1,9 +1,11 @@
 //! Authenticates every request to the addresses that expose data, before anything is served.
 //!
 //! A request must carry a token, a name and password, or a session cookie, or come from a proxy that identifies the
-//! user; otherwise it is refused, except for the health checks, the login and logout, and the web UI's assets. If no
-//! users, tokens or groups are configured, anyone who can reach the address can read everything, and the address must
-//! be on loopback unless `insecure` is set. Reports and dashboards can then be saved only on loopback.
+//! user. Only the health checks, the login and logout, and the web UI's assets need none of these. A proxy can also
+//! name the user's *groups*, which the configuration maps to permissions.
+//!
+//! If no users, tokens or groups are configured, anyone who can reach the address can read everything, and the address
+//! must be on loopback unless `insecure` is set. Reports and dashboards can then be saved only on loopback.
 mod config;
 mod credentials;
 pub(crate) mod cut_off;
@@ -115,7 +117,7 @@ impl Access {
         });
     }
 
-    /// True if clients must authenticate, or the configuration allows anyone beyond loopback to read.
+    /// True if addresses other than loopback may be served: either clients must authenticate, or `insecure` is set.
     pub fn may_be_exposed(&self) -> bool {
         let policy = self.policy();
         policy.is_required() || policy.config.insecure
@@ -160,7 +162,8 @@ impl Access {
         if let Some(authorization) = credentials::authorization(headers) {
             let permissions = match authorization {
                 Authorization::Basic(user, _) => policy.user(&user).map(|known| known.permissions.clone()),
-                // A bearer token can also be a session's ID, which Flight SQL clients get from their handshake.
+                // A bearer token can also be a session's ID, which database drivers get when they log in over Arrow
+                // Flight SQL.
                 Authorization::Bearer(token) => {
                     self.by_session_under(policy, &token).or_else(|| policy.by_token(&token))
                 }
@@ -209,7 +212,8 @@ impl Access {
         {
             return Ok((session, then.config.session_time.as_secs()));
         }
-        // The user may have been removed during the password check. Borrowing the policy blocks further changes.
+        // The user may have been removed during the password check. Check against the current policy, and keep it
+        // borrowed, so that no reload can come between that check and the session's start.
         let now = self.policy.borrow();
         Ok(self.start_session_under(&now, now.carry_over(&then, &permissions).ok_or(AuthError::Wrong)?))
     }

@@ -26,7 +26,7 @@ const MEMORY_KIB_MAX: u32 = 1 << 20;
 /// A dummy hash for unknown users, so that their check takes as long as that of a hash with the default cost.
 static DUMMY_HASH: LazyLock<Option<String>> = LazyLock::new(|| hash("nobody's").ok());
 
-/// Hashes a password for the configuration: argon2id with 19 MiB, 2 passes (OWASP's first choice).
+/// Hashes a password for the configuration: argon2id with 19 MiB, 2 passes, as the OWASP security guidelines recommend.
 ///
 /// # Errors
 /// If the argon2 library fails, which no password causes.

@@ -70,10 +70,10 @@ impl Policy {
 
     /// Returns what the author of a saved alert rule is allowed to see, which limits the rule's query.
     ///
-    /// An author who is not a configured user or token came through a proxy, which names a user's groups only in that
-    /// user's requests. A rule runs without a request, so the author's groups are unknown, and the author gets the
-    /// permissions of all groups together. If no group can edit, nobody may save rules that way, and the result is
-    /// `None`.
+    /// An author who is not a configured user or token was identified by a proxy, and got permissions from the groups
+    /// that the proxy named in each request. A rule runs without a request, so the author's groups are unknown. The
+    /// author therefore gets the permissions of all groups together. If no group may edit, such an author could not
+    /// save the rule now, and the result is `None`.
     pub fn of_author(&self, name: &str) -> Option<Permissions> {
         if self.groups.is_empty() || self.user(name).is_some() || self.token_named(name).is_some() {
             return self.config.permissions_of(name);
@@ -86,8 +86,9 @@ impl Policy {
     }
 
     /// Returns the new permissions of a session that began under the policy `before`, or `None` if the session must
-    /// end. A session records only a name, so it ends if any credential that could have started it is gone. For
-    /// example, if a user and a token are both named `ann`, removing the token also ends the user's sessions.
+    /// end. A session records a name, but not which credential started it. So it ends if any credential with that name
+    /// is gone. For example, if a user and a token are both named `ann`, removing the token also ends the user's
+    /// sessions.
     pub fn carry_over(&self, before: &Policy, session: &Permissions) -> Option<Permissions> {
         let name = session.user()?;
         let token = before.token_named(name);

@@ -1,4 +1,4 @@
-//! Login sessions that are valid on every server of a warehouse.
+//! Login sessions that are valid on every server of a *warehouse*, the store in which those servers keep their data.
 //!
 //! A session needs both a signed cookie and an empty object in the warehouse:
 //!
@@ -7,9 +7,9 @@
 //! object: .sessions/<expiry>-<SHA-256 of the cookie>
 //! ```
 //!
-//! The cookie is signed with the salted hash of the user's password. Write access to the warehouse is therefore not
-//! enough to forge a session, and a made-up cookie is refused without a request to the store. A logout deletes the
-//! object, which ends the session on all servers.
+//! The cookie is signed with the salted hash of the user's password, which is in the servers' configuration and not in
+//! the warehouse. Write access to the warehouse is therefore not enough to forge a session, and a made-up cookie is
+//! refused without a request to the store. A logout deletes the object, which ends the session on all servers.
 use super::policy::Policy;
 use super::sessions::SESSIONS_MAX;
 use futures::TryStreamExt;

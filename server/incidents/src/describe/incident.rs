@@ -1,4 +1,4 @@
-//! The public form of an incident, which pages, alerts and the API share.
+//! The public form of an incident, which the web UI, alerts and the API share.
 use super::links::{self, Link};
 use super::sentence::{self, Phrase};
 use crate::judge::blame::Contribution;
@@ -26,7 +26,7 @@ pub struct Incident {
     pub cause: String,
     /// The affected environments, joined by `and`. Empty if the rows name none.
     pub environment: String,
-    /// The current harm in each affected environment.
+    /// The current [`Harm`], which rates how urgent the incident is, in each affected environment.
     pub environments: BTreeMap<String, Option<Harm>>,
     /// The worst symptom of the cause or of the affected services.
     pub symptom: Symptom,
@@ -112,7 +112,8 @@ impl Incident {
         }
     }
 
-    /// Returns a copy for each affected environment, with the harm there, so that a rule can choose environments.
+    /// Returns a copy for each affected environment, with the harm there, so that an alert rule can be limited to some
+    /// environments.
     pub fn by_environment(self) -> Vec<Incident> {
         let copies =
             self.environments.iter().map(|(name, &harm)| Incident { environment: name.clone(), harm, ..self.clone() });

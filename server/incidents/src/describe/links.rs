@@ -1,4 +1,5 @@
-//! Builds links to the web UI, with the filters and the time range that show the rows behind a claim.
+//! Builds links to the web UI, with the filters and the time range that show the rows behind a claim in an incident's
+//! description. Most links are about one [`Finding`], a period in which a service had one symptom.
 use crate::judge::findings::{Finding, Measure};
 use crate::judge::rules::Symptom;
 use crate::judge::system::{Source, System};
@@ -9,10 +10,11 @@ use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
 use metlog_filter::term;
 use metlog_model::time::{MINUTE, SECOND, minute_of};
 
-/// A link about a silence, which is a time in which a service's traffic has stopped, starts this much earlier. The page
-/// then shows the traffic that stopped.
+/// If a service's traffic has stopped or dropped, the link's time range starts this long before, so that the page also
+/// shows the earlier traffic.
 const BEFORE_SILENCE: i64 = 10 * MINUTE;
-/// A comparison starts this long before the incident, since nearly all spans during an incident may be bad.
+/// A link that compares bad (failed or slow) spans with good ones starts this long before the incident, since there may
+/// be hardly any good spans during it.
 const BEFORE_COMPARISON: i64 = 15 * MINUTE;
 
 /// A link to a page of the web UI.

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 const NAMES_MAX: usize = 6;
 /// The text of a link is cut to this many characters.
 const CHARS_MAX: usize = 200;
-/// A statement is named only if it accounts for at least this share of the lost time or of the failures.
+/// A database statement is named only if it accounts for at least this share of the lost time or of the failures.
 const STATEMENT_SHARE_MIN: f64 = 0.3;
 /// A span name that has only these words does not say what the span calls.
 const HTTP_WORDS: [&str; 9] = ["", "HTTP", "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
@@ -30,7 +30,7 @@ const HTTP_WORDS: [&str; 9] = ["", "HTTP", "GET", "HEAD", "POST", "PUT", "PATCH"
 /// A run of words in an incident's description, with an optional link or time.
 #[derive(Debug, Clone, Default)]
 pub struct Phrase {
-    /// The words, as plain text. Any sender can influence this text, so pages must escape it.
+    /// The words, as plain text. It includes names and errors from the services' own data, so pages must escape it.
     pub text: String,
     /// True in the words that name the cause and its symptoms.
     pub is_headline: bool,
@@ -157,8 +157,8 @@ impl Writer<'_> {
         self.say(", ");
     }
 
-    /// Writes one clause for each group of services or dependencies with the same symptoms: `a and b fail, and c is
-    /// slow`.
+    /// Writes one clause for each group of [`Trouble`]s (affected services or dependencies) with the same symptoms, as
+    /// in `a and b fail, and c is slow`.
     fn clauses(&mut self, troubles: &[Trouble]) {
         let mut alike: BTreeMap<_, Vec<&Trouble>> = BTreeMap::new();
         for trouble in troubles {
@@ -249,8 +249,9 @@ impl Writer<'_> {
     /// worst.
     fn explanation(&mut self, Explained { verdict, .. }: &Explained, is_over: bool) {
         let is = if is_over { "was" } else { "is" };
-        // A repeated call is preferred to the largest contribution. The repetition also costs time in the caller, often
-        // more than the calls themselves take.
+        // `contributions` says where time was lost or failures began, with the largest share first. If a request now
+        // repeats a call many times, name that call even if it is not first. The largest share is often the caller's
+        // own work, which the repetition causes too.
         let repeated =
             verdict.contributions.iter().find(|it| it.repeats.is_some() && verdict.cause.as_ref() == Some(&it.node));
         let Some(top) = repeated.or(verdict.contributions.first()) else { return };
@@ -265,7 +266,7 @@ impl Writer<'_> {
                 Some(callee) => format!("calls to {}", self.system.name(callee)),
                 None => "calls".to_owned(),
             };
-            // The span of an HTTP call is named only by its method.
+            // The span of an HTTP call is often named only by its method, such as `GET`, which is not worth quoting.
             let is_method = top.part.callee.is_some() && name.split(' ').all(|word| HTTP_WORDS.contains(&word));
             let named = if is_method { String::new() } else { format!(": “{name}”") };
             self.say(&format!(" That {is} {now} {calls} for a request, usually {usually}{named}."));

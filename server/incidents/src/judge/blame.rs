@@ -1,5 +1,5 @@
-//! Finds the cause of a [`Finding`] in traces. The cause is the [`Node`], a service or a dependency, in which most of
-//! the time was lost or most of the failures began.
+//! Uses traces to find the cause of a [`Finding`], a period in which a service had *bad* (failed or slow) requests. The
+//! cause is the [`Node`], a service or a dependency, in which most of the time was lost or most of the failures began.
 //!
 //! Traces from the start of the finding, its onset, are compared with traces from just before. Each request is divided
 //! into [`Part`]s: the services' own work, and their calls. For example, the parts of a request to `web` may take these
@@ -22,10 +22,10 @@ use std::collections::BTreeMap;
 /// A cause must account for at least this share of the lost time or of the failures.
 const MOST: f64 = 0.5;
 /// A call counts as repeated if a request makes the call this many times as often as usual. A new call is treated as
-/// usually made once. Retries give up before they reach this factor.
+/// usually made once. The factor is above the usual number of retries, so that retries do not count as repeats.
 const REPEATED: f64 = 5.0;
-/// The caller is suspected of slowing a call down if the caller's other calls lose this share of the time that the one
-/// call loses. A slow callee would not affect the other calls.
+/// When calls to one callee are slow, the caller itself is suspected if its calls to other callees are slow too, which
+/// a slow callee would not explain. Those other calls must lose more than this share of the time lost with that callee.
 const OTHER_CALLS_MIN: f64 = 0.15;
 /// The search for retries looks at only this many children of a span, since the search runs again for each call of a
 /// long loop.
@@ -121,8 +121,8 @@ impl<'s> Comparison<'s> {
     }
 
     /// Returns the ms that a span lost in its own time, which is the time in which it waited for no child. The loss is
-    /// measured from the usual median. Only a time above the usual p90 counts, so that the ordinary scatter of many
-    /// spans does not add up to a loss.
+    /// measured from the usual median. Only a time above the usual 90th percentile counts, so that the ordinary scatter
+    /// of many spans does not add up to a loss.
     fn lost_ms(&self, placed: &Placed) -> f64 {
         let usual = self.usual(&placed.part);
         if placed.own_ms > usual.p90_ms { placed.own_ms - usual.median_ms } else { 0.0 }
@@ -193,8 +193,11 @@ impl<'s> Comparison<'s> {
 
     /// Returns the time lost in each part or, after a gradual slowdown, the whole time spent in each part.
     ///
-    /// A slowdown that built up over hours is in the earlier traces too, so the comparison explains little. In that
-    /// case, the part that now takes most of the time is assumed to have grown.
+    /// `bad` has the indices of the finding's bad spans in `during`.
+    ///
+    /// A slowdown that built up over hours is in the `before` traces too, so the comparison explains little. In that
+    /// case, compare with an empty sample, so that all time counts as lost. The part that now takes most of the time is
+    /// thus assumed to have grown.
     fn losses_or_times(&self, finding: &Finding, bad: &[usize]) -> Vec<Contribution> {
         let losses = self.losses(finding, bad);
         let Some(usual_ms) = finding.usually.ms else { return losses };
@@ -207,7 +210,7 @@ impl<'s> Comparison<'s> {
         losses
     }
 
-    /// Returns the indices of the earlier spans of the operations that now have bad spans.
+    /// Returns the indices of the spans in `before` that have the same operation as one of the `bad` spans.
     fn alike_before(&self, finding: &Finding, bad: &[usize]) -> Vec<usize> {
         let is_alike = |at: &usize| {
             let span = &self.before.spans[*at].span;
@@ -253,7 +256,7 @@ impl<'s> Comparison<'s> {
         (attempts.len() > 1 && 2 * failures >= attempts.len()).then_some(failed)
     }
 
-    /// Returns the calls that most bad requests make far more often than any earlier request did.
+    /// Returns the calls that most bad requests make far more often than any request in `before` did.
     fn repeated_calls(&self, finding: &Finding, bad: &[usize]) -> BTreeMap<&'s Part, Repeats> {
         let count = |sample: &'s Sample, top: usize| {
             let mut calls = Amounts::new();
@@ -301,10 +304,12 @@ impl<'s> Comparison<'s> {
 
     /// Returns the latest failed span below a failed `parent`.
     ///
-    /// - The search descends through steps that did not fail, since intermediate steps often have no status.
-    /// - A call that has always failed is skipped, because it cannot explain why a span that used to succeed fails now.
+    /// - The search descends through *steps* (spans of a service's internal work) that did not fail, since these often
+    ///   have no status.
+    /// - A span whose part mostly failed before the onset too is skipped, because it cannot explain why a span that
+    ///   used to succeed fails now.
     /// - A failed step without children is the last choice. Such a step may only report the failure, as `http send`
-    ///   does in Python's ASGI applications.
+    ///   does in Python web applications that use the ASGI interface.
     fn failed_child(&self, parent: usize) -> Option<usize> {
         let spans = &self.during.spans;
         let is_new = |at: usize| !self.usual(&spans[at].part).mostly_fails;

@@ -12,11 +12,11 @@ use super::figures::Micros;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A version counts as ended only after it has sent nothing for this long (two minutes), which is more than rows take
-/// to arrive.
+/// A version counts as ended only after it has sent nothing for this long (two minutes), so that rows that are still on
+/// their way do not make it seem ended.
 const SILENCE_MIN: Micros = 120_000_000;
-/// The silence must also last this many of the version's usual gaps between rows. By chance, about one gap in 3,000 is
-/// that long.
+/// The silence must also last this many of the version's usual gaps between rows. If rows come at random times, only
+/// about one gap in 3,000 is that long.
 const GAPS: Micros = 8;
 
 /// A change of a service's version in one environment.
@@ -52,7 +52,8 @@ fn changes(mut versions: Vec<(&str, Seen)>, start: Micros) -> Vec<(Micros, &str,
         let (older, newer) = versions.split_at(at);
         let Some((previous, _)) = older.iter().max_by_key(|(_, it)| it.last.min(seen.first)) else { continue };
         changes.push((seen.first, *previous, *name, false));
-        // Of two versions that were both running at the start, either may be the newer.
+        // Look for a rollback only if this version appeared clearly after `start`. Otherwise it may have been running
+        // already and be the older version, whose end is no rollback.
         let Some(silence) = silence(seen).filter(|silence| seen.first - start > *silence) else { continue };
         let ended = seen.last.saturating_add(silence);
         let is_replaced = newer[1..].iter().any(|(_, next)| next.first <= ended);

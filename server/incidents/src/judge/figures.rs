@@ -107,7 +107,8 @@ impl Figures {
         quantiles(bins.map(|bin| Bin { ms: bin.ms, count: bin.count - bin.failed, failed: 0.0 }).collect(), ranks)
     }
 
-    /// Spreads the failures evenly over the bins, for a source that does not tell how long the failed requests took.
+    /// Spreads the failures evenly over the bins, for data such as a histogram, which does not tell how long the failed
+    /// requests took.
     pub(crate) fn spread_failures(&mut self) {
         for bin in &mut self.bins {
             bin.failed = bin.count * self.errors / self.count;

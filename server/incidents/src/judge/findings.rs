@@ -15,12 +15,13 @@ use std::ops::Range;
 /// requests. The rest may be background noise.
 pub(crate) const NEARLY_ALL: f64 = 0.8;
 
-/// Which figures of a service are meant.
+/// What a finding measures in a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Measure {
     Requests,
-    /// The service's calls to the peer with this index.
+    /// The service's calls to a *peer*, such as a database or a host. The number is an index into `System::peers`.
     Calls(usize),
+    /// How long the service's jobs waited in a queue.
     Waits,
     Messages,
 }
@@ -31,7 +32,7 @@ pub(crate) struct Outcome {
     pub(crate) criterion: Bad,
     pub(crate) all: f64,
     pub(crate) bad: f64,
-    /// The number of stored rows from which `all` and `bad` were estimated.
+    /// The number of stored rows. If the service samples its requests, `all` and `bad` are estimates from these rows.
     pub(crate) stored: f64,
 }
 
@@ -64,7 +65,8 @@ pub(crate) struct Finding {
     pub(crate) measure: Measure,
     /// `None` if the finding covers all environments.
     pub(crate) environment: Option<String>,
-    /// The names of all environments that the finding covers. They are kept because a dead service names none.
+    /// The names of all environments that the finding covers. They are kept here because a dead service has no recent
+    /// rows from which to read them.
     #[serde(default)]
     pub(crate) environments: BTreeSet<String>,
     /// `None` if the finding covers all operations.
@@ -72,7 +74,8 @@ pub(crate) struct Finding {
     pub(crate) episode: Episode,
     /// The outcome of every operation of this measure and environment, by name. Empty for silences and for messages.
     pub(crate) outcomes: BTreeMap<String, Outcome>,
-    /// The number of failures in the first minutes, or the total ms by which the slow requests exceeded their limit.
+    /// The number of failures in the first minutes, or the total ms by which the slow requests exceeded the limit in
+    /// their criterion. Findings with the same symptom are ranked by this.
     #[serde(rename = "harm")]
     pub(crate) weight: f64,
     /// The share of bad requests before the episode. Together with the criteria in `outcomes`, this is the baseline.
@@ -81,14 +84,16 @@ pub(crate) struct Finding {
     pub(crate) trickle_max: Option<f64>,
     /// The start of the rows that had been read when the finding was first made.
     pub(crate) read_from: Micros,
-    /// The deploy that an earlier run of the rules blamed.
+    /// The deploy that an earlier search for incidents blamed for this finding.
     pub(crate) deploy: Option<Deploy>,
     #[serde(default)]
     pub(crate) usually: Usually,
-    /// True for a silence or a drop that may happen every day, as far as the earlier days and other signs show.
+    /// True for a silence or a drop in traffic that may be normal for this time of day. That is, neither the earlier
+    /// days nor other symptoms show it to be a fault.
     #[serde(default)]
     pub(crate) may_be_daily: bool,
-    /// True once the harm has justified a page. From then on, only served requests end the finding.
+    /// True once the finding has been urgent enough to page somebody. From then on, a lack of requests does not end it,
+    /// since the service may have died. Only good requests do.
     #[serde(default)]
     pub(crate) has_paged: bool,
     #[serde(skip)]
@@ -135,8 +140,8 @@ impl Finding {
         start..self.episode.time().end.min(start + LASTING)
     }
 
-    /// Returns the environment by which to filter the finding's spans. An empty name gives no filter, because timers
-    /// name no environment even if the service's spans do.
+    /// Returns the environment by which to filter the finding's spans. An empty name gives no filter: the finding may
+    /// come from a timer metric, which names no environment even if the service's spans do.
     pub(crate) fn named_environment(&self) -> Option<&String> {
         self.environment.as_ref().filter(|name| !name.is_empty())
     }
@@ -158,7 +163,8 @@ impl Finding {
         own
     }
 
-    /// Returns the operation that has nearly all bad requests, unless that operation also has nearly all requests.
+    /// Returns the operation that has nearly all bad requests. Returns `None` if that operation also has nearly all
+    /// requests, since naming it would then add nothing.
     pub(crate) fn main_operation(&self) -> Option<&String> {
         if self.outcomes.is_empty() {
             return self.operation.as_ref();

@@ -1,4 +1,5 @@
-//! Joins the [`Finding`]s that have the same cause at the same time, so that one fault is one incident.
+//! Joins the [`Finding`]s that have the same cause at the same time, so that one fault is one incident. A finding is a
+//! period in which a service had one symptom. Its *weight* is the number of failures, or the time lost.
 //!
 //! For example, when Redis goes down:
 //!
@@ -21,10 +22,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A slowdown is only a side effect if it lost less than this share of the time that another slowdown lost in the same
-/// services. A starved service makes its neighbours a little slower too.
+/// services. For example, a service that lacks CPU makes its neighbours a little slower too.
 const SIDE_EFFECT: f64 = 0.25;
 
-/// A finding, which is a period in which a service had one symptom, together with what the traces say about its cause.
+/// A finding, together with what the traces say about its cause.
 #[derive(Debug, Clone)]
 pub(crate) struct Explained {
     pub(crate) finding: Finding,
@@ -90,7 +91,8 @@ impl Trouble {
         !self.is_seen_by_callers || self.worst().is_of_calls()
     }
 
-    /// Returns the affected environments. The list is empty unless the services also run in other environments.
+    /// Returns the affected environments, if they are worth naming: the list is empty unless the services also run in
+    /// environments that are not affected.
     pub(crate) fn environments(&self, system: &System) -> Vec<&str> {
         let own: Option<BTreeSet<&str>> = self.current().map(|finding| finding.environment.as_deref()).collect();
         let services = self.current().filter_map(|finding| system.services.get(&finding.service));
@@ -130,7 +132,7 @@ pub(crate) struct Diagnosis {
     pub(crate) origins: Vec<Trouble>,
     /// The services that suffer because of the origins.
     pub(crate) effects: Vec<Trouble>,
-    /// Troubles that merely began at the same time, and have no spans that could prove a connection.
+    /// Troubles that began at the same time as the origins, but have no spans that could prove a connection.
     pub(crate) companions: Vec<Trouble>,
     /// The worst finding with this cause.
     pub(crate) worst: Explained,
@@ -143,8 +145,9 @@ impl Diagnosis {
         let worst = members[0].clone();
         let chosen =
             |is_wanted: &dyn Fn(&Explained) -> bool| Vec::from_iter(members.iter().filter(|it| is_wanted(it)).cloned());
-        // The cause is described by the first of these lists that has a current finding: its own requests, its own
-        // calls, or the calls closest to the cause. Current means open, unless all findings have ended.
+        // Choose the findings that describe the cause. The three views are: the cause's own findings except those about
+        // its calls; all its own findings; and the calls of the service in which the fault first shows. Take the first
+        // view that has a current finding. Current means open, unless all findings have ended.
         let views = [
             chosen(&|it| it.service() == node && !it.is_of_calls()),
             chosen(&|it| it.service() == node),
@@ -190,7 +193,8 @@ impl Diagnosis {
     }
 
     /// Returns the deploy that is blamed for the incident. If only one service calls the cause, a deploy of that caller
-    /// counts too, but only right before the onset. A new version may have a wrong address or password.
+    /// counts too, since its new version may have a wrong address or password for the cause. Such a deploy must have
+    /// come right before the incident began.
     pub(crate) fn deploy<'s>(&'s self, system: &'s System) -> Option<&'s Deploy> {
         self.origins.iter().find_map(|origin| {
             let finding = &origin.worst().finding;
@@ -236,11 +240,13 @@ impl Diagnosis {
     }
 
     /// Returns true if a silence, in which a service's requests have stopped, is certainly an outage. A brief silence
-    /// may only mean that rows are late. The outage is certain if calls to the service fail, or if the service's
-    /// callees lack requests too while other services' spans still arrive.
+    /// may only mean that rows are late. The silence must therefore have lasted for [`CLEAR_OUTAGE`], and have one of
+    /// two confirmations. Either calls to the service fail, or the services that it calls lack requests too (`effects`)
+    /// while other services' spans still arrive.
     ///
-    /// The other services' spans only have to show that not all rows stopped together. They need not cover the whole
-    /// [`CLEAR_OUTAGE`], or the alert would wait for the next request of a quiet service.
+    /// The other services' spans only have to show that not all rows stopped together. One span from more than
+    /// [`SILENCE_MIN`] after the silence began is enough. If a later one were required, the alert would wait for the
+    /// next request of a quiet service.
     fn is_clear_silence(&self, system: &System, finding: &Finding) -> bool {
         let since = finding.episode.since;
         let still_sends = |sent: &Sent| sent.is_traced && last_row(sent.requests.values()) > Some(since + SILENCE_MIN);
@@ -326,9 +332,9 @@ fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained>
     match effect.symptom() {
         // A service falls silent when its caller stops. If calls to the service fail, the service itself is the cause.
         Symptom::Silent | Symptom::LessTraffic if !concurrent.clone().any(is_blamed) => concurrent.find(|other| {
-            // Do not blame a failing caller too early: its failures may look like its own and yet come from this
-            // service being gone. That is ruled out only if the traces name another cause, or if the caller records
-            // client spans, which would have shown the failed calls.
+            // A failing caller may be the victim instead: it may fail because the silent service is gone, although the
+            // traces blame the caller. So the caller explains the silence only if the traces blame some other node, or
+            // if the caller records client spans, which would have shown any failed calls to the silent service.
             let is_elsewhere = |cause: &Node| *cause != other.service() || effect.verdict.has_client_spans;
             let is_stopped = other.symptom().lacks_rows() || other.verdict.cause.as_ref().is_some_and(is_elsewhere);
             let is_caller =
@@ -350,7 +356,7 @@ fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained>
 }
 
 /// Merges the incidents of services that fell silent together. Such services have a common cause, such as a host or a
-/// collector, although no row names that cause.
+/// telemetry collector, although no row names that cause.
 fn with_silences_joined(incidents: impl Iterator<Item = Diagnosis>) -> Vec<Diagnosis> {
     let is_silence = |incident: &Diagnosis| incident.worst.symptom().lacks_rows();
     let mut joined: Vec<Diagnosis> = Vec::new();
@@ -368,9 +374,11 @@ fn with_silences_joined(incidents: impl Iterator<Item = Diagnosis>) -> Vec<Diagn
     joined
 }
 
-/// Turns incidents that consist of a single trouble into companions of another incident that began at the same time.
-/// `follows` selects the troubles that may become companions. A trouble is attached only if exactly one incident fits,
-/// or if exactly one of several fitting incidents has the same symptoms.
+/// Merges each *follower* into a *leader*, as one of the leader's companions.
+///
+/// A follower is an incident with a single trouble, whose worst finding `follows` accepts. A leader is another incident
+/// that began at the same time. If several leaders fit, only those with the follower's symptoms count. The follower is
+/// merged only if exactly one leader remains.
 fn attach(incidents: &mut Vec<Diagnosis>, system: &System, follows: impl Fn(&Explained) -> bool) {
     let is_follower = |incident: &Diagnosis| {
         let is_deployed = releases::deploy(system, &incident.worst.finding).is_some();

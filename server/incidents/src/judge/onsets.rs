@@ -1,5 +1,5 @@
 //! Chooses the traces that can explain the [`Finding`]s: the minutes to read, and the spans that the traces must
-//! contain.
+//! contain. A finding is a period in which a service had one symptom, such as *bad* (failed or slow) requests.
 //!
 //! Findings that began together form an [`Onset`]. For each onset, traces are sought for a few [`Suspect`]s, such as
 //! the requests to one operation.
@@ -23,9 +23,10 @@ const SUSPECTS_MAX: usize = 24;
 pub(crate) struct Onset {
     /// The indices of the findings in the list of all findings.
     pub(crate) findings: Vec<usize>,
-    /// The time from which to read ordinary traces for comparison or, for a silence, the last traces before it.
+    /// The time range of the ordinary traces that serve for comparison. For a silence, the range of the last traces
+    /// before the requests stopped.
     pub(crate) before: Range<Micros>,
-    /// The time from which to read traces that show the fault.
+    /// The time range of the traces that show the fault.
     pub(crate) during: Range<Micros>,
     /// True if all the findings are silences, in which requests have stopped. The traces then only have to show who
     /// sent the last requests.
@@ -67,8 +68,8 @@ pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
     onsets
 }
 
-/// Returns true for a silence that did not begin together with another service's outage. Only such an outage could
-/// explain a silence, so reading traces would be of no use.
+/// Returns true for a silence that did not begin together with another service's outage. Traces can explain a silence
+/// only by showing that its caller had such an outage, so reading them would be of no use.
 fn is_lone_silence(finding: &Finding, all: &[Finding]) -> bool {
     let mut outages = all.iter().filter(|other| other.service != finding.service && other.episode.symptom.is_outage());
     finding.episode.symptom.lacks_rows()

@@ -1,5 +1,6 @@
-//! Finds the deploy that caused a [`Finding`], and the rollback that ended it. Where possible, a deploy is judged by
-//! comparing the figures of the old and the new version.
+//! Finds the deploy that caused a [`Finding`], a period in which a service had one symptom, and the rollback that ended
+//! it. Where possible, a deploy is judged by comparing the old and the new version's shares of *bad* rows: failed or
+//! slow requests, or error messages.
 use super::deploys::Deploy;
 use super::figures::{Micros, during};
 use super::findings::{Finding, Measure};
@@ -47,9 +48,12 @@ fn changes<'s>(system: &'s System, finding: &Finding) -> impl Iterator<Item = &'
     system.deploys.iter().filter(|deploy| deploy.service == finding.service && is_in(finding, &deploy.environment))
 }
 
-/// Returns the deploy that is blamed for a finding. A deploy that the finding remembers stays blamed. Otherwise, this
-/// is a recent deploy whose new version shows the symptom clearly more than the old version does or, without figures by
-/// version, the latest recent deploy.
+/// Returns the deploy that is blamed for a finding. The first case that applies decides:
+///
+/// 1. If an earlier search for incidents has blamed a deploy, that deploy stays blamed.
+/// 2. If there are counts by version, a recent deploy is blamed only if its new version shows the symptom clearly more
+///    than the old one does.
+/// 3. Otherwise the latest recent deploy is blamed.
 pub(crate) fn deploy<'s>(system: &'s System, finding: &'s Finding) -> Option<&'s Deploy> {
     if finding.deploy.is_some() {
         return finding.deploy.as_ref();
@@ -80,9 +84,9 @@ pub(crate) fn deploy<'s>(system: &'s System, finding: &'s Finding) -> Option<&'s
 pub(crate) fn rollback<'s>(system: &'s System, finding: &Finding) -> Option<&'s Deploy> {
     let until = finding.episode.until?;
     let requests = &system.services.get(&finding.service)?.requests;
-    // An episode ends with a minute of good requests. In a quiet service, a minute without requests or with a stray
-    // error delays that end. An earlier rollback therefore counts too, unless the requests stayed bad after the
-    // rollback.
+    // A finding ends only with a minute of good requests. In a quiet service, a minute without requests or with a stray
+    // error delays that end. So a rollback up to `LASTING` before the end counts too, unless the requests stayed bad
+    // after it.
     let has_helped = |at: Micros| {
         let is_in_time = (finding.episode.since.max(until - LASTING)..until).contains(&at);
         let has_figures = finding.measure == Measure::Requests && !finding.outcomes.is_empty();

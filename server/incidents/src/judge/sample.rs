@@ -16,8 +16,8 @@ use super::system::{Node, System};
 use super::tally::Bad;
 use std::collections::{BTreeMap, HashMap};
 
-/// A parent is assumed not to have waited for a child that takes more than this multiple of the parent's duration.
-/// Clocks and buffers explain only smaller differences.
+/// A parent is assumed not to have waited for a child that takes more than this multiple of the parent's duration. An
+/// awaited child can seem a little longer than its parent, because of clocks and buffering, but not by this much.
 const DETACHED: f64 = 1.2;
 
 /// What a span stands for.
@@ -27,7 +27,7 @@ pub enum Role {
     Request,
     /// A request from a queue. The producer does not wait for the job.
     Job,
-    /// A call to the peer with this index.
+    /// A call to a *peer*, such as a database or a host. The number is an index into `System::peers`.
     Call(usize),
     /// Any other work within the span's service.
     #[default]
@@ -68,7 +68,8 @@ impl Span {
         matches!(self.role, Role::Call(_))
     }
 
-    /// Returns true if the span has the service, environment and measure of a finding.
+    /// Returns true if the span is among the requests or calls that a [`Finding`] counts, whether good or bad. A
+    /// finding is a period in which a service had one symptom.
     pub(crate) fn belongs_to(&self, finding: &Finding) -> bool {
         let measure = match self.role {
             Role::Request | Role::Job => Measure::Requests,
@@ -80,7 +81,7 @@ impl Span {
             && finding.named_environment().is_none_or(|environment| *environment == self.environment)
     }
 
-    /// Returns true if the span is one of the bad requests or calls that a finding is about.
+    /// Returns true if the span is one of the failed or slow requests or calls that a finding is about.
     pub(crate) fn shows(&self, finding: &Finding) -> bool {
         let is_bad = |criterion: Bad| match criterion {
             Bad::Failed => self.has_failed,
@@ -121,7 +122,8 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// Links spans into traces. If a call has no server span, the `earlier` sample tells which service used to answer.
+    /// Links spans into traces. A call's callee is the service of its server span. If there is none, as when the callee
+    /// is down, the `earlier` sample from before the fault tells which service used to answer.
     pub(crate) fn new(system: &System, spans: Vec<Span>, earlier: &Sample) -> Sample {
         let parents = parents(&spans);
         let mut children = vec![Vec::new(); spans.len()];
@@ -199,7 +201,8 @@ fn parents(spans: &[Span]) -> Vec<Option<usize>> {
     };
     let calls = places(true);
     let others = places(false);
-    // A client and its server may share an ID. The children are then the server's.
+    // In some tracers, a call's client span and server span have the same ID. The server span is then the client span's
+    // child, and the parent of all spans that name this ID as their parent.
     let mut parents = Vec::from_iter(spans.iter().map(|span| {
         let client = calls.get(&*span.id).filter(|_| !span.is_call());
         client.or_else(|| others.get(&*span.parent)).or_else(|| calls.get(&*span.parent)).copied()

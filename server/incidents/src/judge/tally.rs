@@ -13,19 +13,21 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// A share or a duration is unusual once it has grown by this factor. Load alone moves both by less.
+/// A share of bad samples, or a duration, is unusual once it has grown by this factor. Ordinary changes of load move
+/// both by less.
 pub(super) const FACTOR: f64 = 2.0;
 /// The fewest bad samples that count as a fault. Two may be just one client's request and its retry.
 pub(crate) const BAD_MIN: f64 = 3.0;
-/// The fewest samples for a baseline. Fewer have no 95th percentile, and give too uncertain a rate.
+/// The fewest samples from which to tell what is usual. Fewer have no 95th percentile, and give too uncertain a rate.
 pub(super) const SAMPLES_MIN: f64 = 20.0;
 /// The [`surprise`] from which two shares count as different. Chance reaches this value less than once in a thousand
 /// times.
 pub(super) const DIFFERS: f64 = 7.0;
-/// A clump is a burst of bad requests that is over within a minute. It therefore touches at most this many minutes of
-/// the clock.
+/// A *clump* is a burst of bad requests that lasts at most a minute. It can cross the boundary between two minutes, so
+/// it shows in at most this many tallies by minute.
 pub(super) const CLUMP_MINUTES: usize = 2;
-/// Some hours are cut into at most this many periods, so that a fault of some minutes spoils only a few periods.
+/// The most [`periods`] into which a few hours of history are cut. Callers use the median period to tell what is usual.
+/// A fault of some minutes spoils only a few periods, and so hardly moves the median.
 const PERIODS: usize = 12;
 
 /// What makes a request bad.
@@ -62,7 +64,9 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Tallies several operations, each with its own criterion. The share of bad requests makes up for sampling, but
+    /// Tallies several operations, each with its own criterion.
+    ///
+    /// A service may store only some of its requests. The share of bad requests is then estimated for all requests, but
     /// the counts are scaled down to the stored samples, since only these are evidence. For example, 10 stored samples
     /// that stand for 100 requests count as 10.
     pub(super) fn new(operations: &[(&Figures, Bad)]) -> Tally {
@@ -145,7 +149,8 @@ pub(super) fn surprise(tally: Tally, expected: f64) -> f64 {
 /// Returns how many bad samples usually come together, or 1 if they come one by one. Callers divide a [`surprise`] by
 /// this size, since the samples of a clump are not independent.
 ///
-/// This is the median clump, and not the variance between minutes, which one brief outage would inflate for hours.
+/// The size is that of the median clump. The variance between minutes could measure clumping too, but one brief outage
+/// would inflate it for hours.
 pub(super) fn clump_size(minutes: &[Tally], usual: f64) -> f64 {
     let mut clumps = Vec::new();
     for around in minutes.windows(2 * CLUMP_MINUTES + 1) {
@@ -161,7 +166,8 @@ pub(super) fn clump_size(minutes: &[Tally], usual: f64) -> f64 {
 }
 
 /// Returns the usual size of a clump, capped at the largest clump that `minutes` can contain. Without the cap, a few
-/// brief outages would hide milder failures that last.
+/// brief outages would make the usual clump very large. Dividing the surprise by that size would then hide a milder but
+/// lasting fault.
 pub(super) fn clump_size_in(minutes: &[Tally], usual_size: f64) -> f64 {
     let worst = minutes.iter().map(|minute| minute.bad).fold(1.0, f64::max);
     usual_size.min(CLUMP_MINUTES as f64 * worst)

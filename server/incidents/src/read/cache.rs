@@ -1,4 +1,5 @@
-//! Keeps the results of queries from one search for incidents to the next, within a limit on memory.
+//! Keeps the results of queries, within a limit on memory. An alert rule searches for incidents periodically, and each
+//! search repeats most queries of the one before.
 //!
 //! Most results are stored with a digest, a number that the caller changes when the underlying rows may have changed.
 //! Such a result is returned only for the same digest.
@@ -14,10 +15,11 @@ use std::time::{Duration, Instant};
 const BYTES_MAX: usize = 24 << 20;
 /// How long a result about recent spans is kept. Expiry frees the results that nobody asks for any more.
 const AGE_MAX: Duration = Duration::from_mins(10);
-/// How long a result about the past is kept if it has a digest. That digest changes each hour anyway.
+/// How long a result about the past is kept if it has a digest. Callers change that digest at least once an hour, so
+/// the result would be of no use for longer.
 const PAST_AGE_MAX: Duration = Duration::from_hours(1);
-/// How long a result without a digest is kept. Such a result covers one hour of an earlier day, and the alert rule for
-/// incidents keeps asking for that hour for about this long.
+/// How long a result without a digest is kept. Such a result covers one hour of an earlier day. Each search reads
+/// several hours around the same time of day, so successive searches keep asking for that hour for about this long.
 const HOUR_AGE_MAX: Duration = Duration::from_hours(6);
 
 /// The results of recent queries.

@@ -1,9 +1,11 @@
 //! Reads the details of an incident's description: the error of failing calls, a host or a tenant that stands out, and
 //! a new exception.
 //!
-//! Each detail takes a query over the first minutes of the incident. After these minutes, only late or erased rows can
-//! change the result, so [`Kept`] caches it. The query runs again when the service's row counts change, and also after
-//! 1, 2, 4, 8 and so on minutes, to catch late rows that those counts do not include.
+//! The details are read for one [`Finding`], a period in which a service had *bad* (failed or slow) requests or another
+//! symptom. Each detail takes a query over the finding's first minutes. After these minutes, only late or erased rows
+//! can change the result, so it is cached by [`Kept`], a wrapper around the warehouse. The query runs again when the
+//! service's row counts change, and also after 1, 2, 4, 8 and so on minutes, to catch late rows that those counts do
+//! not include.
 use super::kept::Kept;
 use super::traces;
 use super::warehouse::{Error, NewException, Warehouse, condition, select, some_traces, within};
@@ -24,8 +26,8 @@ use metlog_model::time::MINUTE;
 const ERROR_CHARS_MAX: usize = 80;
 /// The keys under which a span or a message names its host, with the most specific first.
 pub(crate) const HOST_KEYS: [&str; 4] = ["k8s.pod.name", "host.name", "service.instance.id", "hostname"];
-/// Keys that contain these words are never named. They only tell how a request ended, or repeat the route or the
-/// deploy.
+/// An attribute whose key contains one of these words is never named in a description. Such attributes only tell how a
+/// request ended, or repeat the route or the deploy.
 const UNINFORMATIVE: &str = "status|error|exception|response|state|result|outcome|route|method|version|process|thread";
 /// A value stands out if it has nearly all bad requests, but at most this share of all requests.
 const ALL_SHARE_MAX: f64 = 0.6;
@@ -55,8 +57,8 @@ pub(crate) struct Attribute {
     bad: f64,
 }
 
-/// Reads the evidence for a finding. An exception counts as new if it did not occur in the earlier rows that were read
-/// when the finding was made.
+/// Reads the evidence for a finding. An exception counts as new if it did not occur between `finding.read_from`, the
+/// start of the history that was read, and the finding's beginning.
 pub(crate) async fn read(
     warehouse: &dyn Warehouse,
     system: &System,
@@ -68,7 +70,7 @@ pub(crate) async fn read(
         let error = if has_errors { error(warehouse, &system.peers[peer], finding).await? } else { None };
         return Ok(Evidence { error, ..Evidence::default() });
     }
-    // Start earlier, since an exception's first occurrences may be too few to begin the episode.
+    // Start earlier, since an exception's first occurrences may have been too few to count as a fault.
     let mut time = finding.first_minutes();
     time.start -= 2 * MINUTE;
     let kept = count_rows(system, finding, time.end).map(|count| Kept::new(warehouse, digest(count, now - time.end)));
@@ -134,7 +136,8 @@ async fn attributes(warehouse: &dyn Warehouse, system: &System, finding: &Findin
     let own = |table: Table, requests: &str| {
         condition(table, &format!("{} {requests}", term("service", "=", &finding.service)))
     };
-    // If a metric counts the service's requests, the spans are already a sample, and are not sampled again.
+    // `spans` decides how sparsely the query samples. If the service's requests are counted from a metric, its spans
+    // are already only a sample, so leave the number at 0, which reads them all.
     let spans = operations.iter().filter(|_| sent.source == Source::Spans).map(|(_, outcome)| outcome.stored).sum();
     let pairs = match sent.source {
         Source::Timer(_) if !sent.is_traced => return Ok(Vec::new()),

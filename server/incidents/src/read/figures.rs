@@ -1,7 +1,7 @@
 //! Builds the query for [`Figures`], which are the counts and durations of spans by minute, and parses its rows.
 //!
-//! The query is shaped so that it rarely reads the spans themselves. The engine caches the result of an aggregate for
-//! each stored Parquet object, and can reuse it for any time range if the range appears only as a filter. An object
+//! The query is shaped so that it rarely reads the spans themselves. The query engine caches the result of an aggregate
+//! for each stored Parquet object, and can reuse it for any time range if the range appears only as a filter. An object
 //! that is not cached yet is answered from its *tallies*, aggregates that were computed when the object was written.
 //! That works only while the tallies have every key that the query groups by.
 use super::operations::Chosen;
@@ -15,7 +15,8 @@ use metlog_model::time::SECOND;
 use std::collections::BTreeMap;
 
 /// Returns the columns that [`sql`] needs from a span. The name and the duration count only for spans that meet the SQL
-/// condition `is_timed`.
+/// condition `is_timed`. `chosen` has the span names that count as separate operations; a service's other, *rare* names
+/// are pooled into one.
 pub(super) fn of_span(is_timed: &str, chosen: &Chosen) -> String {
     format!(
         "service, {ENVIRONMENT_OF_SPAN} as environment, case when {is_timed} then {} else '' end as span_name, \
@@ -97,7 +98,8 @@ impl Counted {
 }
 
 /// Gives a rare span name its own operation if all its requests are slow compared with the service's other rare names.
-/// Rare names are otherwise pooled into one operation, in which a few slow exports in a row would look like a slowdown.
+/// If the name stayed pooled with those, a few of its requests in a row, for example to an export that is always slow,
+/// would look like a slowdown.
 pub(super) fn separate_slow_names<'r>(requests: impl Iterator<Item = &'r mut Counted>) {
     let mut pools: BTreeMap<(String, Operation), Vec<&mut Counted>> = BTreeMap::new();
     for row in requests.filter(|row| !row.rare_name.is_empty()) {

@@ -3,6 +3,9 @@
 //!
 //! A Prometheus `job` is treated as a service. The result is the service's [`Figures`] for each minute: how many
 //! requests it had, how many failed, and how long they took.
+//!
+//! A service's requests can also be counted from its spans, its access log or a timer. Only one of these is used, and
+//! is called the service's [`Source`]. The service's figures and their source are kept in a [`Sent`].
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, select, within};
 use crate::conventions::{self, COUNTERS, HISTOGRAMS};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes, during, last_row};
@@ -41,7 +44,7 @@ pub(super) async fn names(warehouse: &dyn Warehouse, time: &str) -> Result<Names
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Series {
     histogram: String,
-    /// The counter that supplies statuses if the histogram has no status label.
+    /// The counter that supplies the requests' status codes if the histogram has no status label.
     counter: Option<&'static str>,
 }
 
@@ -79,8 +82,8 @@ pub(super) async fn add(
     for (series, jobs) in group(names, may_be_better) {
         for (job, mut sent) in series.read(warehouse, &jobs, system.read_from..last + MINUTE).await? {
             if let Some(figures) = sent.requests.values_mut().find_map(|minutes| minutes.get_mut(&last)) {
-                // For an `end` in the past, the last minute also has samples from after the end, so scale the minute
-                // down.
+                // The read was rounded up to a whole minute. If `end` is in the past, the last minute therefore
+                // includes requests from after `end`, so scale it down to the part before.
                 let part = if is_present { 1.0 } else { (end - last) as f64 / MINUTE as f64 };
                 *figures = Figures { last: end - 1, ..figures.scaled(part) };
             }
@@ -91,8 +94,10 @@ pub(super) async fn add(
 }
 
 /// Looks up the last scrapes of the services whose requests have stopped. Records which services are down, and up to
-/// when each histogram has reported. A scraper writes the series `up` even if a scrape fails, so a dead job can be told
-/// from an idle one, and from late samples.
+/// when each histogram has reported.
+///
+/// A scraper writes the series `up` at every scrape: 1 if the job answered, and 0 if not. So `up` is 0 for a dead job,
+/// 1 for an idle one, and missing if the samples are merely late.
 async fn add_scrapes(warehouse: &dyn Warehouse, system: &mut System, names: &Names, end: Micros) -> Result<(), Error> {
     let latest = |job: &String| last_row(system.services.get(job)?.requests.values());
     let stopped = Vec::from_iter(names.keys().filter(|job| latest(job).is_some_and(|at| end - at >= MINUTE)));
@@ -117,7 +122,8 @@ async fn add_scrapes(warehouse: &dyn Warehouse, system: &mut System, names: &Nam
             continue;
         }
         sent.reported_until = tried;
-        // The job was active in its last minute only until the last successful scrape.
+        // `figures.last` was set to the end of its minute, but the job is known to have run only until the last
+        // successful scrape.
         let latest = sent.requests.values_mut().find_map(|minutes| minutes.values_mut().next_back());
         if let Some((figures, answered)) = latest.zip(answered) {
             figures.last = answered.clamp(figures.first, figures.last);
@@ -126,8 +132,8 @@ async fn add_scrapes(warehouse: &dyn Warehouse, system: &mut System, names: &Nam
     Ok(())
 }
 
-/// Returns the traced jobs whose spans were about as complete as the histogram in the last whole hour. Reading such a
-/// histogram would only add queries to each search for incidents.
+/// Returns the jobs that, in the last whole hour, had request spans for at least half of the requests that their
+/// histogram counted. The spans stay the source of such a job, so reading its histogram by minute would be wasted.
 async fn fully_traced(kept: &dyn Warehouse, system: &System, names: &Names, end: Micros) -> Result<Vec<String>, Error> {
     let hour = end.div_euclid(HOUR) * HOUR;
     let traced = |job: &str| system.services.get(job).filter(|sent| sent.is_traced && sent.source == Source::Spans);
@@ -147,7 +153,8 @@ async fn fully_traced(kept: &dyn Warehouse, system: &System, names: &Names, end:
     Ok(complete)
 }
 
-/// Adds the requests in the earlier `times`, in buckets of length `bucket`, to each job that uses a histogram.
+/// Adds past requests, which show what is usual, to each job whose source is a histogram. `times` are the ranges to
+/// read, typically the same hours on earlier days. The requests are summed in time buckets of length `bucket`.
 pub(super) async fn add_earlier(
     warehouse: &dyn Warehouse,
     system: &mut System,
@@ -240,8 +247,8 @@ fn minutes(counts: &Points, statuses: Option<&Points>, buckets: Option<&Points>,
 fn matchers(jobs: &[&str]) -> String {
     let jobs = Vec::from_iter(jobs.iter().map(|job| regex::escape(job))).join("|");
     let jobs = jobs.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-    // The pattern requires a slash, so that it does not match the label `endpoint="metrics"` that the Prometheus
-    // operator gives every series.
+    // The pattern requires a slash, as in `/metrics`. Otherwise it would match the label `endpoint="metrics"`, which
+    // the Prometheus operator for Kubernetes gives every series, and exclude them all.
     let probes = Vec::from_iter(PROBES.split('|').map(regex::escape)).join("|").replace('\\', r"\\");
     let routes = ROUTE_LABELS.map(|label| format!(r#", {label}!~"(?i)[^{{<:]*/({probes})/*""#));
     let calls = ["grpc_service", "rpc_service", "rpc_method"].map(|label| format!(r#", {label}!~".*{GRPC_HEALTH}.*""#));
@@ -250,9 +257,10 @@ fn matchers(jobs: &[&str]) -> String {
 
 /// Returns PromQL for the growth of counters in the last minute, by job and status.
 ///
-/// `increase` would need two scrapes within the minute, and would miss the first failures, which begin a new series. So
-/// the expression subtracts each series' previous value from its latest. A series that is new or was reset counts in
-/// full, but only if its instance was scraped before: a new target's first counts may be old.
+/// PromQL's `increase` would need two scrapes within the minute. It would also miss a job's first failures, because a
+/// new status begins a new series, whose first value `increase` does not count. So the expression subtracts each
+/// series' previous value from its latest. A series that is new or was reset counts in full, but only if its instance
+/// was scraped before: an instance that is scraped for the first time may have been counting for long.
 fn increases(series: &str) -> String {
     let now = format!("last_over_time({series}[1m])");
     let before = format!("last_over_time({series}[10m] offset 1m)");

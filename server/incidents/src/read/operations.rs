@@ -1,5 +1,6 @@
 //! Chooses the operations, or span names, that are judged for incidents by themselves. A service's other operations are
-//! pooled and judged together, which keeps the figures small even if every span has a different name.
+//! pooled and judged together, which keeps the *figures* (a row of counts and durations per operation and minute) few
+//! even if every span has a different name.
 use super::spans::Digests;
 use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
 use crate::judge::figures::Micros;
@@ -93,7 +94,7 @@ fn totals(mut hourly: Vec<Counted>) -> Vec<Counted> {
 }
 
 /// The result of a first query, which counts the spans in a time range: which kinds of spans occur, and which
-/// operations are chosen. The later queries for the absent kinds are skipped.
+/// operations are chosen. If there are no spans or no calls, the later queries for them are skipped.
 pub(super) struct Census {
     pub(super) has_spans: bool,
     pub(super) has_calls: bool,
@@ -145,10 +146,11 @@ pub(super) struct Chosen {
     operations: BTreeMap<String, BTreeSet<String>>,
     /// The services with so many span names that the names must contain IDs. All their spans are pooled.
     services_with_ids: Vec<String>,
-    /// True if any service outside `services_with_ids` has spans of the counted kind (requests or calls). For these
-    /// services, even rare names are read.
+    /// True if the query needs span names at all, that is, if some service outside `services_with_ids` has spans to
+    /// choose from. All names of such a service are read, including those that were not chosen.
     has_names: bool,
-    /// True if a query would return too many rows unless the query itself pooled the operations that were not chosen.
+    /// True if a result with all names would be too large. The names that were not chosen are then pooled in SQL, and
+    /// not after the rows have been read.
     is_crowded: bool,
     /// The number of producers' and consumers' spans.
     pub(super) jobs: f64,
@@ -156,7 +158,7 @@ pub(super) struct Chosen {
 
 impl Chosen {
     /// Chooses among `counted`, which must have the busiest operation first. `is_cut` means that the rarest operations
-    /// are missing from the list. The `remembered` operations have open findings, and are chosen first.
+    /// are missing from the list. The `remembered` operations are part of an open incident, and are chosen first.
     fn new(mut counted: Vec<&Counted>, is_cut: bool, remembered: &BTreeSet<(&String, &String)>) -> Chosen {
         let jobs = counted.iter().map(|it| it.jobs as f64).sum();
         let mut names: BTreeMap<&String, usize> = BTreeMap::new();

@@ -1,7 +1,7 @@
 //! Reads the peers that services call, according to client and producer spans: databases, caches, queues and hosts.
 //!
-//! A host is really another service if that service has a server span for the call, which is checked in a few example
-//! traces. All other named peers are dependencies.
+//! A host may really be another service. To find out, a few example calls are looked up in their traces, to see whether
+//! some service has a server span for them. All other named peers are dependencies.
 use super::figures::{self, Counted};
 use super::operations::Chosen;
 use super::spans::Spans;
@@ -58,8 +58,9 @@ impl Target {
 }
 
 impl Peer {
-    /// Picks the times of a few successful calls, by smallest hash. The picks are spread over the time range and rarely
-    /// change, so the cache of aggregates can serve the queries about these calls too.
+    /// Picks the times of a few successful calls, by smallest hash. The picks are thus spread over the time range, and
+    /// rarely change when the range moves on. The queries about these calls then keep the same text, and can be
+    /// answered from the query engine's cache.
     fn example_times(&self) -> Vec<Micros> {
         let mut times = Vec::from_iter(self.successes.iter().copied());
         times.sort_by_cached_key(|time| BuildHasherDefault::<DefaultHasher>::default().hash_one(time));
@@ -140,8 +141,8 @@ pub(super) async fn read(
 
 /// Reads the dependencies of one `caller`, or of all services, in `time`. A dependency is a peer that is not a service.
 ///
-/// To tell the two apart, a few calls to each host are looked up in traces. These calls are picked from among the first
-/// successful call of each `bucket` of time.
+/// To tell the two apart, a few calls to each host are looked up in traces. `time` is divided into buckets of length
+/// `bucket`, and the candidates are the first successful call in each.
 ///
 /// # Errors
 /// If spans cannot be read.
@@ -165,7 +166,7 @@ struct Name {
 /// Maps each target, which is what a span says about its peer, to that peer's name.
 ///
 /// Failed calls often say less than others, and must still map to the same peer. For example, if there is only one
-/// Redis server, `redis` without an address and `localhost:6379` without a system both map to "Redis".
+/// Redis server, a span that says only `redis` and one that says only `localhost:6379` both map to "Redis".
 fn names(targets: &BTreeSet<Target>) -> BTreeMap<Target, Name> {
     let mut addresses: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     let mut systems: BTreeMap<String, &Target> = BTreeMap::new();
@@ -231,7 +232,7 @@ async fn find_services(spans: &Spans<'_>, examples: &BTreeMap<String, usize>, pe
         one_of("trace_id", traces)
     );
     let answers = rows(&spans.query(&spans.time, sql).await?, |row| {
-        // A client and its server may share a span ID.
+        // A server span usually has the call's span ID as its parent, but in some tracers as its own ID. Try both.
         let trace = row.text("trace_id")?;
         let ids = [row.text("span_id")?, row.text("parent_span_id")?];
         Ok(ids.iter().find_map(|id| examples.get(&format!("{trace}{id}")).copied()).zip(Some(row.text("service")?)))

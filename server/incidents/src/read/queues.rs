@@ -12,7 +12,7 @@ use std::ops::Range;
 /// Above this number of producer and consumer spans, only a sample is read.
 const SPANS_MAX: f64 = 20_000.0;
 /// The SQL for the trace ID of a job's producer. Together with [`PRODUCER_SPAN`], this identifies a job on both sides
-/// of the queue. For a batch, the first job counts.
+/// of the queue. If a consumer's span links to a whole batch of jobs, only the first job counts.
 const PRODUCER_TRACE: &str =
     "case when kind = 'producer' then trace_id else coalesce(links[1]['trace_id'], trace_id) end";
 /// The SQL for the span ID of a job's producer.
@@ -38,8 +38,8 @@ pub(super) async fn add_waits(
     add(warehouse, system, std::slice::from_ref(time), spans, MINUTE, |sent| &mut sent.waits).await
 }
 
-/// Adds the waits on earlier days. The query has to read the spans themselves, so it runs only if a recent wait was
-/// long.
+/// Adds the waits on earlier days, which show whether a long recent wait is usual. The query is expensive, since no
+/// stored aggregate can answer it, so it runs only if a recent wait was long.
 pub(super) async fn add_earlier_waits(
     warehouse: &dyn Warehouse,
     system: &mut System,
@@ -54,6 +54,7 @@ pub(super) async fn add_earlier_waits(
     add(warehouse, system, days, days.len() as f64 * spans, bucket, |sent| &mut sent.earlier.waits).await
 }
 
+/// Reads the waits in `times`. `waits` picks the field of a service's figures ([`Sent`]) that they are added to.
 async fn add(
     warehouse: &dyn Warehouse,
     system: &mut System,

@@ -1,8 +1,8 @@
-//! Runs queries about spans, and reuses the results of earlier judgements (searches for incidents) that are still
-//! valid.
+//! Runs queries about spans, and caches their results. A *judgement* is one search for incidents. An alert rule runs
+//! one periodically, with mostly the same queries as before.
 //!
-//! The query engine has its own cache, which avoids reading rows again, but it would still merge the figures of every
-//! operation and minute each time. This module caches the merged results.
+//! The query engine has its own cache, which avoids reading rows again, but that cache holds a partial result for each
+//! stored file, and these would still have to be merged each time. This module caches the merged results.
 //!
 //! A judgement begins by counting the spans of each operation and hour. The hash of an hour's counts and times is its
 //! *digest*, and a cached result is reused only while its hours have the same digests. A late or erased span changes

@@ -1,8 +1,9 @@
 //! Reads all services' spans, calls, messages, access logs, request timers and histograms.
 //!
-//! The queries are grouped by minute. For a judgement (a search for incidents) of the present, their range begins and
-//! ends at whole hours. The query text therefore stays the same from one judgement to the next, and the engine's cache
-//! of aggregates leaves only new objects to be read.
+//! A *judgement* is one search for incidents, which an alert rule repeats periodically. Its queries are grouped by
+//! minute. For a judgement of the present, their range begins and ends at whole hours, so the query text stays the same
+//! from one judgement to the next. The query engine caches each query's aggregate per stored file, and so has to read
+//! only the new files.
 use super::earlier;
 use super::figures::{self, Counted};
 use super::kept::Kept;
@@ -35,13 +36,14 @@ pub(crate) struct Observed<'w> {
     pub(crate) system: System,
     /// Access to the spans of the same time, for reading traces later.
     pub(crate) traced: Spans<'w>,
-    /// True if the judgement is about the present and read the shortest history, as judgements for alerts do. Only the
-    /// findings of such a judgement are remembered and continued by later ones. Otherwise, viewing some other time
-    /// range in the web UI could cause an alert.
+    /// True if the judgement is about the present and read the shortest history, as judgements for alerts do. Only what
+    /// such a judgement finds is remembered and continued by later ones. Otherwise, viewing some other time range in
+    /// the web UI could cause an alert.
     pub(crate) is_routine: bool,
     /// Why histograms could not be read.
     pub(crate) histogram_error: Option<Error>,
-    /// The deploys in the requested range. `None` if the equally long period before that range was not read in full.
+    /// The deploys in the requested range. They are found by comparing versions with those of the equally long period
+    /// before that range, so this is `None` if that period was not read in full.
     pub(crate) deploys: Option<Vec<Deploy>>,
 }
 
@@ -86,7 +88,8 @@ pub(crate) async fn read<'w>(
     let of_messages = messages::sql(MINUTE)?(&time);
     let unnamed = Chosen::default();
     let traced = async {
-        // The census is a first query that finds out which spans there are, and which names to count separately.
+        // The census is a first query that finds out which spans there are, and chooses the span names that are counted
+        // as separate operations (`Chosen`).
         let mut census = Census::read(warehouse, &time, memory).await?;
         let traced = Spans { warehouse, time: time.clone(), digests: census.digests.take() };
         let (spans, peers) = try_join!(
@@ -103,7 +106,7 @@ pub(crate) async fn read<'w>(
         histograms::names(warehouse, &in_time),
     )?;
     let (Census { requests, calls, .. }, traced, mut spans, mut peers) = traced;
-    // A sender's clock may be ahead.
+    // Drop the minutes after `end`. The range was extended to a whole hour, and a sender's clock may be ahead.
     spans.retain(|row| row.counted.at < end);
     messages.retain(|row| row.counted.at < end);
     for operations in peers.iter_mut().flat_map(|peer| peer.calls.values_mut()) {
@@ -116,11 +119,13 @@ pub(crate) async fn read<'w>(
         System { read_from: start, judged_from: range.start, peers, deploys: deploys_from(start), ..System::default() };
     add_rows(&mut system, &spans, &messages);
     add_accesses(warehouse, &mut system, times, end).await?;
+    // `offer` takes a timer's requests only if the service has no others, or if its spans are only a sample.
     for (service, timed) in timers::requests(warehouse, &system.services, &timers, end) {
         system.services.entry(service).or_default().offer(timed);
     }
     // `Kept` caches the results about earlier days, and needs a number that changes when these may be stale. The time
-    // of the first recent row serves: it changes each hour, and also when old rows arrive, as in an import.
+    // of the first row that was read above serves: it changes each hour, when `start` moves, and also when old rows
+    // arrive, as in an import.
     let kept = Kept::new(warehouse, first_row(&system, &spans).cast_unsigned());
     let mut histogram_error = histograms::add(warehouse, &kept, &mut system, &histograms, end, end == now).await.err();
     system.observed = first_row(&system, &spans).min(end)..end;

@@ -1,4 +1,5 @@
-//! Reads the requests of services that send only metrics: statsd's timers and counters, and OpenTelemetry's histograms.
+//! Reads the requests of services that send only metrics: timers and counters in the statsd protocol, and
+//! OpenTelemetry's histograms. Both are in the table `metrics`, where a histogram has the kind `timer` too.
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, within};
 use crate::conventions::{self, HAS_FAILED};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes};
@@ -14,15 +15,15 @@ const NAMES_MAX: usize = 100;
 /// 75 % of the samples are treated as if they took as long as the median.
 const QUANTILES: [(f64, f64); 4] = [(0.5, 0.75), (0.85, 0.15), (0.95, 0.07), (0.99, 0.03)];
 
-/// The figures of one time bucket, for the series that share a name and an owner. The owner is the service to which a
-/// series belongs.
+/// The counts and durations in one time bucket, for the series that share a name and an owner. The owner is the service
+/// to which a series belongs.
 pub(super) struct Window {
     name: String,
     /// The values of the [`OWNER_TAGS`].
     tags: Vec<String>,
     is_timer: bool,
     has_statuses: bool,
-    /// True if a listener timestamped the samples on arrival, as with statsd. Such rows cannot be late.
+    /// True if metlog itself timestamped the samples on arrival, as with statsd. Such rows cannot be late.
     is_timed_on_arrival: bool,
     at: Micros,
     figures: Figures,
@@ -90,11 +91,11 @@ pub(super) async fn read(
     let keys: String = (0..OWNER_TAGS.len()).map(|at| format!("tag{at}, ")).collect();
     let quantile = |(at, (rank, _))| format!(", sketch_quantile(sketch, {rank}) * unit_ms(unit) as q{at}");
     let quantiles: String = QUANTILES.into_iter().enumerate().map(quantile).collect();
-    // A row of `metrics` covers one flush interval, and its timestamp is the interval's end. Subtract a microsecond, so
-    // that an interval that ends on the minute belongs to the minute before.
+    // A row of `metrics` sums up an interval, and its timestamp is the interval's end. Subtract a microsecond, so that
+    // an interval that ends on the minute belongs to the minute before.
     let moment = "timestamp - interval '1 microsecond'";
-    // `own_windows` counts the rows that a metlog listener aggregated from statsd samples as they arrived. Only those
-    // rows have a `sum_squares`.
+    // `own_windows` counts the rows that metlog itself aggregated from statsd samples as they arrived. Only those rows
+    // have a `sum_squares`.
     let sql = |time: &Range<Micros>| {
         let time = within(time);
         format!(
@@ -113,7 +114,8 @@ pub(super) async fn read(
     Ok(windows)
 }
 
-/// Returns the requests of each service that has a timer, up to `end`. `services` has the services known so far.
+/// Returns the requests of each service that has a timer, up to `end`. `services` has the services known so far, each
+/// with a [`Sent`], which holds its requests and says what they were counted from.
 pub(super) fn requests(
     warehouse: &dyn Warehouse,
     services: &BTreeMap<String, Sent>,
@@ -176,8 +178,9 @@ fn stem<'n>(warehouse: &dyn Warehouse, name: &'n str) -> Option<&'n str> {
     stem.filter(|_| !conventions::is_standard(name) && !conventions::may_be_callee(name))
 }
 
-/// Chooses the timer that stands for a service's requests. The `current` source wins, so that earlier days use the same
-/// timer. Next, a timer that measures durations beats one that measures sizes, and then the busiest wins.
+/// Chooses the timer that stands for a service's requests. `current` is what the service's recent requests were counted
+/// from. If that is one of the timers, it wins, so that earlier days are read from the same timer and can be compared.
+/// Next, a timer that measures durations beats one that measures sizes, and then the busiest wins.
 fn busiest_timer<'w>(windows: &[&'w Window], current: Option<&Source>) -> Option<(&'w String, Minutes)> {
     let mut timers: BTreeMap<&String, Minutes> = BTreeMap::new();
     for window in windows.iter().filter(|window| window.is_timer) {

@@ -1,5 +1,8 @@
 //! Reads the traces that explain an [`Onset`], the beginning of a fault: some that contain bad (failed or slow) spans,
-//! and some with the same operations from before the onset. Each [`Suspect`] selects one kind of span to look for.
+//! and some with the same operations from before the onset.
+//!
+//! An onset has several [`Finding`]s, each about one symptom of one service. Each [`Suspect`] selects one kind of span
+//! to look for, such as the requests to one of a finding's operations.
 use super::peers::target_columns;
 use super::spans::Spans;
 use super::warehouse::{Error, Row, condition, one_of, rows, within};
@@ -102,8 +105,9 @@ pub(super) fn has_name(finding: &Finding, operation: &str) -> String {
     }
 }
 
-/// Returns the query for the spans that meet `wanted`, with each span's role and target. For a silence the target is
-/// left empty, because finding the target means reading all attributes and adds nothing to the explanation.
+/// Returns the query for the spans that meet `wanted`, with each span's role (request or call) and *target* (the
+/// database, queue or host that it calls). For a silence the target is left empty, because finding the target means
+/// reading all attributes and adds nothing to the explanation.
 fn classified(wanted: &str, is_silence: bool) -> Result<String, Error> {
     let call = match is_silence {
         true => "'' as statement, '' as store, '' as queue, '' as host, '' as port".to_owned(),
@@ -188,8 +192,9 @@ async fn whole_traces(
     for (at, peer) in system.peers.iter().enumerate() {
         peers.extend(peer.targets.iter().map(|target| (target, at)));
     }
-    // For a silence no targets are read. Assign every call to an arbitrary peer, since a client span must still be told
-    // from a server span with the same ID.
+    // For a silence no targets are read, so no call would match a peer, and none would get `Role::Call`. That role is
+    // still needed to tell a client span from a server span with the same ID. So assign every call to an arbitrary
+    // peer.
     let unknown = Target::default();
     if is_silence && !peers.is_empty() {
         peers.insert(&unknown, 0);

@@ -14,7 +14,7 @@ use std::ops::Range;
 /// An exception that a service did not have before.
 #[derive(Debug, Clone)]
 pub struct NewException {
-    /// The ID of the exception's group.
+    /// The ID that all occurrences of this exception share.
     pub id: String,
     /// The exception's type and its place in the code.
     pub name: String,
@@ -23,12 +23,14 @@ pub struct NewException {
 /// A function that writes a query for the rows in a time range.
 pub type SqlForTime<'s> = &'s (dyn Fn(&Range<Micros>) -> String + Sync);
 
-/// Runs queries over the rows that one reader, the user or alert rule that asks for incidents, may see.
+/// Runs queries for one *reader*, the user or alert rule that asks for incidents. The queries cover only the rows that
+/// this reader may see.
 pub trait Warehouse: Sync {
     /// Runs an SQL query and returns the whole result.
     fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
 
-    /// Runs a query for each of `times`. The query must group rows by a bucket `at` whose length divides an hour.
+    /// Runs a query for each of `times`. The query must group rows by a time bucket `at` whose length divides an hour,
+    /// so that an implementation can cache the result hour by hour.
     fn query_buckets<'q>(
         &'q self,
         times: &'q [Range<Micros>],
@@ -48,7 +50,7 @@ pub trait Warehouse: Sync {
     /// rows.
     fn cache_of_past(&self) -> Option<(&Cache, String)>;
 
-    /// True if any result so far lacked rows.
+    /// True if any result so far may have lacked rows, for example because a host with unstored rows did not respond.
     fn is_partial(&self) -> bool;
 
     /// True if the reader may know of this service.
@@ -88,7 +90,7 @@ impl Row<'_> {
         Ok(self.column(name, |column| column.as_primitive_opt::<Float64Type>())?.map(|column| column.value(self.at)))
     }
 
-    /// Returns a number, or 0 for a null, which is what SQL gives for the sum of no rows.
+    /// Returns a number, or 0 for a null, since SQL gives null for the sum of no rows.
     pub(super) fn number(&self, name: &str) -> Result<f64, Error> {
         Ok(self.optional_number(name)?.unwrap_or_default())
     }

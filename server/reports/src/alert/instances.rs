@@ -1,5 +1,5 @@
-//! Finds the rows of a rule's result that cross the threshold, which are called breaches. Each distinct set of labels
-//! among these rows is one instance, and becomes one alert.
+//! Finds the rows of a rule's result that cross the threshold, which are called breaches. A row's string columns are
+//! its *labels*. Each distinct set of labels among the breaches is one *instance*, and becomes one alert.
 use super::rule::Rule;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::compute::cast;
@@ -146,12 +146,15 @@ fn label_columns(batch: &RecordBatch) -> Vec<(String, arrow::array::StringArray)
     texts.collect()
 }
 
-/// Converts a column name to a label name of letters, digits and `_`, as Alertmanager requires.
+/// Converts a column name to a label name of letters, digits and `_`, as Prometheus's Alertmanager, one kind of
+/// receiver of alerts, requires.
 ///
 /// The names `alertname` and `rule`, which every alert already has, get the prefix `exported_`. Otherwise rows that
-/// differ only in that column would look like one alert to the receiver. `severity` is prefixed only if a chart is
-/// grouped by that column, and so has the name by chance. A query or a rule that says `severity` means to set the
-/// label.
+/// differ only in that column would look like one alert to the receiver.
+///
+/// Every alert has a `severity` too, but a query that returns a column of that name means to set it. So `severity` is
+/// prefixed only with `is_group_of_chart`: the rule is then a chart that is grouped by the messages' severity, which is
+/// not meant as the alert's.
 pub(super) fn label_name(name: &str, is_group_of_chart: bool) -> String {
     if matches!(name, "alertname" | "rule") || (is_group_of_chart && name == "severity") {
         return format!("exported_{name}");

@@ -1,4 +1,7 @@
-//! Alerts: reports with a threshold, which are evaluated periodically, sent to receivers and shown in the web UI.
+//! Evaluates alert rules periodically, and sends their alerts to *receivers*, such as webhooks or Slack channels.
+//!
+//! A *rule* is a report (a saved query) with a threshold. A row of its result that crosses the threshold is a *breach*,
+//! and raises an alert. The web UI shows the alerts too.
 //!
 //! The pure parts take the time as an argument:
 //!
@@ -16,11 +19,12 @@
 //!
 //! # Invariants
 //!
-//! - An alert is recorded before it is posted. It is resent, even after a restart, until the receiver accepts it or
-//!   refuses it permanently.
+//! - An alert is recorded in the state file before it is sent. It is resent, even after a restart, until the receiver
+//!   accepts it or refuses it permanently.
 //! - An alert resolves with the same labels, and at the same receiver, as it fired.
 //! - A rule that cannot be read or evaluated raises an alert about that. The rule's other alerts stay unchanged.
-//! - A partial result resolves nothing, and fires only alerts that the missing rows could not undo.
+//! - A result that may lack rows, as when a host does not respond, resolves nothing, and fires only alerts that the
+//!   missing rows could not undo.
 mod definition;
 mod details;
 mod evaluation;

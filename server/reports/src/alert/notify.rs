@@ -72,8 +72,8 @@ impl Alerts {
         self.log.get_or_init(|| log);
     }
 
-    /// Returns the log of notifications that servers share, if any receiver needs it. An Alertmanager does not, since
-    /// it merges duplicates itself.
+    /// Returns the log of notifications that servers share, if any receiver needs it. Prometheus's Alertmanager does
+    /// not, since it merges duplicates itself.
     pub(super) fn shared_log(&self) -> Option<&NotificationLog> {
         self.log.get().filter(|_| self.receivers().iter().any(|receiver| !receiver.is_alertmanager()))
     }
@@ -222,8 +222,8 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
                 }
             }
         }
-        // Stop when the round's time is up, unless a request has failed. After a failure, all of the rule's alerts must
-        // wait for a retry, so its other alerts are sent now.
+        // Stop when the round's time is up, unless a request has failed. A failure makes the whole rule back off, so
+        // any alert left unsent now would have to wait for the retry too.
         if failure.is_none() && pacing.is_round_over() {
             break;
         }

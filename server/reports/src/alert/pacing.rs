@@ -1,4 +1,4 @@
-//! Decides what one receiver is sent next, and when.
+//! Decides which alerts are sent next to one *receiver*, such as a webhook or a Slack channel, and when.
 //!
 //! The most urgent alerts go first, within the receiver's rate limit. A failure delays as little as possible:
 //!
@@ -8,7 +8,8 @@
 //! | no response, or 429 | the whole receiver, with a growing backoff |
 //! | a final refusal | the refused alerts, until they change or a reminder is due |
 //!
-//! This module also schedules the repeats of resolved alerts that an Alertmanager expects.
+//! Prometheus's Alertmanager, one kind of receiver, expects a resolved alert to be sent repeatedly for a few minutes.
+//! This module also schedules those repeats.
 use super::receiver::{Rate, ReceiverError};
 use super::state::{Audience, Group, Phase, State, Tracked};
 use super::urgency::Urgency;
@@ -26,7 +27,7 @@ const RESOLUTION_TIME: Micros = 5 * MINUTE;
 /// The length of the sliding window in which requests count towards a [`Rate`].
 const RATE_WINDOW: Duration = Duration::from_mins(1);
 /// Notifications are sent in rounds, each of which starts with the most urgent alerts. A round ends after this time, so
-/// that a new urgent alert need not wait for earlier warnings.
+/// that a new urgent alert need not wait until all less urgent ones have been sent.
 const ROUND_TIME: Duration = Duration::from_secs(1);
 
 /// What the background task that sends to one receiver remembers from one round of sending to the next.
@@ -54,7 +55,7 @@ pub(super) struct Pacing {
 
 struct Rejection {
     why: String,
-    /// The alert's phase when it was refused. In another phase, the alert is tried again.
+    /// The alert's phase, such as firing or resolved, when it was refused. In another phase, the alert is tried again.
     phase: Phase,
     at: Micros,
 }
@@ -97,7 +98,8 @@ impl Pacing {
         }
     }
 
-    /// Returns true if a due alert may be sent now: the alert was not rejected, and the rate limit leaves room.
+    /// Returns true if a due alert may be sent now: the receiver has not refused it permanently, and the rate limit
+    /// leaves room.
     pub(super) fn admits(&self, rule: &str, key: &str, tracked: &Tracked) -> bool {
         let is_busy = self.busy_until.is_some_and(|end| Instant::now() < end);
         (!is_busy || Urgency::from_alert(tracked) == Urgency::Page)
@@ -148,7 +150,8 @@ impl Pacing {
         }
     }
 
-    /// Holds back the alerts in `group` until their phase changes, or until a reminder would be due.
+    /// Holds back the alerts in `group` until their phase changes, or until a *reminder*, the periodic repeat of a
+    /// firing alert, would be due.
     pub(super) fn reject(&mut self, group: &Group, error: &ReceiverError, now: Micros) {
         for (key, tracked) in &group.alerts {
             let rejection = Rejection { why: error.to_string(), phase: tracked.alert.phase, at: now };

@@ -30,8 +30,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How far back a rule *catches up*, that is, evaluates missed windows, beyond its own interval. Older alerts would
-/// only confuse the recipients.
+/// A rule *catches up*, that is, evaluates missed windows, at most this far back, plus its own interval. Alerts about
+/// older windows would only confuse the recipients.
 const CATCH_UP_MAX: Micros = HOUR;
 /// The most time that one evaluation may spend on catching up.
 const CATCH_UP_TIME: Duration = Duration::from_secs(30);
@@ -46,8 +46,8 @@ const EARLY_WINDOWS_MAX: i64 = 4;
 /// the window's length divided by this number: 3 seconds for 5 minutes.
 const OVERSHOOT_FRACTION: i64 = 100;
 
-/// What the rules that are due together share: the time, and a [`Round`], through which their queries reuse one listing
-/// of the warehouse's files.
+/// What is shared by all rules that are due at the same time: that time, and a [`Round`], which lets their queries
+/// reuse one listing of the warehouse's files.
 pub(super) struct Occasion {
     pub now: Micros,
     /// The same moment as `now`, by the monotonic clock.
@@ -99,7 +99,8 @@ impl Examination<'_> {
         };
         // If the clock was set back, the rule forgets its progress and starts again from the present.
         let before = before.filter(|before| before.partly <= now && can_look_back);
-        // The present window ends where the stored rows end, but never before a window that was read earlier.
+        // The present window ends where the stored rows end, but never before `before.partly`, the end of the last
+        // window that was read.
         let end = if can_look_back { stored_until } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
         // Nothing was received while this process was down, so just after a restart every service would seem to have
@@ -143,18 +144,19 @@ impl Examination<'_> {
         let window = self.window();
         let first = after.max(before - rule.every - CATCH_UP_MAX);
         let (step, last) = match rule.statement().language {
-            // Windows overlap by half, so that a burst lies wholly within one window. A rule with a longer interval
-            // gets less overlap.
+            // Windows overlap by half, so that a short burst lies wholly within one window. If the rule's interval is
+            // longer than half a window, they overlap less.
             Language::Sql => (rule.every.clamp(window / 2, window).max(SECOND), before - 1),
-            // A PromQL expression chooses its own ranges, so only the evaluations that were skipped entirely are
-            // repeated.
+            // A PromQL expression chooses its own ranges, as in `[5m]`, so there are no windows to overlap. Only make
+            // up for the regular evaluations that did not take place.
             Language::Promql => (rule.every.max((before - first) / PROMQL_STEPS_MAX), before - rule.every),
         };
         let deadline = Instant::now() + CATCH_UP_TIME;
         let mut findings = Vec::new();
         let mut skipped = (first + step - window - after).clamp(0, first - after);
         for end in (first + step..=last).step_by(step as usize) {
-            // This process received nothing while it was down, which must not be mistaken for silent senders.
+            // This process received nothing while it was down. A window that begins before its start may therefore lack
+            // rows, which must not be mistaken for silent senders.
             let is_settled = end - window >= self.started;
             let found = if Instant::now() < deadline { self.read(end, is_settled).await.ok() } else { None };
             if found.as_ref().is_none_or(|found| found.gap.is_some()) {
@@ -176,9 +178,9 @@ impl Examination<'_> {
         let rows = rule.rows(end, run).await?;
         let incidents = std::mem::take(&mut *incidents.lock());
         let gap: Option<String> = gap.get().cloned();
-        // A rule about new exceptions must know which exceptions have occurred before. If older rows are missing, and
-        // not just recent ones that are not stored yet, an old exception can seem new. The result then cannot prove a
-        // breach.
+        // A rule about new exceptions must know which exceptions have occurred before. A gap of "unstored rows"
+        // concerns only recent rows. Any other gap may hide older rows, so that an old exception can seem new, and the
+        // result cannot prove a breach.
         let lacks_history = reads_exceptions(rule) && gap.as_ref().is_some_and(|why| !why.starts_with("unstored rows"));
         let withstands_gaps = !lacks_history && withstands_gaps(rule, &rows);
         let certainty = match (is_settled && gap.is_none(), withstands_gaps) {
@@ -285,6 +287,7 @@ fn reads_exceptions(rule: &Rule) -> bool {
 fn withstands_gaps(rule: &Rule, rows: &[RecordBatch]) -> bool {
     let Some(schema) = rows.last().map(RecordBatch::schema) else { return false };
     let Ok(column) = compared_column(rule, &schema) else { return false };
+    // The engine marks each column with how missing rows could change its values. A count can only rise, for example.
     let bound = Bound::from_column(schema.field(column));
     match rule.comparison {
         Comparison::Any => bound != Bound::Doubtful,

@@ -1,4 +1,5 @@
-//! Reads the rules, evaluates the due rules concurrently, and records the results in the state.
+//! Reads the alert rules, evaluates the due ones concurrently, and records the results in the *state*, which holds each
+//! rule's alerts and survives restarts.
 //!
 //! A rule comes from a file in the reports folder, or is a *saved rule*: a report with an `[alert]` that a user saved
 //! in the warehouse. The rules that are due together form a *round*, and their queries share one listing of the
@@ -59,7 +60,8 @@ impl Alerts {
         self.schedule.metrics_text()
     }
 
-    /// Reads the rules from files, the built-in rule and the saved rules. `known` names the rules that have a state.
+    /// Reads the rules from files, the built-in rule for incidents, and the saved rules. `known` names the rules that
+    /// have a state.
     async fn read_rules(&self, known: &[String]) -> Option<Rules> {
         let folder = self.config.rules.clone();
         let read = tokio::task::spawn_blocking(move || read_folder(&folder)).await.ok()?;
@@ -68,7 +70,7 @@ impl Alerts {
             let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
             // Give each known rule from a file an error, so that its alerts do not resolve as if the rule were deleted.
             // Saved rules get no such error. Just after a restart the saved rules are not loaded yet, so they are also
-            // recognised by the mark in their state.
+            // recognised by `is_of_saved_rule` in their state.
             let was_saved = |name: &str| self.state.lock().rules.get(name).is_some_and(|it| it.is_of_saved_rule);
             let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
             Rules { errors: files.map(unreadable).collect(), ..Rules::default() }
@@ -152,13 +154,14 @@ impl Alerts {
         rules.iter().filter(begins).map(|rule| rule.every).collect()
     }
 
-    /// Evaluates `jobs` as one round, updates the alert about partial results, and saves the state. Rows from after
-    /// `stored_until` may still be on their way.
+    /// Evaluates `jobs` as one round, updates the built-in alert that some rules cannot read all rows, and saves the
+    /// state. Rows from after `stored_until` may still be on their way.
     pub(super) async fn evaluate(&self, jobs: Vec<Job>, now: Micros, stored_until: Option<Micros>) {
         let stored_until = stored_until.map_or(now, |until| until.min(now));
         let occasion = Occasion { now, began: Instant::now(), stored_until, round: Arc::default() };
-        // `served` is how many rules will use an evaluation's listing of the store. The first rule lists the store for
-        // the whole round, so the schedule waits longer for it before starting the next rule.
+        // The schedule runs rules one after another, but starts the next one anyway if a rule takes too long. The first
+        // rule lists the store for the whole round, so it is allowed more time. That time grows with `served`, the
+        // number of rules that will use its listing.
         let served = std::iter::once(jobs.len()).chain(std::iter::repeat(1));
         let evaluations: Vec<_> =
             jobs.iter().zip(served).map(|(job, served)| self.evaluate_one(job, &occasion, served)).collect();
@@ -177,8 +180,8 @@ impl Alerts {
         let started = self.schedule.started.get().copied().unwrap_or(now);
         let examination = Examination { alerts: self, rule, reach: Reach::from_rule(rule), user, occasion, started };
         let outcome = self.schedule.in_turn(served, examination.run(before)).await;
-        // Discard the result if the rule was edited while the query ran, or was replaced by a rule that other users may
-        // see.
+        // Discard the result if, while the query ran, the rule was edited or its permissions changed. The permissions
+        // decide who may see the rule's alerts, so the result could otherwise reach the wrong users.
         let has_same_access = self.saved_rules.permissions(&rule.name).is_some_and(|it| it.loggers() == user.loggers());
         if has_same_access && self.rules.lock().contains(rule) {
             self.record(job, outcome, now);

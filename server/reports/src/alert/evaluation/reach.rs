@@ -1,4 +1,7 @@
-//! Works out which time range a rule's query reads, which decides how the rule can be evaluated for a past moment.
+//! Works out an alert rule's *reach*: which time range its query reads.
+//!
+//! The reach decides how the rule can be evaluated for a past moment, as is needed after a delay or a restart. A rule's
+//! *window* is the time range that one evaluation is about. The SQL gets it as the parameters `:from` and `:to`.
 //!
 //! | condition in the SQL | reach |
 //! |---|---|
@@ -26,8 +29,8 @@ static STATUS: LazyLock<Regex> =
 pub(super) enum Reach {
     /// The query reads exactly the window from `:from` to `:to`.
     Window,
-    /// The query starts this long ago and does not end at `:to`, so it must run as if the window's end were the
-    /// present.
+    /// The query reads this much time before the present, and does not use `:to`. To evaluate a past window, the query
+    /// must run with its clock set to that window's end.
     Since(Micros),
     /// The query has no time condition, or reads a table without history, so past windows cannot be evaluated.
     Timeless,
